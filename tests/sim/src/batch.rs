@@ -37,12 +37,12 @@ pub enum AtFailure {
     GoOn,
 }
 
-/// Runs `count` seeds from `start` on, made of what was chosen, and tells `progress` of each.
+/// Runs `count` seeds from `start` on, made of what was chosen, and tells `progress` what came of each.
 pub fn run_all(
     (start, count): (u64, u64),
     choice: &Choice,
     at_failure: AtFailure,
-    progress: impl Fn() + Sync,
+    progress: impl Fn(&Batch) + Sync,
 ) -> Batch {
     let next = AtomicU64::new(0);
     let batch = Mutex::new(Batch::default());
@@ -54,7 +54,7 @@ pub fn run_all(
             }
             let seed = start.wrapping_add(place);
             let one = run_one(seed, choice);
-            progress();
+            progress(&one);
             let is_last = at_failure == AtFailure::Stop && !one.failures.is_empty();
             if let Ok(mut batch) = batch.lock() {
                 batch.merge(one);

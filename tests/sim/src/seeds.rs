@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -187,7 +188,18 @@ pub fn many((start, seeds): (u64, u64), wishes: &Wishes, keep_going: bool) -> Ex
     bar.enable_steady_tick(Duration::from_millis(200));
     let begin = Instant::now();
     let choice = wishes.choice();
-    let batch = run_all((start, seeds), &choice, at_failure, || bar.inc(1));
+    let ended = AtomicU64::new(0);
+    let batch = run_all((start, seeds), &choice, at_failure, |one| {
+        bar.inc(1);
+        // Hours may pass until the end, and a log has no bar.
+        for (seed, violation) in one.failures.iter().filter(|_| keep_going) {
+            bar.suspend(|| eprintln!("seed {seed} breaks {violation}"));
+        }
+        let ended = ended.fetch_add(1, Ordering::Relaxed) + 1;
+        if bar.is_hidden() && ended.is_multiple_of(SEEDS_A_LINE) {
+            eprintln!("{ended} of {seeds} seeds in {} s", begin.elapsed().as_secs());
+        }
+    });
     bar.finish_and_clear();
     let seconds = begin.elapsed().as_secs_f64();
     let Batch { runs, hash, events, counts, failures } = batch;
@@ -227,3 +239,6 @@ fn tell_kinds(failures: &BTreeMap<u64, Violation>) {
         }
     }
 }
+
+/// How often progress is printed where there is no terminal.
+const SEEDS_A_LINE: u64 = 25_000;

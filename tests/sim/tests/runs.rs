@@ -14,7 +14,7 @@ const WITNESSED_SEEDS: u64 = 40;
 
 #[test]
 fn no_invariant_breaks_and_nothing_rare_is_never_reached() {
-    let batch = run_all((0, SEEDS), &Choice::default(), AtFailure::Stop, || {});
+    let batch = run_all((0, SEEDS), &Choice::default(), AtFailure::Stop, |_| {});
     let failure = batch.failures.first_key_value();
     assert!(failure.is_none(), "{failure:?}: cargo sim --seed {}", failure.map_or(0, |f| *f.0));
     for name in REACHED {
@@ -26,7 +26,7 @@ fn no_invariant_breaks_and_nothing_rare_is_never_reached() {
 fn whoever_has_no_key_changes_nothing() {
     let mut sealed = Choice::default();
     sealed.add(Dimension::Seals);
-    let batch = run_all((0, SEALED_SEEDS), &sealed, AtFailure::Stop, || {});
+    let batch = run_all((0, SEALED_SEEDS), &sealed, AtFailure::Stop, |_| {});
     let failure = batch.failures.first_key_value();
     assert!(failure.is_none(), "{failure:?}: cargo sim --with seals --seed N --trace");
     for name in REACHED_SEALED {
@@ -38,7 +38,7 @@ fn whoever_has_no_key_changes_nothing() {
 fn nothing_ends_early_and_programs_are_upgraded_one_by_one() {
     let mut leveled = Choice::default();
     leveled.add(Dimension::Levels);
-    let batch = run_all((0, LEVELED_SEEDS), &leveled, AtFailure::Stop, || {});
+    let batch = run_all((0, LEVELED_SEEDS), &leveled, AtFailure::Stop, |_| {});
     let failure = batch.failures.first_key_value();
     assert!(failure.is_none(), "{failure:?}: cargo sim --with levels --seed N --trace");
     for name in REACHED_LEVELED {
@@ -50,7 +50,7 @@ fn nothing_ends_early_and_programs_are_upgraded_one_by_one() {
 fn voters_without_a_log_lose_nothing_and_no_single_failure_stops_them() {
     let mut witnessed = Choice::default();
     witnessed.add(Dimension::Witnesses);
-    let batch = run_all((0, WITNESSED_SEEDS), &witnessed, AtFailure::Stop, || {});
+    let batch = run_all((0, WITNESSED_SEEDS), &witnessed, AtFailure::Stop, |_| {});
     let failure = batch.failures.first_key_value();
     assert!(failure.is_none(), "{failure:?}: cargo sim --with witnesses --seed N --trace");
     for name in REACHED_WITNESSED {
@@ -63,7 +63,7 @@ fn small_witnesses_keep_what_whole_nodes_keep_as_witnesses() {
     let mut boards = Choice::default();
     boards.add(Dimension::Witnesses);
     boards.add(Dimension::Boards);
-    let batch = run_all((0, WITNESSED_SEEDS), &boards, AtFailure::Stop, || {});
+    let batch = run_all((0, WITNESSED_SEEDS), &boards, AtFailure::Stop, |_| {});
     let failure = batch.failures.first_key_value();
     assert!(failure.is_none(), "{failure:?}: cargo sim --with witnesses,boards --seed N --trace");
     for name in REACHED_BY_BOARDS {
