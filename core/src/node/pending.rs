@@ -1,11 +1,10 @@
 //! Requests that wait for an answer, in a table of fixed size. What a command costs does not depend on how many
 //! others wait.
 
-use heapless::{Deque, Vec};
+use heapless::Deque;
 
 use super::apply::Effect;
-use super::kept::{Kept, keep};
-use super::{Platform, ResponseOf};
+use super::{Platform, ResponseOf, Table};
 use crate::admin::Change;
 use crate::machine::StateMachine;
 use crate::message::{AdminAnswer, Refusal};
@@ -16,7 +15,7 @@ type QueryOf<P> = <<P as Platform>::Machine as StateMachine>::Query;
 
 /// The requests of this node that are not answered yet: at most one of each client.
 pub(super) struct PendingTable<P: Platform, const CAPACITY: usize> {
-    places: Vec<Place<P>, CAPACITY>,
+    places: Table<Place<P>, CAPACITY>,
     /// The places of the clients whose ids leave the same remainder are linked: here are the first ones.
     chains: [Option<u16>; CAPACITY],
     /// The first place that has become free; others are linked to it.
@@ -71,7 +70,7 @@ pub(super) enum Work<P: Platform> {
     Query(ReadId, QueryOf<P>),
     /// The query can be answered from the state as it is.
     Ready(QueryOf<P>),
-    Applied(EntryId, Kept<ResponseOf<P>>),
+    Applied(EntryId, ResponseOf<P>),
     Opened(SessionId),
     Status {
         /// Whether what later versions say is to be added.
@@ -109,11 +108,11 @@ impl Tally {
 }
 
 impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         const { assert!(CAPACITY > 0, "a node needs room for a request") };
         const { assert!(CAPACITY < 1 << 16, "a place has a number of 16 bits") };
         Self {
-            places: Vec::new(),
+            places: Table::new(),
             chains: [None; CAPACITY],
             free: None,
             answered: Deque::new(),
@@ -337,10 +336,10 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
             // Another one is in its place.
             (Work::Entry(entry, _), _) if *entry != applied => Some(Work::Unknown),
             (Work::Entry(..), Effect::Done(response)) => {
-                Some(Work::Applied(applied, keep(response.clone())))
+                Some(Work::Applied(applied, response.clone()))
             }
             (Work::Entry(..), Effect::Before(first, response)) => {
-                Some(Work::Applied(*first, keep(response.clone())))
+                Some(Work::Applied(*first, response.clone()))
             }
             (Work::Entry(..), Effect::Opened(session, _)) => Some(Work::Opened(*session)),
             (Work::Entry(..), Effect::Expired) => Some(Work::Expired),

@@ -3,7 +3,7 @@
 use serde::{Serialize, Serializer};
 
 use super::pending::{Asker, Pending, Work};
-use super::{Destination, Node, Platform, ResponseOf};
+use super::{Destination, Node, Platform};
 use crate::configuration::MembersBuffer;
 use crate::encode::encoded_length;
 use crate::machine::StateMachine;
@@ -66,7 +66,6 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let answer = match work {
             Work::Applied(entry, response) => {
                 let place = [entry.term.0, entry.index.0];
-                let response: &ResponseOf<P> = response;
                 return self.write_payload(asker, APPLIED, &place, response, buffer);
             }
             Work::Ready(query) => {

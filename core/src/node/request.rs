@@ -1,7 +1,6 @@
 //! Takes clients' requests.
 
 use super::command::{Content, SESSION_BYTES_MAX};
-use super::kept::keep;
 use super::pending::{Asker, Work};
 use super::{Node, Platform};
 use crate::encode::read_whole;
@@ -100,7 +99,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             _ if is_other_world => return Work::NotLeader(None),
             Some(Some((entry, response))) => {
                 count(&mut self.raft.counters_mut().duplicates);
-                return Work::Applied(entry, keep(response));
+                return Work::Applied(entry, response);
             }
             // Whether the session is open is decided where the command stands in the log.
             Some(None) | None => {}

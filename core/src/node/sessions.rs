@@ -3,12 +3,11 @@
 //! The table is part of the replicated state: everything here is decided by the log alone, so it is
 //! the same on every node, and it is in the snapshot.
 
-use heapless::Vec;
 use postcard::de_flavors::Flavor as Take;
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::Table;
 use super::apply::TooFewSessions;
-use super::kept::{Kept, keep};
 use crate::encode::encode_into;
 use crate::machine::{BadSnapshot, Full, Sink, Source};
 use crate::types::{ClientId, EntryId, Index, SessionId};
@@ -16,7 +15,7 @@ use crate::types::{ClientId, EntryId, Index, SessionId};
 /// The open sessions, by ascending id, which is the index of the entry that opened each.
 #[derive(Clone, Debug)]
 pub(super) struct Sessions<R, const CAPACITY: usize> {
-    open: Vec<Session<R>, CAPACITY>,
+    open: Table<Session<R>, CAPACITY>,
     /// How many there are to be at most when this node leads; within the capacity.
     most: usize,
 }
@@ -36,13 +35,7 @@ pub(super) struct Session<R> {
 struct Last<R> {
     sequence: u64,
     entry: EntryId,
-    response: Kept<R>,
-}
-
-impl<R: Clone> Last<R> {
-    fn response(&self) -> R {
-        R::clone(&self.response)
-    }
+    response: R,
 }
 
 /// What a session says to a command.
@@ -58,9 +51,9 @@ pub(super) enum Fate<'s, R> {
 }
 
 impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         const { assert!(CAPACITY > 0, "a node needs room for a session") };
-        Self { open: Vec::new(), most: CAPACITY }
+        Self { open: Table::new(), most: CAPACITY }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -134,7 +127,9 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         let Some(session) = self.find_mut(id) else { return Fate::Unknown };
         session.used = at;
         match &session.last {
-            Some(last) if last.sequence == sequence => Fate::Before(last.entry, last.response()),
+            Some(last) if last.sequence == sequence => {
+                Fate::Before(last.entry, last.response.clone())
+            }
             Some(last) if last.sequence > sequence => Fate::Superseded,
             Some(_) | None => Fate::New(session),
         }
@@ -145,7 +140,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
         let last = self.open.get(place)?.last.as_ref();
         let last = last.filter(|last| last.sequence == sequence);
-        Some(last.map(|last| (last.entry, last.response())))
+        Some(last.map(|last| (last.entry, last.response.clone())))
     }
 
     /// Whose session it is, if it is open.
@@ -163,13 +158,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
 impl<R> Session<R> {
     /// Remembers the answer to its latest command.
     pub(super) fn finish(&mut self, sequence: u64, entry: EntryId, response: R) {
-        if let Some(last) = &mut self.last {
-            (last.sequence, last.entry) = (sequence, entry);
-            let place: &mut R = &mut last.response;
-            *place = response;
-        } else {
-            self.last = Some(Last { sequence, entry, response: keep(response) });
-        }
+        self.last = Some(Last { sequence, entry, response });
     }
 }
 
@@ -177,11 +166,8 @@ impl<R: Clone + Serialize + DeserializeOwned, const CAPACITY: usize> Sessions<R,
     /// Writes the count and every session, by ascending id.
     pub(super) fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         give(sink, &u64::try_from(self.open.len()).unwrap_or(u64::MAX))?;
-        for Session { id, client, used, last } in &self.open {
-            let last = last.as_ref().map(|last| {
-                let response: &R = &last.response;
-                (last.sequence, last.entry, response)
-            });
+        for Session { id, client, used, last } in self.open.iter() {
+            let last = last.as_ref().map(|last| (last.sequence, last.entry, &last.response));
             give(sink, &(id, client, used, last))?;
         }
         Ok(())
@@ -208,11 +194,7 @@ impl<R: Clone + Serialize + DeserializeOwned, const CAPACITY: usize> Sessions<R,
             if self.open.last().is_some_and(|before| before.id >= id) {
                 return Err(BadSnapshot);
             }
-            let last = last.map(|(sequence, entry, response)| Last {
-                sequence,
-                entry,
-                response: keep(response),
-            });
+            let last = last.map(|(sequence, entry, response)| Last { sequence, entry, response });
             let _room = self.open.push(Session { id, client, used, last });
         }
         Ok(())

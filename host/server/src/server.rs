@@ -275,7 +275,7 @@ impl<M: ThreadMachine> Server<M> {
     pub fn start(self) -> io::Result<Handle<M>> {
         let (tell, told) = sync_channel(1);
         let name = self.id.or(self.roster.as_ref().map(|roster| roster.id)).unwrap_or_default();
-        // The node is built on the stack, with room for the responses of all sessions.
+        // The node is built on the stack, with its state machine in it.
         let stack = STACK_BYTES + 4 * size_of::<HostNode<M>>();
         let thread = thread::Builder::new().name(format!("member {name}")).stack_size(stack);
         thread.spawn(move || {

@@ -3,6 +3,7 @@
 
 use std::array;
 use std::net::UdpSocket;
+use std::thread;
 use std::time::Duration;
 
 use coracle_bench::allocations::count;
@@ -33,6 +34,13 @@ pub fn member(ports: [u16; 3], place: usize) -> Steps<Store> {
     let others: Vec<u16> = ports.iter().copied().filter(|other| *other != ports[place]).collect();
     let roster = Roster::of_ports(ports[place], &others);
     Server::new(store()).roster(roster).heartbeat(Duration::from_millis(20)).open().unwrap()
+}
+
+#[test]
+fn a_member_opens_on_half_of_the_stack_that_threads_have() {
+    let small = thread::Builder::new().stack_size(1 << 20);
+    let opened = small.spawn(|| member(ports(), 0).poll().unwrap());
+    assert_eq!(opened.unwrap().join().unwrap(), None);
 }
 
 #[test]

@@ -1,0 +1,50 @@
+//! A list of fixed capacity on the heap. With thousands of sessions inside it, a node would overflow
+//! the stack of the thread that builds it.
+
+use alloc::vec::Vec;
+use core::ops::{Deref, DerefMut};
+
+/// Takes the place of a `heapless::Vec`. It allocates once, when it is made.
+#[derive(Clone, Debug)]
+pub(super) struct Table<T, const CAPACITY: usize>(Vec<T>);
+
+impl<T, const CAPACITY: usize> Table<T, CAPACITY> {
+    pub(super) fn new() -> Self {
+        Self(Vec::with_capacity(CAPACITY))
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.0.len() >= CAPACITY
+    }
+
+    /// Gives the item back if there is no room for it.
+    pub(super) fn push(&mut self, item: T) -> Result<(), T> {
+        if self.is_full() {
+            return Err(item);
+        }
+        self.0.push(item);
+        Ok(())
+    }
+
+    pub(super) fn pop(&mut self) -> Option<T> {
+        self.0.pop()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+}
+
+impl<T, const CAPACITY: usize> Deref for Table<T, CAPACITY> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        &self.0
+    }
+}
+
+impl<T, const CAPACITY: usize> DerefMut for Table<T, CAPACITY> {
+    fn deref_mut(&mut self) -> &mut [T] {
+        &mut self.0
+    }
+}
