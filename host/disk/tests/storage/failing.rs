@@ -9,7 +9,7 @@ use coracle_disk::{Disk, DiskError};
 
 use crate::fake::Fake;
 use crate::script::{Player, open, script};
-use crate::slow::{Fault, Slow, begin, entries, name_of, picture, wait_for};
+use crate::slow::{Fault, Slow, begin, entries, is_soon, name_of, picture, wait_for};
 
 /// Something is confirmed, and how long the log is: a mark behind it waits to be made durable.
 fn written() -> (Slow, Disk<Slow>, Receipt, EntryId) {
@@ -22,6 +22,13 @@ fn written() -> (Slow, Disk<Slow>, Receipt, EntryId) {
 /// Nothing is confirmed, and nothing more is taken, however much time has passed.
 #[track_caller]
 fn has_stopped(disk: &mut Disk<Slow>, receipt: Receipt, last: EntryId) {
+    assert!(is_soon(|| match disk.take_news() {
+        Ok(news) => {
+            assert_eq!(news.durable, None);
+            false
+        }
+        Err(_) => true,
+    }));
     thread::sleep(Duration::from_millis(100));
     let news = disk.take_news();
     assert!(news.is_err(), "{news:?}");

@@ -69,6 +69,11 @@ impl Fake {
         self.0.lock().unwrap()
     }
 
+    /// Whether all that was written is durable.
+    pub fn is_synced(&self) -> bool {
+        self.world().contents.iter().all(|contents| contents.pending.is_empty())
+    }
+
     /// How many steps were taken.
     pub fn steps(&self) -> u64 {
         self.world().steps

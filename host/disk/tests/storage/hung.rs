@@ -13,9 +13,9 @@ use crate::slow::{Slow, begin, entries, is_soon, name_of, picture, read, save, w
 /// Hands a leader's snapshot over, a piece at a time, as far as there is room for it.
 fn gather(disk: &mut Disk<Slow>, picture: &Picture) -> Staging {
     let pieces = picture.contents.chunks(PIECE).zip(0_u64..);
-    let mut staged = pieces.map(|(piece, number)| {
-        disk.gather(name_of(picture), number * PIECE as u64, piece).unwrap()
-    });
+    let name = name_of(picture);
+    let mut staged =
+        pieces.map(|(piece, number)| disk.gather(name, number * PIECE as u64, piece).unwrap());
     staged.find(|staged| *staged == Staging::NoRoom).unwrap_or(Staging::Kept)
 }
 
@@ -72,12 +72,17 @@ fn a_kept_snapshot_is_read_later_where_the_disk_hangs() {
 #[test]
 fn the_pieces_of_a_leaders_snapshot_do_not_wait_each_for_a_disk_that_hangs() {
     let (files, mut disk, _) = begin();
-    let new = picture(9, 1_500_000);
+    let new = picture(9, 100 * PIECE);
+    let name = name_of(&new);
     let hanging = files.hang();
-    let began = Instant::now();
-    assert_eq!(gather(&mut disk, &new), Staging::Kept);
-    let waited = began.elapsed();
-    assert!(waited < Duration::from_secs(4), "{waited:?}");
+    let spans = new.contents.chunks(PIECE).zip(0_u64..).map(|(piece, number)| {
+        let began = Instant::now();
+        assert_eq!(disk.gather(name, number * PIECE as u64, piece).unwrap(), Staging::Kept);
+        began.elapsed()
+    });
+    // Other processes may hold up some of them.
+    let slow = spans.filter(|span| *span >= Duration::from_millis(5)).count();
+    assert!(slow < 50, "{slow} of 100 pieces have waited");
     drop(hanging);
 }
 

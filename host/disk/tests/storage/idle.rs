@@ -1,7 +1,7 @@
 //! What the thread that writes does when nobody asks anything of it: very little, and no less.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coracle::{
     EntryId, HardState, Incarnation, Index, Persisted, SaveOutcome, Storage, Term, Write,
@@ -50,6 +50,7 @@ fn a_disk_without_anything_to_do_wakes_no_processor() {
     let write = Write { hard: Some(hard), first: Index(1), runs: [&[2, 0, 1, 0], &[]], last };
     assert_eq!(disk.persist(&write, receipt).unwrap(), Persisted::Submitted);
     wait_for(&mut disk, |news| news.durable.is_some());
+    assert!(is_soon(|| thread.lock().unwrap().exists()));
     let wakes = || {
         let status = std::fs::read_to_string(&*thread.lock().unwrap()).unwrap();
         let count = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
@@ -79,10 +80,11 @@ fn a_full_disk_is_tried_now_and_then_and_the_node_has_room_again_when_somebody_m
             wait_for(&mut disk, |news| news.durable.is_some());
         }
     }
-    let before = files.files.steps();
+    let (began, before) = (Instant::now(), files.files.steps());
     thread::sleep(Duration::from_millis(500));
-    let tried = files.files.steps() - before;
-    assert!((1..100).contains(&tried), "{tried} calls");
+    assert!(is_soon(|| files.files.steps() > before), "it is never tried");
+    let (tried, span) = (files.files.steps() - before, began.elapsed());
+    assert!(u128::from(tried) < span.as_millis() / 5, "{tried} calls in {span:?}");
     files.files.limit(None);
     assert!(is_soon(|| disk.room() > 2000));
 }

@@ -11,7 +11,7 @@ use coracle::{
 use coracle_disk::{Disk, Later, News};
 
 use crate::script::{Picture, open, summary, with_snapshot};
-use crate::slow::{Slow, begin, entries, name_of, picture, read, save, wait_for};
+use crate::slow::{Slow, begin, entries, is_soon, name_of, picture, read, save, wait_for};
 
 #[test]
 fn a_snapshot_is_kept_when_it_is_durable_and_the_one_before_is_read_until_then() {
@@ -120,7 +120,7 @@ fn what_finds_room_while_a_snapshot_is_put_in_place_finds_it_behind_that() {
     let count = disk.room() / 104;
     entries(&mut disk, receipt, 2, count);
     wait_for(&mut disk, |news| news.durable.is_some());
-    std::thread::sleep(Duration::from_millis(300));
+    assert!(is_soon(|| files.files.is_synced()));
     let new = picture(99, 1000);
     disk.stage(name_of(&new), 0, &new.contents).unwrap();
     let before = disk.room();

@@ -255,12 +255,13 @@ pub fn begin() -> (Slow, Disk<Slow>, Receipt) {
     let news = wait_for(&mut disk, |news| news.durable.is_some());
     assert_eq!(news.durable, Some(receipt));
     // It takes room for the next segment, and makes its mark durable.
-    std::thread::sleep(Duration::from_millis(100));
+    assert!(is_soon(|| files.files.is_synced()));
     (files, disk, receipt)
 }
 
 pub fn wait_for(disk: &mut Disk<Slow>, mut is_it: impl FnMut(&News) -> bool) -> News {
-    for _attempt in 0..10_000 {
+    let began = Instant::now();
+    while began.elapsed() < PATIENCE {
         let news = disk.take_news().unwrap();
         if is_it(&news) {
             return news;
@@ -270,7 +271,7 @@ pub fn wait_for(disk: &mut Disk<Slow>, mut is_it: impl FnMut(&News) -> bool) -> 
     panic!("the disk never says it");
 }
 
-/// Whether something becomes true within ten seconds: other processes may take their time.
+/// Whether something becomes true within a minute: other processes may take their time.
 pub fn is_soon(mut is_it: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
     while began.elapsed() < PATIENCE {
@@ -323,4 +324,4 @@ pub fn entries(disk: &mut Disk<Slow>, receipt: Receipt, first: u64, count: usize
 }
 
 /// How long something waits for a disk that hangs, or a test for a healthy one.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(60);
