@@ -418,9 +418,11 @@ fn measure(Shown { command, printed }: &Shown, smaller: &[(&str, &str)]) {
         assert!(command.contains(all), "{command} has no {all}");
         command.replace(all, few)
     });
-    let measured = run(&arguments(&command));
-    assert_eq!(measured.code, Some(0), "{measured:?}");
-    let lines: Vec<String> = measured.output.lines().map(shape).collect();
+    let mut bench = Process::start(&arguments(&command));
+    // Some need ten seconds of a processor, and share it with other tests.
+    let has_ended = (0..5).any(|_| eventually(|| !bench.is_running()));
+    assert!(has_ended && bench.status().success(), "{command}: {}", bench.errors());
+    let lines: Vec<String> = bench.rest().lines().map(shape).collect();
     let expected: Vec<String> = printed.iter().map(|line| shape(line)).collect();
     assert_eq!(lines, expected, "{command}");
 }
