@@ -283,11 +283,18 @@ mod snapshot;
 mod sort;
 mod status;
 mod storage;
+#[cfg(feature = "alloc")]
+mod table;
 mod types;
 mod varint;
 pub mod wire;
 mod witness;
 mod words;
+
+#[cfg(not(feature = "alloc"))]
+use heapless::Vec as Table;
+#[cfg(feature = "alloc")]
+use table::Table;
 
 #[allow(deprecated, reason = "users of an earlier version have it")]
 pub use admin::FoundError;

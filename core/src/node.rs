@@ -16,14 +16,10 @@ mod sessions;
 mod snapshot;
 mod state;
 mod survivor;
-#[cfg(feature = "alloc")]
-mod table;
 
 pub use caller::Caller;
 pub use image::RetireError;
 
-#[cfg(not(feature = "alloc"))]
-use heapless::Vec as Table;
 use rand_core::Rng;
 
 use crate::configuration::Address;
@@ -40,8 +36,6 @@ use crate::types::{EntryId, Epoch, NodeId, Ticks};
 use pending::PendingTable;
 use sessions::Sessions;
 use survivor::Founder;
-#[cfg(feature = "alloc")]
-use table::Table;
 
 /// The types of a node's parts. An embedder names them once:
 ///

@@ -4,7 +4,8 @@
 use heapless::Deque;
 
 use super::apply::Effect;
-use super::{Platform, ResponseOf, Table};
+use super::{Platform, ResponseOf};
+use crate::Table;
 use crate::admin::Change;
 use crate::machine::StateMachine;
 use crate::message::{AdminAnswer, Refusal};

@@ -6,8 +6,8 @@
 use postcard::de_flavors::Flavor as Take;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::Table;
 use super::apply::TooFewSessions;
+use crate::Table;
 use crate::encode::encode_into;
 use crate::machine::{BadSnapshot, Full, Sink, Source};
 use crate::types::{ClientId, EntryId, Index, SessionId};

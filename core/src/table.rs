@@ -1,24 +1,24 @@
-//! A list of fixed capacity on the heap. With thousands of sessions inside it, a node would overflow
-//! the stack of the thread that builds it.
+//! A list of fixed capacity on the heap. With room for thousands of clients inside it, a node or an
+//! envelope would overflow the stack of the thread that builds it.
 
 use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
 /// Takes the place of a `heapless::Vec`. It allocates once, when it is made.
 #[derive(Clone, Debug)]
-pub(super) struct Table<T, const CAPACITY: usize>(Vec<T>);
+pub(crate) struct Table<T, const CAPACITY: usize>(Vec<T>);
 
 impl<T, const CAPACITY: usize> Table<T, CAPACITY> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Vec::with_capacity(CAPACITY))
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.0.len() >= CAPACITY
     }
 
     /// Gives the item back if there is no room for it.
-    pub(super) fn push(&mut self, item: T) -> Result<(), T> {
+    pub(crate) fn push(&mut self, item: T) -> Result<(), T> {
         if self.is_full() {
             return Err(item);
         }
@@ -26,11 +26,11 @@ impl<T, const CAPACITY: usize> Table<T, CAPACITY> {
         Ok(())
     }
 
-    pub(super) fn pop(&mut self) -> Option<T> {
+    pub(crate) fn pop(&mut self) -> Option<T> {
         self.0.pop()
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 }
