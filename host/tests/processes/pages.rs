@@ -45,7 +45,7 @@ const PAGES: [&str; 25] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 33] = [
+const LONG: [(&str, &str); 35] = [
     ("cargo build --release", "sim"),
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
@@ -75,6 +75,8 @@ const LONG: [(&str, &str); 33] = [
     ("tests/run footprint", "footprint"),
     ("tests/run mixed", "mixed"),
     ("tests/run release", "planted"),
+    ("tests/run seeds", "seeds"),
+    ("tests/run soak", "soak"),
     ("tests/udp/durable-figures --write", BY_HAND),
     ("tests/udp/figures --write", BY_HAND),
     ("tests/udp/slow-links --write", BY_HAND),
