@@ -41,11 +41,11 @@ pub use script::run as run_script;
 #[cfg(feature = "http")]
 use stage::Stage;
 
-/// Starts a cluster, and says how to reach it. Its nodes end with it.
+/// Starts a cluster, says how to reach it, and returns it with its leader. Its nodes end with it.
 ///
 /// # Errors
 /// When the nodes do not start, or nothing can be written.
-pub fn start(arguments: &ClusterArguments) -> io::Result<Cluster> {
+pub fn start(arguments: &ClusterArguments) -> io::Result<(Cluster, NodeId)> {
     let mut cluster = Cluster::launch(arguments)?;
     let members = cluster.nodes.members().iter();
     let addresses: Vec<SocketAddr> = members.map(|node| node.address).collect();
@@ -61,8 +61,7 @@ pub fn start(arguments: &ClusterArguments) -> io::Result<Cluster> {
     let key = key::file().map(|file| format!("--key-file {} ", quoted(file)));
     let key = key.unwrap_or_default();
     print(&format_args!("from another terminal: {program} client --servers {servers} {key}get"))?;
-    print(&format_args!("ready: node {leader} leads; help lists the commands"))?;
-    Ok(cluster)
+    Ok((cluster, leader))
 }
 
 /// Nodes, the network between them, and a client of theirs.

@@ -76,7 +76,7 @@ fn run(action: Action) -> ExitCode {
                 return cluster::run_script(arguments, &script);
             }
             let cluster = cluster::start(&arguments);
-            end(cluster.and_then(|cluster| Prompt::new(cluster).serve()))
+            end(cluster.and_then(|(cluster, leader)| Prompt::new(cluster).serve(leader)))
         }
         Action::Bench(arguments) => {
             arguments.check().unwrap_or_else(|why| cli::refuse("bench", why));

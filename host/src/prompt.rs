@@ -6,7 +6,7 @@ mod request;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use coracle::EntryId;
+use coracle::{EntryId, NodeId};
 use coracle_machines::store::{Answer, Query, Response};
 use coracle_server::Failure;
 
@@ -52,14 +52,14 @@ impl Prompt {
         Self { desk, children }
     }
 
-    /// Answers lines, in order, until `quit` or the end of input.
+    /// Says that it is ready and which node leads. Then answers lines, in order, until `quit` or the end of input.
     ///
     /// Answers go to standard output, and whatever was not done to standard error.
     ///
     /// # Errors
     /// When lines cannot be read, or answers not be written.
-    pub fn serve(self) -> io::Result<()> {
-        let result = self.serve_terminal();
+    pub fn serve(self, leader: NodeId) -> io::Result<()> {
+        let result = self.serve_terminal(leader);
         #[cfg(feature = "http")]
         crate::http::end();
         // A browser's command may still be under way, and does not hold up the end.
@@ -68,7 +68,9 @@ impl Prompt {
         result
     }
 
-    fn serve_terminal(&self) -> io::Result<()> {
+    fn serve_terminal(&self, leader: NodeId) -> io::Result<()> {
+        // Not sooner: until there is a prompt, lines from browsers are refused.
+        print(&format_args!("ready: node {leader} leads; help lists the commands"))?;
         // A pipe is waited for, and browsers are answered meanwhile.
         let ids = lock(&self.desk).cluster.ids();
         let mut source = Source::open(&ids)?;
