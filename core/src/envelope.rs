@@ -38,7 +38,8 @@ pub use keys::{Key, KeyError, MAX_KEYS};
 /// since the protocol sends it again.
 ///
 /// `A` is the address of a client, or of a server where this process is a client. `MEMBERS` is the number
-/// of other members or of servers that there is room for, and `CLIENTS` that of clients.
+/// of other members or of servers that there is room for, and `CLIENTS` that of clients. With the feature
+/// `alloc` the table of clients is on the heap, allocated once.
 ///
 /// Never make two with one salt. A copy of a running machine has the same salt: stop the process before
 /// it is copied, and start it afterwards.

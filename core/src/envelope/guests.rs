@@ -9,6 +9,7 @@ use heapless::Vec;
 
 use super::frame::Salt;
 use super::process::Process;
+use crate::Table;
 
 /// A client, and where it was heard last. None if somebody has spoken from there without sealing since: what
 /// was heard from it must be remembered all the same, or it would be taken twice.
@@ -20,15 +21,16 @@ pub(super) struct Guest<A> {
 
 #[derive(Debug)]
 pub(super) struct Guests<A, const N: usize> {
-    places: [Option<Guest<A>>; N],
+    /// Only those that were ever taken.
+    places: Table<Option<Guest<A>>, N>,
     /// The taken places, ordered by salt, and by address.
     by_salt: Vec<u16, N>,
     by_address: Vec<u16, N>,
 }
 
 impl<A: Copy + Ord, const N: usize> Guests<A, N> {
-    pub(super) const fn new() -> Self {
-        Self { places: [const { None }; N], by_salt: Vec::new(), by_address: Vec::new() }
+    pub(super) fn new() -> Self {
+        Self { places: Table::new(), by_salt: Vec::new(), by_address: Vec::new() }
     }
 
     /// The place of the one whose salt begins like this.
@@ -62,7 +64,10 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
 
     /// Takes a client in. Says whether there was room.
     pub(super) fn insert(&mut self, guest: Guest<A>) -> bool {
-        let Some(free) = self.places.iter().position(Option::is_none) else { return false };
+        let free = self.places.iter().position(Option::is_none).unwrap_or(self.places.len());
+        if free == self.places.len() && self.places.push(None).is_err() {
+            return false;
+        }
         let (Some(place), Ok(at)) = (self.places.get_mut(free), u16::try_from(free)) else {
             return false;
         };
@@ -96,7 +101,7 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
 
     /// Forgets all that do not stay.
     pub(super) fn retain(&mut self, stays: impl Fn(&Guest<A>) -> bool) {
-        for place in &mut self.places {
+        for place in self.places.iter_mut() {
             *place = place.take().filter(|guest| stays(guest));
         }
         let places = &self.places;

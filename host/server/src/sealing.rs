@@ -10,7 +10,7 @@ use coracle::{
 use log::warn;
 
 use crate::keyring::Keyring;
-use crate::limits::MAX_NODES;
+use crate::limits::{MAX_NODES, MAX_SESSIONS};
 use crate::socket::Endpoint;
 
 /// The envelope of one process, and what waits for processes that it has not met.
@@ -167,6 +167,6 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
 }
 
 /// How many clients a member may have met within the last ten seconds.
-const CLIENTS: usize = 2048;
+const CLIENTS: usize = MAX_SESSIONS as usize;
 /// Clients do not know the heartbeat of the cluster, and take it to be this.
 const SHORTEST_BEAT: Ticks = Ticks(50_000);

@@ -6,6 +6,7 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::Duration;
 
+use coracle::Key;
 use coracle_bench::allocations::count;
 use coracle_machines::{LIMIT_BYTES, Machine, Number, Slot};
 
@@ -13,6 +14,7 @@ use super::Steps;
 use super::calls::{Clients, cluster};
 use crate::address::loopback;
 use crate::event_loop::bind;
+use crate::keyring::Keyring;
 use crate::roster::Roster;
 use crate::server::Server;
 
@@ -31,16 +33,23 @@ pub fn ports() -> [u16; 3] {
 
 /// One of three members on these ports, with its loop.
 pub fn member(ports: [u16; 3], place: usize) -> Steps<Store> {
+    server(ports, place).open().unwrap()
+}
+
+fn server(ports: [u16; 3], place: usize) -> Server<Store> {
     let others: Vec<u16> = ports.iter().copied().filter(|other| *other != ports[place]).collect();
     let roster = Roster::of_ports(ports[place], &others);
-    Server::new(store()).roster(roster).heartbeat(Duration::from_millis(20)).open().unwrap()
+    Server::new(store()).roster(roster).heartbeat(Duration::from_millis(20))
 }
 
 #[test]
 fn a_member_opens_on_half_of_the_stack_that_threads_have() {
-    let small = thread::Builder::new().stack_size(1 << 20);
-    let opened = small.spawn(|| member(ports(), 0).poll().unwrap());
-    assert_eq!(opened.unwrap().join().unwrap(), None);
+    let sealed = server(ports(), 0).keys(Keyring::new(&[Key::Member([7; 32])]));
+    for server in [server(ports(), 0), sealed] {
+        let small = thread::Builder::new().stack_size(1 << 20);
+        let opened = small.spawn(|| server.open().unwrap().poll().unwrap());
+        assert_eq!(opened.unwrap().join().unwrap(), None);
+    }
 }
 
 #[test]
