@@ -9,6 +9,7 @@ use crate::machine::StateMachine;
 use crate::message::Refusal;
 use crate::raft::{LevelMessage, PeerSet, ProposeError, is_level_message};
 use crate::status::{RoleName, Upgrade};
+use crate::storage::Storage;
 use crate::types::{EntryId, Term, Ticks};
 use crate::varint;
 use crate::wire::writer::Writer;
@@ -146,6 +147,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let (proposed, retry_at) = match self.unsure_of(level) {
             None => {
                 let write = |space: &mut [u8]| stamped(now, space, &mut |_| Some(0));
+                self.raft.set_room(self.storage.room());
                 // What the level is wanted for follows at once.
                 (self.raft.propose_at_level(level, write).ok(), Ticks(0))
             }
@@ -183,6 +185,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
         let level = era.moment.level;
         self.machine.next_errand().filter(|at| *at <= now)?;
+        // A node that is alone may have had no datagram since its storage was full.
+        self.raft.set_room(self.storage.room());
         let command = self.machine.errand(now)?;
         let write = |space: &mut [u8]| stamped(now, space, &mut |rest| write_plain(&command, rest));
         let proposed = self.raft.propose_at_level(level, write).ok();
