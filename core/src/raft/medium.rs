@@ -67,7 +67,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             || is_held_up && saving == self.medium.saving;
         (self.medium.durable, self.medium.saving) = (durable, saving);
         if !is_stuck && !self.is_medium_full() {
-            self.medium.ailing_since = Ticks::NEVER;
+            // Pauses grow only while leadership goes round among media that are all full.
+            (self.medium.ailing_since, self.medium.pause) =
+                (Ticks::NEVER, self.medium.pause.min(PAUSE));
             return;
         }
         let patience = self.options.timing.election_max.times(PATIENCE);

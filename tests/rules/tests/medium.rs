@@ -71,6 +71,18 @@ fn a_leader_whose_medium_was_well_for_long_asks_as_if_for_the_first_time() {
     }
 }
 
+/// So not all media are full, and leadership does not go round for ever.
+#[test]
+fn a_leader_whose_medium_had_room_meanwhile_pauses_no_longer_than_at_first() {
+    let mut bench = Bench::leader(&[1]);
+    let mut beat = 0;
+    let told = orders(&mut bench, 24 * PATIENCE, |bench| {
+        bench.raft.set_room(if beat == 14 * PATIENCE { usize::MAX } else { 0 });
+        beat += 1;
+    });
+    assert_eq!(pauses(&told), [4, 8, 4], "{told:?}");
+}
+
 #[test]
 fn a_leader_whose_medium_is_slow_but_writes_stays() {
     let mut bench = Bench::leader(&[1]);
