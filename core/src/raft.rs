@@ -184,6 +184,8 @@ pub struct Raft<M, R, S, const N: usize> {
     knows_all: bool,
     /// Whether this process has been a member then.
     has_taken_part: bool,
+    /// Whether a leader has asked it back, and no configuration has named it since.
+    is_asked_back: bool,
     /// Whether it goes on in a life that another process has begun.
     is_restarted: bool,
     /// Whether a leader takes in nodes that it was started with and its configuration does not name.
@@ -318,6 +320,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             stated: NOT_STATED,
             knows_all: false,
             has_taken_part: false,
+            is_asked_back: false,
             is_restarted: false,
             takes_back: false,
             is_witness: false,

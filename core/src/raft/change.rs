@@ -118,7 +118,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let mut ours = named.filter(|member| member.id == self.options.id);
         // Of two incarnations the other may be about to take our place, or we its.
         let is_the_one = ours.next() == Some(self.member()) && ours.next().is_none();
-        self.has_taken_part |= is_of_now && self.knows_all && is_settled && is_the_one;
+        let is_current = is_of_now && !self.is_asked_back && self.knows_all && is_settled;
+        self.has_taken_part |= is_current && is_the_one;
     }
 
     fn apply_change(
@@ -259,8 +260,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// What a leader does about its configuration from time to time, and when something was
-    /// committed: it leaves a joint one, promotes recruits that have caught up, and resigns when it has
-    /// no vote any more.
+    /// committed: it leaves a joint one, promotes recruits that have caught up, drops those that are
+    /// displaced, and resigns when it has no vote any more.
     pub(super) fn tend_configuration(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         if self.configuration.index > self.commit || self.commit < leader.first {
@@ -279,13 +280,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !self.quorums.new.has_us || self.never_leads && self.best_successor().is_some() {
             return self.resign();
         }
-        let recruit = self
-            .configuration
-            .members
-            .iter()
-            .find(|member| member.part == Part::Recruit && self.is_close(member.member));
-        if let Some(id) = recruit.map(|member| member.member.id) {
+        let recruits = || self.configuration.members.iter().filter(|it| it.part == Part::Recruit);
+        if let Some(id) = recruits().find(|it| self.is_close(it.member)).map(|it| it.member.id) {
             let _entry = self.change(&[Change::Promote(id)]);
+        } else if let Some(gone) = recruits().find(|it| self.is_displaced(it)).map(|it| it.member) {
+            let mut members = self.configuration.members.clone();
+            members.retain(|it| it.member != gone);
+            let _entry = self.append_configuration(&members);
         }
     }
 }

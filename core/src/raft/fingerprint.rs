@@ -50,7 +50,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         hash.add(self.surveyed.0);
         hash.add(self.stated.0);
         hash.add(self.knows_all.into());
-        hash.add(self.has_taken_part.into());
+        hash.add(u64::from(self.has_taken_part) | u64::from(self.is_asked_back) << 1);
         hash.add(self.base_configuration.index.0);
         hash.add(self.snapshot.map_or(0, |name| name.last.index.0));
         let saving = self

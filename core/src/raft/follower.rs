@@ -42,9 +42,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
         }
         let had = self.verified();
-        // After a restart a single one may be very late, and of a time when we were a member still.
+        // After a restart some may be very late, and of a time when we were a member still. Those do not come in a row.
         let is_of_now = !self.is_restarted
-            || matches!(&self.role, Role::Follower(it) if (1..number).contains(&it.newest));
+            || matches!(&self.role, Role::Follower(it) if it.newest > 0 && it.newest + 1 == number);
         let Some(verified) = self.extend(number, append) else {
             return count(&mut self.counters.impossible);
         };

@@ -231,6 +231,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             count(&mut self.counters.other_ids);
         }
         self.doubt(peer, introduction.from);
+        // Only a leader names the incarnation that it asks, and takes it in if it answers. On the way to that
+        // entry this process passes the one that took it out, whatever late appends have made it believe.
+        if introduction.to.has_incarnation() {
+            (self.has_taken_part, self.is_asked_back) = (false, true);
+        }
         if same_ids && self.question(peer, introduction.from) {
             return;
         }

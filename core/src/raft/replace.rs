@@ -20,7 +20,7 @@ use super::link::{Link, Owed, PeerSet};
 use super::role::Role;
 use super::{Raft, nonzero};
 use crate::admin::{Change, ChangeError};
-use crate::configuration::Part;
+use crate::configuration::{Member, Part};
 use crate::log::Memory;
 use crate::message::{HelloReply, Standing};
 use crate::seal::Seal;
@@ -87,11 +87,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn on_question_answered(&mut self, from: MemberId, reply: &HelloReply) {
         let Role::Leader(leader) = &mut self.role else { return };
         let is_it = |asked: &Question| asked.member == from && asked.nonce == reply.nonce;
-        let asked = leader.question.filter(|asked| !asked.is_answered() && is_it(asked));
+        let asked = leader.question.take_if(|asked| !asked.is_answered() && is_it(asked));
+        // Under another configuration it is asked again, with its next hello.
         let Some(asked) = asked.filter(|it| it.configuration == self.configuration.index) else {
             return self.count_stale();
         };
-        leader.question = None;
         let may_enter = match reply.standing {
             Standing::Blank | Standing::FirstStart => true,
             Standing::In { epoch, .. } => epoch == self.hard.epoch,
@@ -112,6 +112,23 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             self.put_off(asked);
         }
+    }
+
+    /// Whether the incarnation that a recruit was to replace has come back at its address, so that the recruit
+    /// runs no more. It would take a member's place for ever, and never say which commands it knows.
+    pub(super) fn is_displaced(&self, recruit: &Member) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let there = || {
+            let peers = self.links.iter().zip(&leader.progress);
+            peers.filter(|(link, _)| {
+                link.is_named && link.id == recruit.member.id && link.address == recruit.address
+            })
+        };
+        let Some((_, own)) = there().find(|(link, _)| link.is(recruit.member)) else {
+            return false;
+        };
+        let silence = self.options.timing.election_max.max(self.broadcast).times(2);
+        leader.transfer.is_none() && there().any(|(_, it)| it.heard_at > own.heard_at.plus(silence))
     }
 
     /// Whether this incarnation stores nothing, and would take the place of one that stores its state.

@@ -360,6 +360,8 @@ macro_rules! for_each_rule {
                 a_life_that_is_heard_is_not_replaced,
                 an_answer_from_before_a_change_takes_nobody_in,
                 a_newer_life_takes_the_place_of_one_without_a_vote,
+                a_life_whose_answer_came_behind_a_change_is_asked_again_at_once,
+                a_recruit_is_dropped_when_the_life_that_it_was_to_replace_is_back_at_its_address,
                 a_learner_is_replaced_by_a_learner,
                 whom_the_configuration_does_not_name_is_not_taken_in,
                 a_life_is_asked_again_after_a_while_and_else_told_where_we_stand,
@@ -414,6 +416,8 @@ macro_rules! for_each_rule {
             returning: [
                 an_entry_that_takes_a_member_out_may_be_followed_by_one_that_takes_it_back,
                 a_new_leader_may_not_know_yet_that_a_member_is_back,
+                a_life_takes_part_again_when_two_appends_have_come_in_a_row,
+                a_life_that_a_leader_asks_back_does_not_end_on_its_way_in,
                 a_life_that_another_has_replaced_may_be_taken_back,
             ];
             scripts: [

@@ -7,8 +7,8 @@ use coracle::{
 };
 
 use crate::harness::{
-    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, HEARTBEAT, MEMBERS, ONE, Run, Sent, Small,
-    THREE, append, at, configuration, heartbeat, matched, member, sizes, vote, voters,
+    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FOUR, HEARTBEAT, MEMBERS, ONE, Run, Sent,
+    Small, THREE, append, at, configuration, heartbeat, matched, member, sizes, vote, voters,
 };
 
 /// Replacing: a hello may be old, so the leader asks back, and believes the answer to that alone.
@@ -111,6 +111,42 @@ pub fn a_newer_life_takes_the_place_of_one_without_a_vote() {
     take_in(&mut bench, NEW);
     let both = [(member(THREE).incarnation, Part::Voter), (NEW.incarnation, Part::Recruit)];
     assert_eq!(lives(&bench), sorted(both));
+}
+
+/// Replacing: an answer that a change has voided holds up no further question.
+pub fn a_life_whose_answer_came_behind_a_change_is_asked_again_at_once() {
+    let mut bench = with_three_silent();
+    let question = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked back");
+    let (member, sizes) = (member(FOUR), sizes(DATAGRAM_BYTES));
+    let learner = Change::Add { member, sizes, address: Address::EMPTY, is_voter: false };
+    bench.raft.change(&[learner]).expect("a change");
+    let sent = bench.answers_outside(NEW, blank(question.nonce));
+    bench.accepts(&sent, ONE);
+    assert!(bench.raft.configuration().find(NEW).is_none());
+    take_in(&mut bench, NEW);
+}
+
+/// Replacing: a node had a wrong directory for a moment, and has its own again. At another address both
+/// lives may run.
+pub fn a_recruit_is_dropped_when_the_life_that_it_was_to_replace_is_back_at_its_address() {
+    for (address, is_back, stays) in
+        [(Address::EMPTY, true, false), (Address::EMPTY, false, true), (there(), true, true)]
+    {
+        let mut bench = with_three_silent();
+        let sizes = sizes(DATAGRAM_BYTES);
+        let recruit = Change::Add { member: NEW, sizes, address, is_voter: true };
+        bench.raft.change(&[recruit]).expect("a change");
+        let patience = 2 * ELECTION_MAX.0 / HEARTBEAT.0;
+        for beats in 0..patience + 3 {
+            assert!(beats > patience || lives(&bench).len() == 2, "dropped after {beats}");
+            beat(&mut bench);
+            if is_back {
+                bench.answers(THREE, matched(2, 1, 1));
+            }
+        }
+        assert_eq!(bench.raft.configuration().find(NEW).is_some(), stays);
+        assert!(bench.raft.configuration().find(member(THREE)).is_some());
+    }
 }
 
 /// Replacing: who counted for nothing counts for nothing afterwards.

@@ -2,11 +2,12 @@
 //! up it meets the entry that took it out before the one that took it in, and must not take itself
 //! for removed.
 
+use coracle::message::Message;
 use coracle::{EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part};
 
 use crate::harness::{
-    Bench, DATAGRAM_BYTES, ELECTION_MAX, ONE, Run, THREE, TWO, append, at, configuration, member,
-    sizes, vote,
+    Bench, DATAGRAM_BYTES, ELECTION_MAX, ONE, Run, THREE, TWO, append, at, configuration,
+    heartbeat, member, sizes, vote,
 };
 
 /// What the leader has stated to be committed may take it back: until it has all of that, it does
@@ -38,14 +39,9 @@ pub fn a_new_leader_may_not_know_yet_that_a_member_is_back() {
 /// Replacing: a life that was started again may be taken back where another life of its node is named: its
 /// operator runs this one. Where none is, it was removed, and remembers that whatever terms come.
 pub fn a_life_that_another_has_replaced_may_be_taken_back() {
-    let other = MemberId { id: TWO, incarnation: Incarnation(77) };
-    let voters = [member(ONE), other, member(THREE)];
-    let voters = voters.map(|life| Member::voter(life, sizes(DATAGRAM_BYTES)));
-    let mut replaced = Run::new();
-    replaced.push(1, EntryKind::Configuration, &configuration(&voters));
     let mut bench = Bench::follower(&[1]);
     bench.restart();
-    bench.answers(ONE, append(1, at(1, 1), 2, replaced.bytes()));
+    bench.answers(ONE, append(1, at(1, 1), 2, replaced().bytes()));
     assert_eq!((bench.raft.commit(), bench.raft.is_removed()), (Index(2), false));
     bench.answers(ONE, append(1, at(1, 2), 3, run(&[(1, OUT)]).bytes()));
     assert!(bench.raft.is_removed());
@@ -53,6 +49,49 @@ pub fn a_life_that_another_has_replaced_may_be_taken_back() {
     bench.may_hear(THREE, vote(2, at(1, 3)));
     bench.drive();
     assert!(bench.raft.is_removed(), "that was for good");
+}
+
+/// Replacing: appends that are very late can make a life believe that it is a member still. It ends when
+/// it finds itself replaced, unless a leader is about to take it back, and again once it is back.
+pub fn a_life_that_a_leader_asks_back_does_not_end_on_its_way_in() {
+    for is_asked in [false, true] {
+        let mut bench = Bench::follower(&[1]);
+        bench.restart();
+        (0..2).for_each(|_| _ = bench.answers(ONE, heartbeat(1, at(1, 1), 1)));
+        if is_asked {
+            let hello = Bench::blank(3).drive().hello_to(ONE).expect("a hello");
+            bench.answers_outside(member(ONE), Message::Hello(hello));
+        }
+        bench.answers(ONE, heartbeat(1, at(1, 1), 1));
+        bench.answers(ONE, append(1, at(1, 1), 2, replaced().bytes()));
+        assert_eq!(bench.raft.is_removed(), !is_asked);
+        bench.answers(ONE, append(1, at(1, 2), 3, run(&[(1, BACK)]).bytes()));
+        bench.answers(ONE, append(1, at(1, 3), 4, replaced().bytes()));
+        assert!(bench.raft.is_removed());
+    }
+}
+
+/// Replacing: two appends with others between them that never came may both be very late.
+pub fn a_life_takes_part_again_when_two_appends_have_come_in_a_row() {
+    for (second, is_removed) in [(11, true), (12, false)] {
+        let mut bench = Bench::follower(&[1]);
+        bench.restart();
+        for number in [10, second] {
+            assert!(bench.hears_number(ONE, number, heartbeat(1, at(1, 1), 1)));
+        }
+        assert!(bench.hears_number(ONE, 20, append(1, at(1, 1), 2, replaced().bytes())));
+        assert_eq!(bench.raft.is_removed(), is_removed);
+    }
+}
+
+/// A configuration in which another life of node 2 votes.
+fn replaced() -> Run {
+    let other = MemberId { id: TWO, incarnation: Incarnation(77) };
+    let voters = [member(ONE), other, member(THREE)];
+    let voters = voters.map(|life| Member::voter(life, sizes(DATAGRAM_BYTES)));
+    let mut replaced = Run::new();
+    replaced.push(1, EntryKind::Configuration, &configuration(&voters));
+    replaced
 }
 
 /// What a configuration makes of node 2, beside which there are the voters 1 and 3.
