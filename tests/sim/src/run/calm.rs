@@ -22,6 +22,9 @@ pub(super) struct Calm {
     looks: u32,
     /// How often clients were given more time.
     tours: u32,
+    /// When a node last knew of a leader, and how often the next one was given more time.
+    followed_at: Micros,
+    waits: u32,
 }
 
 impl Run {
@@ -30,7 +33,8 @@ impl Run {
         self.note(|| "the faults stop".to_owned());
         let term = self.highest_term();
         self.led_since = self.queue.now();
-        self.calm = Some(Calm { term, seen: 0, looks: 0, tours: 0 });
+        self.calm =
+            Some(Calm { term, seen: 0, looks: 0, tours: 0, followed_at: Micros(0), waits: 0 });
         self.network.weather = self.plan.calm;
         self.network.cut(Partition::Whole, None, self.hosts.len());
         self.is_aligned.set(false);
@@ -92,8 +96,35 @@ impl Run {
 
     /// From now on nothing happens but what must.
     pub(super) fn expect(&mut self) {
+        self.queue.put_in(self.plan.pace().times(LEADER_WITHIN), Event::LeaderDue);
+    }
+
+    /// Notes whether this node knows of a leader.
+    pub(super) fn note_following(&mut self, node: usize) {
+        if let (Some(calm), Some(peer)) = (&mut self.calm, &self.hosts[node].peer)
+            && peer.raft().leader().is_some()
+        {
+            calm.followed_at = self.queue.now();
+        }
+    }
+
+    /// Whether a leader was lost just now, so that the next one is given its time. A datagram from the time of the
+    /// faults may still arrive and depose one, or pass for one. So may delays that differ by an election time-out.
+    fn waits_for_next_leader(&mut self) -> bool {
+        let (span, is_led) = (self.plan.pace().times(NEXT_LEADER_WITHIN), self.leader().is_some());
+        let Some(calm) = self.calm.as_mut().filter(|_| !is_led) else { return false };
+        let waits = self.queue.now().since(calm.followed_at) < span && calm.waits < MOST_WAITS;
+        if waits {
+            calm.waits += 1;
+            self.counts.add("looks for a leader when one was just lost", 1);
+            self.queue.put_in(span, Event::LeaderDue);
+        }
+        waits
+    }
+
+    /// There is a leader, and what is left to do takes its time from now on.
+    fn expect_silence(&mut self) {
         let pace = self.plan.pace();
-        self.queue.put_in(pace.times(LEADER_WITHIN), Event::LeaderDue);
         // In a small log steady commands take each place that becomes free, so clients wait until they end.
         let rest = if self.is_loaded { REST } else { 0 };
         if self.is_loaded {
@@ -102,10 +133,11 @@ impl Run {
         self.queue.put_in(pace.times(SILENCE_AFTER + rest), Event::Silence);
     }
 
-    /// Clients fall silent, unless one may still look for the leader: on slow links it goes from server to server,
-    /// and where datagrams are sealed it has to meet each of them, and its question may overtake its proof.
+    /// Clients fall silent, unless one may still be served. On slow links it goes from server to server, and its
+    /// command takes round trips. Where datagrams are sealed it has to meet each server, and its question may
+    /// overtake its proof.
     pub(super) fn on_silence(&mut self) -> Verdict {
-        let is_slow = self.plan.is_sealed && self.plan.slowness.longest > Micros(0);
+        let is_slow = self.plan.is_sealed || self.plan.slowness.longest > Micros(0);
         let is_waiting = self.clients.iter().any(crate::clients::Client::is_waiting);
         if let Some(calm) = self.calm.as_mut().filter(|_| is_slow && is_waiting)
             && calm.tours < MOST_TOURS
@@ -122,6 +154,10 @@ impl Run {
 
     pub(super) fn on_leader_due(&mut self) -> Verdict {
         self.may_begin = false;
+        if self.waits_for_next_leader() {
+            return Ok(());
+        }
+        self.expect_silence();
         self.committed_before = self.committed();
         let leader = self.leader();
         if leader.is_none() && self.has_gone_beyond {
@@ -440,7 +476,10 @@ impl Run {
 
 /// In election time-outs, or in round trips where those are longer.
 const LEADER_WITHIN: u64 = 10;
-const SILENCE_AFTER: u64 = 18;
+const NEXT_LEADER_WITHIN: u64 = 4;
+const MOST_WAITS: u32 = 3;
+/// From when there is a leader.
+const SILENCE_AFTER: u64 = 8;
 /// How much later that is where commands kept coming until then.
 const REST: u64 = 3;
 /// The last command may have waited for room in a full log, be lost on its way, and come again two

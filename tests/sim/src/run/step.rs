@@ -404,6 +404,7 @@ impl Run {
             self.hosts[node].broadcast = Ticks(0);
             self.on_new_leader(node);
         }
+        self.note_following(node);
         self.check_configurations(node)?;
         self.follow_configuration(node);
         self.look_at_levels(node)?;
