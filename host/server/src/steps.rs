@@ -503,6 +503,11 @@ impl<M: ThreadMachine> Steps<M> {
                         self.journal.on_sent(known, (id, datagram), self.now);
                         self.event_loop.send(Addressee { id: Some(id), at }, datagram);
                     }
+                    // A follower's answer does not wait while its state machine applies earlier commands.
+                    let raft = self.node.raft();
+                    if raft.applied() < raft.commit() && raft.role() == RoleName::Follower {
+                        self.event_loop.flush();
+                    }
                 }
                 Some(Event::Send { to: Destination::Client(to), datagram }) => {
                     if to.remote == self.roster.listen {
