@@ -46,7 +46,23 @@ impl<M: Memory> Log<M> {
     ///
     /// # Errors
     /// `BadRun` when any part of the run is wrong; nothing has changed.
+    #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn extend(
+        &mut self,
+        prev: Index,
+        run: &[u8],
+        committed: Index,
+        max_term: Term,
+    ) -> Result<Extended, BadRun> {
+        if prev == self.last.index && self.take_commands(run, max_term) {
+            return Ok(Extended { verified: self.last.index, truncated: None });
+        }
+        self.merge(prev, run, committed, max_term)
+    }
+
+    /// As `extend`, for any run.
+    #[inline(never)]
+    fn merge(
         &mut self,
         prev: Index,
         run: &[u8],
@@ -111,9 +127,6 @@ impl<M: Memory> Log<M> {
     /// Checks a run that starts right behind the last entry, and copies it in, in one walk: nothing
     /// of it exists before `last` is raised.
     fn take(&mut self, run: &[u8], max_term: Term) -> Result<(), BadRun> {
-        if self.take_one(run, max_term) {
-            return Ok(());
-        }
         let mut left = self.room();
         let mut ring = self.ring;
         let EntryId { mut term, mut index } = self.last;
@@ -168,32 +181,31 @@ impl<M: Memory> Log<M> {
         Ok(())
     }
 
-    /// As `take`, for the run that is the most frequent: one command that fits where the last entry ends. False if
-    /// it is another one, and then nothing has changed.
+    /// As `take`, for the runs that are the most frequent: commands that would fit where the last entry ends even if
+    /// they were one entry. False if it is another one, and then nothing has changed.
     #[inline]
-    fn take_one(&mut self, run: &[u8], max_term: Term) -> bool {
-        let Ok(next) = read_next(run, self.last.term, max_term) else { return false };
+    fn take_commands(&mut self, run: &[u8], max_term: Term) -> bool {
         let mut left = self.room();
         let (bytes, slots) = self.memory.parts_mut();
-        let is_fit = next.length <= left.of_next(EntryKind::Command)
-            && next.length <= self.ring.room(bytes.len());
-        if !next.rest.is_empty() || next.kind != EntryKind::Command || !is_fit {
+        if run.len() > left.of_next(EntryKind::Command).min(self.ring.room(bytes.len())) {
             return false;
         }
-        let start = self.ring.tail;
-        let end = start + next.length;
-        let index = self.last.index.next();
-        let (Some(space), Some(slot)) =
-            (bytes.get_mut(start..end), slots.get_mut(position(index, slots.len())))
-        else {
-            return false;
-        };
-        copy(space, run);
-        *slot = Slot::at(start);
-        self.ring.tail = end;
-        left.take(next.length, index);
+        let (mut last, mut tail, mut rest) = (self.last, self.ring.tail, run);
+        // The run gets shorter each time.
+        while !rest.is_empty() {
+            let Ok(next) = read_next(rest, last.term, max_term) else { return false };
+            last = EntryId { term: next.term, index: last.index.next() };
+            let is_command = next.kind == EntryKind::Command && left.has_slot_for_command();
+            match slots.get_mut(position(last.index, slots.len())) {
+                Some(slot) if is_command => *slot = Slot::at(tail),
+                Some(_) | None => return false,
+            }
+            left.take(next.length, last.index);
+            (tail, rest) = (tail + next.length, next.rest);
+        }
+        copy(bytes.get_mut(self.ring.tail..tail).unwrap_or_default(), run);
+        (self.last, self.ring.tail) = (last, tail);
         self.take_room(left);
-        self.last = EntryId { term: next.term, index };
         true
     }
 }

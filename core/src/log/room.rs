@@ -20,6 +20,7 @@ impl LogCapacity {
 
     /// How many encoded bytes one entry may take: as much as the largest one is held back for the
     /// ring's end, and the rest has room for two.
+    #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn largest_entry(self) -> usize {
         (self.bytes / 4).min(ENTRY_BYTES_MAX)
     }
@@ -76,6 +77,12 @@ impl Room {
         let free = self.bytes.saturating_sub(kept.bytes);
         // The ring's end wastes less than the largest entry, which may be this one.
         most.min(free / 2).min(free.saturating_sub(self.largest.length))
+    }
+
+    /// Whether a command would find a slot.
+    #[inline]
+    pub(super) const fn has_slot_for_command(&self) -> bool {
+        self.slots > self.reserve.slots
     }
 
     /// An entry was appended.
