@@ -16,6 +16,7 @@ impl RoundTrip {
     pub(crate) const UNKNOWN: Self = Self { smoothed: 0, variation: 0 };
 
     /// An answer took this long.
+    #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn measured(&mut self, span: Ticks) {
         let sample = span.0.max(1);
         if self.smoothed == 0 {

@@ -6,7 +6,7 @@
 ///
 /// `None` when the bytes end inside the number, when it does not fit 64 bits, or when a shorter
 /// form of it exists.
-#[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(target_pointer_width = "64", inline(always))]
 pub(crate) fn read_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (&first, rest) = bytes.split_first()?;
     if first < MORE {
@@ -62,8 +62,8 @@ pub(crate) const MAX_BYTES: usize = 10;
 /// Set in every byte but the last.
 const MORE: u8 = 0x80;
 
-/// Terms and lengths are nearly always below 128, so this stays out of the way of the fast path.
-#[cold]
+/// Terms and lengths are nearly always short, so this stays out of line. It is not cold: indices come here.
+#[inline(never)]
 fn read_long(first: u64, bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = first;
     let mut rest = bytes;

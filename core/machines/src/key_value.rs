@@ -361,6 +361,7 @@ fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
 }
 
 /// Unlike `copy_from_slice` it has no panic, even unoptimised.
+#[cfg_attr(target_pointer_width = "64", inline)]
 fn copy(into: &mut [u8], from: &[u8]) {
     into.iter_mut().zip(from).for_each(|(to, from)| *to = *from);
 }

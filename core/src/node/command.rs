@@ -28,6 +28,7 @@ pub(super) enum Content<'a> {
 
 impl<'a> Content<'a> {
     /// Reads the data of a command entry. `None` if it is not one of ours.
+    #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn read(data: &'a [u8]) -> Option<Self> {
         let (tag, rest) = data.split_first()?;
         match *tag {

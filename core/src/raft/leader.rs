@@ -115,9 +115,6 @@ const FOUNDERS: Index = Index(1);
 const LOSSY_HEARTBEATS: u64 = 20;
 const LOSSY_BROADCASTS: u64 = 4;
 
-/// Which part of a heartbeat an answer is waited for at least while no loss was seen lately.
-const CALM_PART: u64 = 50;
-
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Takes a follower's answer of our own term.
     pub(super) fn on_append_reply(&mut self, peer: usize, reply: &AppendReply) {
@@ -192,10 +189,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The follower has taken something, or at least agrees so far.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     fn on_matched(&mut self, peer: usize, is_news: bool) {
         let last = self.log.last().index;
-        let limits = self.retransmission();
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(peer) else { return };
         // While a snapshot is on its way the timer is that of its chunks.
@@ -203,6 +199,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if has_log && !progress.has_in_flight() {
             progress.timer.settle();
         } else if has_log && is_news {
+            let limits = Limits::new(&self.options.timing, self.broadcast);
             progress.timer.restart(self.now, progress.patience(self.now, limits));
             self.wake = self.wake.min(progress.timer.at());
         }
@@ -336,14 +333,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.now.plus(heartbeats.max(self.broadcast.times(LOSSY_BROADCASTS)))
     }
 
-    /// Between which spans an append or a chunk is sent again. A follower whose round trip is not known
-    /// yet may be as far away as the others.
+    /// Between which spans an append or a chunk is sent again.
     #[inline]
     pub(super) fn retransmission(&self) -> Limits {
-        let Timing { retransmit_min, heartbeat, .. } = self.options.timing;
-        let ceiling = heartbeat.max(self.broadcast.plus(Ticks(self.broadcast.0 / 2)));
-        let calm_floor = retransmit_min.max(Ticks(heartbeat.0 / CALM_PART));
-        Limits { floor: retransmit_min, calm_floor, ceiling }
+        Limits::new(&self.options.timing, self.broadcast)
     }
 
     /// Heartbeats that are due, and appends that were not answered in time.

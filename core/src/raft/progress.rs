@@ -140,7 +140,7 @@ impl Progress {
     }
 
     /// Takes an acknowledgement up to `matched`; true if it is news.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(crate) fn acknowledge(&mut self, matched: Index) -> bool {
         if matched <= self.matched {
             // A probe that was not taken, for want of room, is sent again by the timer.
@@ -186,6 +186,20 @@ pub(crate) struct Limits {
     /// longer is waited for all the same.
     pub(crate) ceiling: Ticks,
 }
+
+impl Limits {
+    /// A follower whose round trip is not known yet may be as far away as the others, which a broadcast shows.
+    #[inline]
+    pub(crate) fn new(timing: &Timing, broadcast: Ticks) -> Self {
+        let Timing { retransmit_min, heartbeat, .. } = *timing;
+        let ceiling = heartbeat.max(broadcast.plus(Ticks(broadcast.0 / 2)));
+        let calm_floor = retransmit_min.max(Ticks(heartbeat.0 / CALM_PART));
+        Self { floor: retransmit_min, calm_floor, ceiling }
+    }
+}
+
+/// Which part of a heartbeat an answer is waited for at least while no loss was seen lately.
+const CALM_PART: u64 = 50;
 
 /// One timer for each follower: RFC 6298 without its floor of a second.
 #[derive(Clone, Copy, Debug)]
@@ -260,7 +274,7 @@ impl RetransmissionTimer {
     ///
     /// Each datagram has a number of its own, so that a repeated one is never mistaken for the first
     /// (Karn's problem does not arise).
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(crate) fn answered(&mut self, echo: u64, now: Ticks, timing: &Timing) {
         let Some((number, sent)) = self.timed else { return };
         if echo < number {
@@ -288,6 +302,9 @@ impl RetransmissionTimer {
             return ceiling;
         }
         let base = self.round_trip.patience().0.max(floor.0);
+        if self.backoff < SILENCES {
+            return Ticks(base);
+        }
         let factor = 1_u64.checked_shl(self.backoff / SILENCES).unwrap_or(u64::MAX);
         Ticks(base.saturating_mul(factor).min(ceiling.0).max(base))
     }

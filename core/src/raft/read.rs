@@ -66,6 +66,7 @@ enum Stage {
 
 impl ReadQueue {
     /// Whether reads wait to be taken into a batch.
+    #[cfg_attr(target_pointer_width = "64", inline)]
     fn has_waiting(&self) -> bool {
         self.batch.is_none() && self.issued > self.told.max(self.failed)
     }
@@ -241,7 +242,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// A follower's answer confirms that we led when it was given.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(super) fn confirm_read(&mut self, peer: usize, echo: u64) {
         let Role::Leader(leader) = &mut self.role else { return };
         let (Some(round), Some(progress)) = (&mut leader.round, leader.progress.get(peer)) else {

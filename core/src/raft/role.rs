@@ -15,6 +15,8 @@ use crate::types::{EntryId, Index, NodeId, Term, Ticks};
 
 /// What a node is, with what only that has.
 #[derive(Clone, Debug)]
+// A byte of its own says which. Hidden in a leader's fields it takes several instructions, each time.
+#[repr(u8)]
 pub(crate) enum Role<const N: usize> {
     /// In no epoch.
     Blank(Formation),

@@ -7,7 +7,7 @@ use super::election::Granted;
 use super::invariant::{Violation, invariant};
 use super::link::{Link, Owed};
 use super::path::SMALL;
-use super::progress::{Probe, Progress};
+use super::progress::{Limits, Probe, Progress};
 use super::role::Role;
 use super::send_snapshot::CatchUp;
 use crate::log::Memory;
@@ -85,7 +85,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Seals the answer to an append, of which every command has some.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     fn seal_append_reply(
         &mut self,
         peer: usize,
@@ -242,7 +242,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Notes what is on its way now.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(super) fn on_append_sent(
         &mut self,
         peer: usize,
@@ -250,7 +250,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         sent: Option<(Index, Index)>,
     ) {
         let last = self.log.last().index;
-        let (now, limits) = (self.now, self.retransmission());
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(peer) else { return };
         progress.beat = false;
@@ -265,6 +264,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
         }
         if sent.is_some() || leader.round.is_some() {
+            let (now, limits) = (self.now, Limits::new(&self.options.timing, self.broadcast));
             progress.timer.sent(number, now);
             progress.timer.start(now, progress.patience(now, limits));
             self.wake = self.wake.min(progress.timer.at());
@@ -289,6 +289,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    #[cold]
     fn write_vote_request(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         self.sends.remove(peer);
         let last = self.log.last();
@@ -306,6 +307,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal(peer, &message, buffer)
     }
 
+    #[cold]
     fn write_read_request(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         self.sends.remove(peer);
         let request = ReadRequest { term: self.hard.term, nonce: self.process };

@@ -99,6 +99,9 @@ impl ClientRoute {
     }
 }
 
+/// What a client's route takes behind the shortest header.
+const CLIENT_BYTES: usize = 24;
+
 const FORM_SHIFT: u32 = 6;
 const KIND_MASK: u8 = 0x3f;
 const FORM_TAGGED: u8 = 0;
@@ -125,8 +128,10 @@ impl Header {
         *rest.last_chunk_mut()? = tag.to_le_bytes();
         match self.route {
             Route::Tagged(_) => Some(()),
-            Route::Full(to) => write_introduction(&to, writer),
-            Route::Client(client) => write_client(&client, writer),
+            Route::Full(to) => {
+                write_introduction(&to, writer.room(FULL_HEADER_BYTES - HEADER_BYTES)?)
+            }
+            Route::Client(client) => write_client(&client, writer.room(CLIENT_BYTES)?),
         }
     }
 
@@ -155,7 +160,8 @@ impl Header {
 // What is written out in full is rare: it stays out of line, so that the tagged form is short.
 
 #[inline(never)]
-fn write_introduction(to: &Introduction, writer: &mut Writer<'_>) -> Option<()> {
+fn write_introduction(to: &Introduction, room: &mut [u8]) -> Option<()> {
+    let mut writer = Writer::new(room);
     writer.put(&to.cluster.0.to_le_bytes())?;
     writer.put(&to.epoch.0.to_le_bytes())?;
     writer.put(&to.from.id.0.to_le_bytes())?;
@@ -165,7 +171,8 @@ fn write_introduction(to: &Introduction, writer: &mut Writer<'_>) -> Option<()> 
 }
 
 #[inline(never)]
-fn write_client(client: &ClientRoute, writer: &mut Writer<'_>) -> Option<()> {
+fn write_client(client: &ClientRoute, room: &mut [u8]) -> Option<()> {
+    let mut writer = Writer::new(room);
     writer.put(&client.cluster.0.to_le_bytes())?;
     writer.put(&client.epoch.0.to_le_bytes())?;
     writer.put(&client.client.0.to_le_bytes())
