@@ -61,7 +61,7 @@ impl<M: Memory> Log<M> {
     }
 
     /// As `extend`, for any run.
-    #[inline(never)]
+    #[cfg_attr(target_pointer_width = "64", inline(never))]
     fn merge(
         &mut self,
         prev: Index,

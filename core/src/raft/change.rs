@@ -268,14 +268,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return;
         }
         if self.quorums.is_joint {
-            let mut members = self.configuration.members.clone();
-            members.retain(|member| member.part.afterwards().is_some());
-            for member in &mut members {
-                member.part = member.part.afterwards().unwrap_or(member.part);
-            }
-            // Without room for it, it is tried again when there is some.
-            let _entry = self.append_configuration(&members);
-            return;
+            return self.settle_members(None);
         }
         if !self.quorums.new.has_us || self.never_leads && self.best_successor().is_some() {
             return self.resign();
@@ -284,9 +277,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Some(id) = recruits().find(|it| self.is_close(it.member)).map(|it| it.member.id) {
             let _entry = self.change(&[Change::Promote(id)]);
         } else if let Some(gone) = recruits().find(|it| self.is_displaced(it)).map(|it| it.member) {
-            let mut members = self.configuration.members.clone();
-            members.retain(|it| it.member != gone);
-            let _entry = self.append_configuration(&members);
+            self.settle_members(Some(gone));
         }
+    }
+
+    /// Appends the configuration that follows a joint one, or the same one without an incarnation that is gone.
+    /// It stands apart, or each heartbeat would need the stack for a list of members.
+    #[inline(never)]
+    fn settle_members(&mut self, gone: Option<MemberId>) {
+        let mut members = self.configuration.members.clone();
+        members.retain(|it| it.part.afterwards().is_some() && Some(it.member) != gone);
+        for member in &mut members {
+            member.part = member.part.afterwards().unwrap_or(member.part);
+        }
+        // Without room for it, it is tried again when there is some.
+        let _entry = self.append_configuration(&members);
     }
 }
