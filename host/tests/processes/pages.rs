@@ -45,7 +45,7 @@ const PAGES: [&str; 25] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 35] = [
+const LONG: [(&str, &str); 36] = [
     ("cargo build --release", "sim"),
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
@@ -72,6 +72,7 @@ const LONG: [(&str, &str); 35] = [
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
     ("tests/planted --write", "planted"),
+    ("tests/run bench", "bench"),
     ("tests/run footprint", "footprint"),
     ("tests/run mixed", "mixed"),
     ("tests/run release", "planted"),
