@@ -1,7 +1,7 @@
 //! `--profile`: timeouts for a kind of links.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::trio::{Trio, run, status};
 
@@ -18,18 +18,19 @@ fn a_quiet_cluster_sends_little_and_answers_at_once() {
     sleep(Duration::from_secs(4));
     let sent = heartbeats(leader) - before;
     assert!((1..=2).contains(&sent), "{sent} heartbeats in 4 s");
-    // None of these waits for a heartbeat. A busy machine may delay some.
-    let mut times: Vec<Duration> = (0..9)
-        .map(|count| {
-            let server = format!("127.0.0.1:{}", trio.ports[count % 3]);
-            let began = Instant::now();
-            let ended = run(&["client", "--servers", &server, "set", "key", &count.to_string()]);
+    // If those to the leader, or those to the followers, waited for a heartbeat, each would see one pass.
+    let (to_leader, to_others): (Vec<u16>, _) =
+        trio.ports.iter().partition(|port| **port == leader);
+    for ports in [to_leader, to_others] {
+        let before = heartbeats(leader);
+        for port in ports.iter().cycle().take(6) {
+            let ended =
+                run(&["client", "--servers", &format!("127.0.0.1:{port}"), "set", "key", "1"]);
             assert_eq!(ended.code, Some(0), "{ended:?}");
-            began.elapsed()
-        })
-        .collect();
-    times.sort_unstable();
-    assert!(times[4] < Duration::from_millis(700), "{times:?}");
+        }
+        let passed = heartbeats(leader) - before;
+        assert!(passed < 6, "{passed} heartbeats for 6 commands to {ports:?}");
+    }
 }
 
 #[test]

@@ -2,13 +2,21 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// A path that no other test has, whichever name that one chooses.
+fn unique(name: &str) -> PathBuf {
+    static MADE: AtomicU32 = AtomicU32::new(0);
+    let number = MADE.fetch_add(1, Ordering::Relaxed);
+    std::env::temp_dir().join(format!("coracle-{}-{number}-{name}", std::process::id()))
+}
 
 /// A file that goes away with its guard.
 pub struct Scratch(PathBuf);
 
 impl Scratch {
     pub fn new(name: &str, text: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("coracle-{}-{name}", std::process::id()));
+        let path = unique(name);
         fs::write(&path, text).unwrap();
         Self(path)
     }
@@ -29,7 +37,7 @@ pub struct Folder(PathBuf);
 
 impl Folder {
     pub fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("coracle-{}-{name}", std::process::id()));
+        let path = unique(name);
         fs::create_dir(&path).unwrap();
         Self(path)
     }
