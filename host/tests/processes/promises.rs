@@ -9,9 +9,9 @@ use std::thread;
 use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
-use crate::process::{Process, free_ports};
+use crate::process::{Process, eventually, free_ports};
 use crate::scratch::{Folder, Scratch};
-use crate::trio::run;
+use crate::trio::{run, status};
 
 /// The files of one kind, by name.
 fn kept(folder: &str, ending: &str) -> Vec<PathBuf> {
@@ -74,6 +74,9 @@ fn goes_on_from(table: &Path) {
         let options = options.strip_prefix("node\t").unwrap().split(' ');
         let options: Vec<&str> = options.chain(own).collect();
         let mut node = Process::start(&[&["node"], &options[..]].concat());
+        // All of them start at once, and a client does not wait long where nothing listens.
+        let leads = || status(port).is_some_and(|status| status["role"] == "leader");
+        assert!(eventually(leads), "{name}: {}", node.errors());
         let ask = |words: &[&str]| {
             let ended = run(&[&["client", "--servers", &server], words].concat());
             assert_eq!(ended.code, Some(0), "{name}: {words:?}: {ended:?}");
