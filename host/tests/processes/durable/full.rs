@@ -82,10 +82,18 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
     }
     assert_eq!(nodes.done(&["get", "other"]), "other is not set");
 
-    // Killed and started again it is as full as before, and has all that it had.
+    // Killed and started again it is as full as before, and has all that it had. A member may have had room for a
+    // small entry that the others refuse. It comes last: as their leader it could commit nothing.
+    let mut places = [0, 1, 2];
+    places.sort_by_cached_key(|place| {
+        let log = &nodes.until(*place, "there", |_| true)["log"];
+        (log["last_term"].as_u64(), log["last"].as_u64())
+    });
     nodes.kill_all();
-    nodes.start_all();
-    nodes.settle();
+    places[..2].iter().for_each(|place| nodes.start(*place));
+    nodes.leader();
+    nodes.start(places[2]);
+    nodes.until(nodes.leader(), "up to date", |status| status["applied"] == status["log"]["last"]);
     check_some(&nodes, nodes.leader(), &acknowledged, &value, 1);
 
     for filler in &fillers {
