@@ -222,7 +222,8 @@ impl Walker {
                 self.look_up(common)?;
             }
             self.run.push(action);
-            match world.act(&mut self.atlas, action) {
+            let next = world.act(&mut self.atlas, action);
+            match next.and_then(|next| next.map(World::check_burst).transpose()) {
                 Ok(Some(next)) => self.go(&next, (world, action), left - 1, common)?,
                 Ok(None) => {}
                 Err(why) => return Err(End::Wrong { why, run: self.run.clone() }),

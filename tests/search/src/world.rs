@@ -101,6 +101,8 @@ pub struct World {
     pub last_term: u8,
     /// What may still happen.
     pub left: Left,
+    /// The most datagrams that the last event has put on one way.
+    burst: u8,
 }
 
 /// The datagrams from one member to another, the oldest first.
@@ -138,7 +140,7 @@ impl World {
     #[must_use]
     pub fn new(members: [u32; NODES], annals: u32) -> Self {
         let (ways, terms) = ([Way::default(); WAYS], [0; TERMS]);
-        Self { members, ways, terms, annals, last_term: u8::MAX, left: Left::default() }
+        Self { members, ways, terms, annals, last_term: u8::MAX, left: Left::default(), burst: 0 }
     }
 
     /// What may happen next. Some of it comes to nothing: see [`act`](Self::act).
@@ -210,6 +212,18 @@ impl World {
         one != other && was_possible && !are_proposals && has_room(before) && has_room(self)
     }
 
+    /// Whether the last event has kept to what [`may_swap`](Self::may_swap) counts on. A node may send more: then it is
+    /// the search that would be wrong.
+    ///
+    /// # Errors
+    /// How much was sent.
+    pub fn check_burst(self) -> Result<Self, String> {
+        if usize::from(self.burst) > MOST_ON_ONE_WAY - ROOMY {
+            return Err(format!("{} datagrams at once are too many for the search", self.burst));
+        }
+        Ok(self)
+    }
+
     /// Whether an event happens to an earlier node than another one: of two that may be swapped it comes first.
     #[must_use]
     pub fn comes_first(one: Action, other: Action) -> bool {
@@ -220,7 +234,7 @@ impl World {
     /// # Errors
     /// What must not be.
     pub fn act(&self, atlas: &mut Atlas, action: Action) -> Result<Option<Self>, String> {
-        let mut next = *self;
+        let mut next = Self { burst: 0, ..*self };
         let (node, cause, is_late) = match action {
             Action::Lose { way } => {
                 next.left.losses -= 1;
@@ -258,16 +272,14 @@ impl World {
         }
         next.left.late_writes -= u8::from(is_late);
         next.members[node] = step.next;
-        let mut told = [0; NODES];
+        let mut told = [0_u8; NODES];
         for (to, datagram) in &step.sent {
             let to = usize::from(*to);
             next.ways[way(node, to)].push(*datagram);
-            told[to] += 1;
+            told[to] = told[to].saturating_add(1);
         }
         for to in (0..NODES).filter(|to| told[*to] > 0) {
-            if told[to] > MOST_ON_ONE_WAY - ROOMY {
-                return Err(format!("node {} sends {} datagrams at once", node + 1, told[to]));
-            }
+            next.burst = next.burst.max(told[to]);
             next.ways[way(node, to)].sum_up(atlas);
         }
         let (before, after) = (atlas.spot(self.members[node]), atlas.spot(next.members[node]));
