@@ -4,13 +4,14 @@ use std::error::Error;
 
 use coracle::wire::DecodeError;
 use coracle::{
-    Condition, Dropped, Epoch, FoundAloneError, Full, LogError, NodeError, NodeId, ProposeError,
-    RetireError, RoleName, SetupError, StartError,
+    Condition, Dropped, Epoch, FoundAloneError, Full, LogError, NodeError, NodeId, Part,
+    ProposeError, RetireError, RoleName, SetupError, StartError,
 };
 
 #[test]
 fn the_words_of_a_status_stand_in_columns() {
     assert_eq!(format!("{:>9}|{:<6}|", RoleName::Leader, Condition::Ready), "   leader|ready |");
+    assert_eq!(format!("{:<8}|", Part::Voter), "voter   |");
 }
 
 #[test]
