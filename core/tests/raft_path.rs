@@ -180,6 +180,29 @@ fn a_single_entry_that_is_too_large_is_named_and_the_others_go_on() {
 }
 
 #[test]
+fn a_datagram_counts_as_large_as_it_might_have_been_only_if_more_was_to_be_sent() {
+    for (is_filled, halved) in [(true, 600), (false, 550)] {
+        let mut link = Link::new(700);
+        (0..6).for_each(|_| link.send(1100, is_filled));
+        assert!(link.path.on_beat(FULL, Some(1)));
+        assert_eq!(link.path.for_chunks(), halved);
+    }
+}
+
+#[test]
+fn an_entry_that_was_too_large_proves_no_more_than_its_own_size_when_it_arrives() {
+    let mut link = Link::narrow(700);
+    (0..6).for_each(|_| link.send(900, false));
+    while link.path.limit == 600 {
+        assert!(!link.path.on_beat(FULL, PATIENCE));
+    }
+    assert_eq!(link.path.blocked_by(), Some(900));
+    link.takes = 900;
+    link.send(900, true);
+    assert_eq!((link.path.blocked_by(), link.path.for_chunks()), (None, 900));
+}
+
+#[test]
 fn a_larger_one_waits_while_those_of_the_usual_size_are_lost_or_do_not_fill_a_datagram() {
     let mut link = Link::narrow(500);
     link.send(600, true);

@@ -129,18 +129,22 @@ pub fn a_life_whose_answer_came_behind_a_change_is_asked_again_at_once() {
 /// Replacing: a node had a wrong directory for a moment, and has its own again. At another address both
 /// lives may run.
 pub fn a_recruit_is_dropped_when_the_life_that_it_was_to_replace_is_back_at_its_address() {
-    for (address, is_back, stays) in
-        [(Address::EMPTY, true, false), (Address::EMPTY, false, true), (there(), true, true)]
-    {
+    let patience = 2 * ELECTION_MAX.0 / HEARTBEAT.0;
+    for (address, back_after, stays) in [
+        (Address::EMPTY, Some(0), false),
+        (Address::EMPTY, Some(patience + 2), false),
+        (Address::EMPTY, None, true),
+        (there(), Some(0), true),
+    ] {
         let mut bench = with_three_silent();
         let sizes = sizes(DATAGRAM_BYTES);
         let recruit = Change::Add { member: NEW, sizes, address, is_voter: true };
         bench.raft.change(&[recruit]).expect("a change");
-        let patience = 2 * ELECTION_MAX.0 / HEARTBEAT.0;
-        for beats in 0..patience + 3 {
-            assert!(beats > patience || lives(&bench).len() == 2, "dropped after {beats}");
+        let is_safe_until = patience.max(back_after.unwrap_or(0));
+        for beats in 0..is_safe_until + 3 {
+            assert!(beats > is_safe_until || lives(&bench).len() == 2, "dropped after {beats}");
             beat(&mut bench);
-            if is_back {
+            if back_after.is_some_and(|after| beats >= after) {
                 bench.answers(THREE, matched(2, 1, 1));
             }
         }
