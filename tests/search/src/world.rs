@@ -371,4 +371,13 @@ mod tests {
         assert_eq!([way.take(0), way.take(0), way.take(0), way.take(0)], [2, 4, 5, 6]);
         assert_eq!(way.count, 0);
     }
+
+    #[test]
+    fn more_datagrams_at_once_than_a_roomy_way_holds_end_the_search() {
+        let mut atlas = Atlas::new(crate::member::Settings { datagram: 1200 });
+        let world = crate::start::Start::Formed.world(&mut atlas, 2, Left::default()).unwrap();
+        assert!(World { burst: 4, ..world }.check_burst().is_ok());
+        let refusal = World { burst: 5, ..world }.check_burst().err();
+        assert_eq!(refusal.as_deref(), Some("5 datagrams at once are too many for the search"));
+    }
 }
