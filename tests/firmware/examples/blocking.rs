@@ -12,7 +12,7 @@ use coracle::{
     Options, Platform, Raft, RoleName, Sink, Slot, Source, StateMachine, Ticks, Timing, Volatile,
 };
 use coracle_firmware::board::{Address, Clock, Line, stop};
-use coracle_rules::harness::Random;
+use coracle_firmware::random::Random;
 use cortex_m::Peripherals;
 use static_cell::{ConstStaticCell, StaticCell};
 

@@ -19,8 +19,8 @@ use coracle::{
     Array, Checksum, ClusterId, Incarnation, Node, NodeId, Options, Raft, ResumeError, RoleName,
     Ticks, Timing, Volatile,
 };
+use coracle_firmware::random::Random;
 use coracle_firmware::thin::{Log, Member, Total};
-use coracle_rules::harness::Random;
 use cortex_m::Peripherals;
 use cortex_m::peripheral::SCB;
 use semihosting::process::exit;

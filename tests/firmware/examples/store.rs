@@ -10,11 +10,11 @@ use coracle::{
     Slot, Ticks, Timing, Volatile,
 };
 use coracle_firmware::board::{Address, Clock, Line, stop};
+use coracle_firmware::random::Random;
 use coracle_machines::{
     Number,
     store::{Capacity, SmallStore},
 };
-use coracle_rules::harness::Random;
 use cortex_m::Peripherals;
 use static_cell::{ConstStaticCell, StaticCell};
 

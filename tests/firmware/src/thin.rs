@@ -1,11 +1,11 @@
 //! The thin member, whose price is published: three voters with room for a fourth, a log of 4 KiB,
 //! datagrams of 512 bytes, four sessions.
 
+use crate::random::Random;
 use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Envelope, Full, Node, NodeId, Options, Platform, Raft,
     Sink, Source, StateMachine, Ticks, Timing, Volatile, Witness,
 };
-use coracle_rules::harness::Random;
 
 use static_cell::StaticCell;
 

@@ -16,12 +16,12 @@ use coracle::{
     Array, Buffers, Checksum, ClusterId, Event, Key, Node, NodeId, Options, Platform, Slot, Ticks,
     Timing,
 };
+use coracle_firmware::random::Random;
 use coracle_flash::{Flash, Layout};
 use coracle_machines::{
     Number,
     store::{Capacity, SmallStore},
 };
-use coracle_rules::harness::Random;
 use cortex_m::Peripherals;
 use heapless::Vec;
 use smoltcp::wire::{IpAddress, IpCidr};

@@ -13,8 +13,8 @@ use core::{net::SocketAddrV4, ops::Range};
 use coracle::{
     Checksum, ClusterId, NodeId, Options, Ticks, Timing, WITNESS_RECORD, Witness, WitnessEvent,
 };
+use coracle_firmware::random::Random;
 use coracle_flash::{Identity, LastRecord};
-use coracle_rules::harness::Random;
 use cortex_m::Peripherals;
 use heapless::Vec;
 use smoltcp::wire::{IpAddress, IpCidr};

@@ -5,8 +5,8 @@
 use core::hint::black_box;
 
 use coracle_firmware::board::{Clock, Line, stop};
+use coracle_firmware::random::Random;
 use coracle_firmware::thin::DATAGRAM;
-use coracle_rules::harness::Random;
 use cortex_m::Peripherals;
 use static_cell::ConstStaticCell;
 

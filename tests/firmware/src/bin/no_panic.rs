@@ -14,8 +14,8 @@ use coracle::{
     Timing, VolatileSnapshots, Write, wire,
 };
 use coracle_firmware::board::stop;
+use coracle_firmware::random::Random;
 use coracle_machines::{Command, Small};
-use coracle_rules::harness::Random;
 
 coracle_firmware::never_panicking!();
 

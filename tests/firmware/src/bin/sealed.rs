@@ -9,8 +9,8 @@ use coracle::{
     Ticks,
 };
 use coracle_firmware::board::{Clock, Line, stop};
+use coracle_firmware::random::Random;
 use coracle_firmware::thin::{DATAGRAM, Sealing};
-use coracle_rules::harness::Random;
 use cortex_m::Peripherals;
 use static_cell::ConstStaticCell;
 
