@@ -1,5 +1,6 @@
 //! `coracle member` and `coracle transfer` against real nodes.
 
+use std::net::UdpSocket;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -84,6 +85,35 @@ fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
     assert_eq!(ask(&trio, &["member", "list"]).output, before);
     let ended = run(&["member", "remove", "127.0.0.1:7"]);
     assert!(ended.errors.contains("is not the number of a node"), "{ended:?}");
+}
+
+#[test]
+fn a_stranger_is_not_said_to_be_removed_when_answers_are_lost() {
+    let trio = Trio::start(&[]);
+    let leader = format!("127.0.0.1:{}", trio.ports[trio.leader()]).parse().unwrap();
+    let between = UdpSocket::bind("127.0.0.1:0").unwrap();
+    between.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+    let server = between.local_addr().unwrap().to_string();
+    let ended = thread::scope(|scope| {
+        let words = ["member", "remove", "7", "--timeout", "20s", "--servers", &server];
+        let removal = scope.spawn(move || run(&words));
+        let (mut client, mut is_lost, mut buffer) = (None, false, [0; 2048]);
+        while !removal.is_finished() {
+            let Ok((length, from)) = between.recv_from(&mut buffer) else { continue };
+            if from != leader {
+                client = Some(from);
+                between.send_to(&buffer[..length], leader).unwrap();
+                continue;
+            }
+            is_lost = !is_lost;
+            if !is_lost {
+                between.send_to(&buffer[..length], client.unwrap()).unwrap();
+            }
+        }
+        removal.join().unwrap()
+    });
+    let why = format!("refused: {NO_MEMBER}; nothing happened\n");
+    assert_eq!((ended.code, ended.errors), (Some(1), why));
 }
 
 #[test]

@@ -99,6 +99,11 @@ impl Session {
     /// # Errors
     /// Unless it is known to be done.
     pub fn change_members(&mut self, change: Change) -> Result<Index, Failure> {
+        self.check_key(Admin::Change(change))?;
+        // Afterwards, with an answer lost, a mistyped id would look like a member that was removed.
+        if matches!(change, Change::Remove(id) if self.is_stranger(id)) {
+            return Err(Failure::Refused(change_error(ChangeError::UnknownMember)));
+        }
         let deadline = Instant::now() + self.limits.write;
         match self.admin(Admin::Change(change)) {
             Ok(Done::Changed(version)) => Ok(version),
@@ -121,6 +126,17 @@ impl Session {
             }
             failure => failure,
         })
+    }
+
+    /// Whether the leader is known to have no member with this id. Asking takes a part of the time for a change.
+    fn is_stranger(&mut self, id: NodeId) -> bool {
+        let lacks = |list: &MemberList| list.members.iter().all(|member| member.member.id != id);
+        let (limits, limit) = (self.limits, self.limits.write / 4);
+        self.limits.write = limit;
+        let is_stranger = self.members().is_ok_and(|list| lacks(&list))
+            && self.latest_listing(limit).is_ok_and(|it| it.is_current && lacks(&it.list));
+        self.limits = limits;
+        is_stranger
     }
 
     /// The version in which the members are as this change makes them, if they are before the
