@@ -45,7 +45,7 @@ const PAGES: [&str; 25] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 37] = [
+const LONG: [(&str, &str); 38] = [
     ("cargo build --release", "sim"),
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
@@ -73,6 +73,7 @@ const LONG: [(&str, &str); 37] = [
     ("tests/firmware/figures --write", "footprint"),
     ("tests/planted --write", "planted"),
     ("tests/run bench", "bench"),
+    ("tests/run exhaustive", "exhaustive"),
     ("tests/run footprint", "footprint"),
     ("tests/run fuzz", "fuzz"),
     ("tests/run mixed", "mixed"),
