@@ -94,6 +94,18 @@ fn offered(witness: &mut Third) -> Option<[u8; WITNESS_RECORD]> {
 }
 
 #[test]
+fn nothing_is_said_until_the_record_that_was_offered_is_stored() {
+    let others = [NodeId(1), NodeId(2)];
+    let mut witness = Third::recover(&options(false), &others, None, Random(1), Checksum).unwrap();
+    let request = VoteRequest { term: Term(2), last: EntryId::default(), is_handover: false };
+    tell(&mut witness, LEADER, &Message::Vote(request));
+    let record = offered(&mut witness).expect("its vote");
+    assert_eq!(offered(&mut witness), Some(record));
+    witness.stored();
+    assert!(matches!(witness.poll(&mut [0; 1200]), Ok(Some(WitnessEvent::Send { .. }))));
+}
+
+#[test]
 fn what_changes_while_a_record_is_written_is_stored_before_anything_is_said() {
     let others = [NodeId(1), NodeId(2)];
     let mut witness = Third::recover(&options(false), &others, None, Random(1), Checksum).unwrap();
