@@ -94,7 +94,8 @@ impl Session {
     }
 
     /// Changes the members, and says which version of the configuration that made. Where the answer
-    /// leaves open whether it was done, the members tell: no session guards such a request.
+    /// leaves open whether it was done, the members tell: no session guards such a request. Before a
+    /// removal it asks for the members, which takes a quarter of the limit more where nobody answers.
     ///
     /// # Errors
     /// Unless it is known to be done.
@@ -128,7 +129,7 @@ impl Session {
         })
     }
 
-    /// Whether the leader is known to have no member with this id. Asking takes a part of the time for a change.
+    /// Whether the leader is known to have no member with this id. Asking comes on top of the time for a change.
     fn is_stranger(&mut self, id: NodeId) -> bool {
         let lacks = |list: &MemberList| list.members.iter().all(|member| member.member.id != id);
         let (limits, limit) = (self.limits, self.limits.write / 4);
