@@ -86,7 +86,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let is_in_turn = !is_stuck && paused < patience.times(2 * pause + PAUSE);
             let longer = if is_in_turn { (2 * pause).clamp(PAUSE, LONGEST_PAUSE) } else { PAUSE };
             (self.medium.asked_at, self.medium.pause) = (self.now, longer);
-            self.begin_transfer(peer);
+            // A successor may take as long for a write as we may.
+            self.begin_transfer(peer, patience);
         }
     }
 

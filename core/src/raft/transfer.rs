@@ -61,7 +61,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 peer
             }
         };
-        self.begin_transfer(peer);
+        self.begin_transfer(peer, Ticks(0));
         Ok(self.id_of(peer))
     }
 
@@ -80,16 +80,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         matches!(&self.role, Role::Leader(leader) if leader.transfer.is_some())
     }
 
-    pub(super) fn begin_transfer(&mut self, peer: usize) {
+    /// The successor gets `to_catch_up` more than usual, for storing what it lacks.
+    pub(super) fn begin_transfer(&mut self, peer: usize, to_catch_up: Ticks) {
         count(&mut self.counters.transfers);
         self.end_lease();
-        // The order must arrive, and the votes, and the successor's first append.
-        let span = self.options.timing.election_min.max(self.broadcast.times(3));
-        let ends_at = self.now.plus(span);
+        let ends_at = self.succession_deadline().plus(to_catch_up);
         let Role::Leader(leader) = &mut self.role else { return };
         leader.transfer = Some(Transfer { peer, ends_at, is_told: false });
         self.sends.insert(peer);
         self.arm(ends_at);
+    }
+
+    /// By when an order to stand that leaves now has arrived, and the votes, and the successor's first append.
+    fn succession_deadline(&self) -> Ticks {
+        self.now.plus(self.options.timing.election_min.max(self.broadcast.times(3)))
     }
 
     /// Whether this voter was heard lately and lacks nothing but what is on its way.
@@ -120,10 +124,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Writes it. The number of its datagram tells a late copy from it: so no append follows at once, which
     /// might overtake it.
     pub(super) fn write_timeout_now(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
+        // It has caught up: if it does not stand, commands wait no longer than in any transfer.
+        let deadline = self.succession_deadline();
+        self.arm(deadline);
         if let Role::Leader(leader) = &mut self.role
             && let Some(transfer) = &mut leader.transfer
         {
             transfer.is_told = true;
+            transfer.ends_at = transfer.ends_at.min(deadline);
             if let Some(progress) = leader.progress.get_mut(peer) {
                 progress.beat = false;
             }
@@ -162,7 +170,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return;
         }
         match self.best_successor() {
-            Some(peer) => self.begin_transfer(peer),
+            Some(peer) => self.begin_transfer(peer, Ticks(0)),
             None => self.become_follower(self.hard.term, None),
         }
     }

@@ -3,13 +3,15 @@
 use coracle::{Address, Change, Index, ProposeError};
 use coracle_rules::harness::cluster::Cluster;
 use coracle_rules::harness::{
-    Bench, DATAGRAM_BYTES, ELECTION_MAX, FOUR, HEARTBEAT, ONE, Persisting, Sent, THREE, matched,
-    member, sizes,
+    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FOUR, HEARTBEAT, ONE, Persisting, Sent,
+    THREE, matched, member, sizes,
 };
 
 /// How many heartbeats a medium may ail, and how long the next attempt waits if nobody has taken over.
 const PATIENCE: u64 = 4 * ELECTION_MAX.0 / HEARTBEAT.0;
 const PAUSE: u64 = 4 * PATIENCE;
+/// After how many heartbeats any other transfer has failed.
+const TRANSFER: u64 = ELECTION_MIN.0.div_ceil(HEARTBEAT.0) + 1;
 
 fn is_told(sent: &Sent) -> bool {
     sent.timeout_now_to(ONE).is_some() || sent.timeout_now_to(THREE).is_some()
@@ -138,15 +140,57 @@ fn a_member_that_has_written_more_succeeds_though_it_has_not_written_all() {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
     (0..2).for_each(|_| _ = bench.propose(b"x"));
-    for _ in 0..PATIENCE + 2 {
+    lag(&mut bench, PATIENCE + 2);
+    assert_eq!(bench.raft.counters().transfers, 1);
+}
+
+/// A leader that has begun a transfer for its medium, to members that lack its last entry.
+fn handing_over() -> Bench {
+    let mut bench = Bench::leader(&[1]);
+    bench.persisting = Persisting::Submitted;
+    (0..2).for_each(|_| _ = bench.propose(b"x"));
+    (0..PATIENCE + 2).find(|_| {
+        lag(&mut bench, 1);
+        bench.raft.counters().transfers == 1
+    });
+    assert_eq!(bench.raft.propose(b"y"), Err(ProposeError::NotReady));
+    bench
+}
+
+/// For so many heartbeats the others answer, and have not stored the last entry.
+fn lag(bench: &mut Bench, beats: u64) {
+    for _ in 0..beats {
         let sent = bench.beats();
+        assert!(!is_told(&sent));
         let (term, last) = (bench.raft.term().0, bench.raft.last().index.0);
         for from in [ONE, THREE] {
             let number = sent.append_number_to(from).expect("a heartbeat");
             bench.hears(from, matched(term, number, last - 1));
         }
     }
-    assert_eq!(bench.raft.counters().transfers, 1);
+}
+
+/// Its write may take longer than an election timeout. Commands would get ahead of it again, at each attempt.
+#[test]
+fn a_leader_whose_medium_hangs_waits_for_a_successor_that_writes_slowly() {
+    let mut bench = handing_over();
+    lag(&mut bench, PATIENCE - 1);
+    assert_eq!(bench.raft.counters().transfers_failed, 0);
+    assert_ne!(orders(&mut bench, 2, |_| ()), [0; 0]);
+}
+
+#[test]
+fn commands_do_not_wait_for_ever_for_a_successor_that_writes_nothing() {
+    let mut bench = handing_over();
+    lag(&mut bench, PATIENCE + TRANSFER);
+    assert!(bench.raft.propose(b"y").is_ok());
+}
+
+#[test]
+fn commands_do_not_wait_long_for_a_successor_that_has_all_and_does_not_stand() {
+    let mut bench = handing_over();
+    assert_ne!(orders(&mut bench, TRANSFER + 2, |_| ()), [0; 0]);
+    assert!(bench.raft.propose(b"y").is_ok());
 }
 
 /// A command that every member has and applies.
