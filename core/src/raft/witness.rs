@@ -149,10 +149,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_inside && self.now.since(progress.heard_at) < self.options.timing.election_min
     }
 
-    /// A server that has answered is there again once it lacks no more than half of what may be on its way.
+    /// A server that has answered is there again once it stores what it lacks, and that is no more than half of what
+    /// may be on its way. One that only answers would be gone again with the next heartbeat.
     pub(super) fn welcome_back(&mut self, peer: usize) {
-        let is_gone = matches!(&self.role, Role::Leader(leader) if leader.gone.contains(peer));
-        if is_gone
+        let Role::Leader(leader) = &self.role else { return };
+        let Some(progress) = leader.progress.get(peer) else { return };
+        if leader.gone.contains(peer)
+            && self.now.since(progress.taken_at) < self.options.timing.election_min
             && self.keeps_up(peer, self.options.window_bytes / 2)
             && let Role::Leader(leader) = &mut self.role
         {

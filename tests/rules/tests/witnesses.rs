@@ -89,6 +89,26 @@ fn a_server_that_was_gone_counts_again_once_it_lacks_little() {
     }
 }
 
+/// It would be gone again with the next heartbeat, and commands would have fewer copies than is said.
+#[test]
+fn a_server_that_answers_and_stores_nothing_stays_gone() {
+    let mut bench = server(32, &[1]);
+    bench.lead();
+    let (before, term) = (bench.raft.last().index.0, bench.raft.term().0);
+    bench.propose(b"x");
+    let mut answer = |held| {
+        let sent = bench.beats();
+        bench.accepts(&sent, THREE);
+        let number = sent.append_number_to(ONE).expect("a heartbeat");
+        bench.hears(ONE, matched(term, number, held));
+        bench.raft.copies()
+    };
+    let copies: Vec<_> = (0..8).map(|_| answer(before)).collect();
+    assert_eq!(copies[0], Some(2));
+    assert_eq!(copies[5..], [Some(1); 3]);
+    assert_eq!(answer(before + 1), Some(2));
+}
+
 /// What it would show then may be held by itself alone, and the others could elect nobody.
 #[test]
 fn a_leader_that_does_not_hear_its_witness_shows_it_nothing_new() {
