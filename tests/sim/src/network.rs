@@ -170,6 +170,13 @@ impl Network {
         }
     }
 
+    /// Whether a partition cuts this link.
+    #[must_use]
+    pub fn is_cut(&self, from: Address, to: Address) -> bool {
+        let (Address::Node(from), Address::Node(to)) = (from, to) else { return false };
+        self.blocked[from] & (1 << to) != 0
+    }
+
     /// Sends a datagram: gives each arrival of it to `arrive`.
     pub fn send(
         &mut self,
@@ -180,9 +187,7 @@ impl Network {
     ) {
         self.counts.sent += 1;
         let weather = self.weather;
-        if let (Address::Node(from), Address::Node(to)) = (from, to)
-            && self.blocked[from] & (1 << to) != 0
-        {
+        if self.is_cut(from, to) {
             self.counts.blocked += 1;
             return;
         }

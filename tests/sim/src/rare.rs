@@ -53,6 +53,10 @@ const RARE: &[Row] = &[
     ("witnesses: votes granted", Some(Dimension::Witnesses)),
 ];
 
+/// What no run with witnesses has.
+const WITHOUT_WITNESSES: [&str; 3] =
+    ["images damaged", "images taken up", "nodes with a wrong directory"];
+
 /// What never happened in a batch, and should have.
 #[must_use]
 pub fn missing(counts: &Counts, runs: u64, choice: &Choice) -> Vec<&'static str> {
@@ -61,6 +65,8 @@ pub fn missing(counts: &Counts, runs: u64, choice: &Choice) -> Vec<&'static str>
     }
     let may_be = |needs: &Option<Dimension>| needs.is_none_or(|it| choice.has(it, true));
     let due = RARE.iter().filter(|(_, needs)| may_be(needs)).map(|(name, _)| *name);
+    let all_have_witnesses = choice.has(Dimension::Witnesses, false);
+    let due = due.filter(|name| !(all_have_witnesses && WITHOUT_WITNESSES.contains(name)));
     due.filter(|name| counts.times(name) == 0).collect()
 }
 
@@ -83,5 +89,16 @@ mod tests {
         rest.iter().for_each(|(name, _)| others.add(name, 1));
         assert_eq!(missing(&others, MANY, &choice), ["elections"]);
         assert!(!RARE.iter().any(|(name, _)| name.is_empty()));
+    }
+
+    #[test]
+    fn what_cannot_happen_beside_witnesses_is_asked_only_of_batches_that_have_other_runs() {
+        let mut choice = Choice::default();
+        choice.draw_all();
+        let some = missing(&Counts::default(), MANY, &choice);
+        choice.add(Dimension::Witnesses);
+        let all = missing(&Counts::default(), MANY, &choice);
+        let spared: Vec<_> = some.into_iter().filter(|name| !all.contains(name)).collect();
+        assert_eq!(spared, WITHOUT_WITNESSES);
     }
 }

@@ -15,9 +15,7 @@ impl Run {
         // gone until its new life has its vote.
         let has_formed = self.committed() > Index::ZERO && self.counts.times("disks lost") == 0;
         let leader = self.leader().unwrap_or(0);
-        // Runs without small witnesses stay as they were.
-        let is_needed = self.plan.has_boards && !self.can_be_followed(leader);
-        if !has_formed || is_needed || !self.are_members_there() {
+        if !has_formed || !self.can_be_followed(leader) || !self.are_members_there() {
             return;
         }
         if self.plan.hangs_in_calm {

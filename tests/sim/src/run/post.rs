@@ -29,6 +29,10 @@ impl Run {
 
     /// A sealed datagram leaves, if nobody keeps it.
     fn leave(&mut self, from: Address, way: Way, leaving: &Leaving) {
+        // What the adversary carried over a cut would make a link that comes and goes: more than one failure.
+        if self.plan.fails_singly && self.network.is_cut(from, leaving.to) {
+            return;
+        }
         let Some(sealed) = &mut self.sealed else { return };
         let mut thrown = Vec::new();
         let passes = sealed.adversary.see(from, leaving, &mut thrown);

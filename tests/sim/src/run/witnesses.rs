@@ -58,7 +58,7 @@ impl Run {
     }
 
     /// Whether a disk may be lost as far as witnesses are concerned: another server has stored all that this
-    /// node knows of, and all that any witness has seen. Elsewhere every majority has that.
+    /// node knows of, and all that any witness has seen, and may be elected. Elsewhere every majority has that.
     pub(super) fn is_spared(&self, node: usize) -> bool {
         if self.plan.witnesses.is_empty() || self.plan.is_witness(node) {
             return true;
@@ -72,8 +72,11 @@ impl Run {
         let newest = witnesses.chain([last(node)]).max().unwrap_or_default();
         (0..self.hosts.len()).any(|other| {
             let is_server = other != node && !self.plan.is_witness(other);
-            let runs = self.hosts[other].peer.is_some();
-            is_server && runs && self.disks[other].0.borrow().durable().last() >= newest
+            let votes = self.hosts[other].peer.as_ref().is_some_and(|peer| {
+                let named = peer.raft().configuration().find(peer.raft().member());
+                named.is_some_and(|named| named.part == Part::Voter)
+            });
+            is_server && votes && self.disks[other].0.borrow().durable().last() >= newest
         })
     }
 
