@@ -213,7 +213,7 @@ impl Contents {
     fn sync(&mut self) {
         for write in std::mem::take(&mut self.pending) {
             match write {
-                Write::Length(length) => self.durable.resize(length, 0),
+                Write::Length(length) => set_length(&mut self.durable, length),
                 Write::Bytes(offset, bytes) => {
                     let from = offset / PAGE * PAGE;
                     let upto = (offset + bytes.len()).next_multiple_of(PAGE).min(self.now.len());
@@ -221,7 +221,7 @@ impl Contents {
                 }
             }
         }
-        self.durable.resize(self.now.len(), 0);
+        set_length(&mut self.durable, self.now.len());
     }
 
     /// Any of it is on the disk, and the system takes all of it to be there.
@@ -235,7 +235,7 @@ impl Contents {
         for write in &self.pending {
             match (write, chance.next_u64() % 4) {
                 (_, 0) => {}
-                (Write::Length(length), _) => now.resize(*length, 0),
+                (Write::Length(length), _) => set_length(&mut now, *length),
                 (Write::Bytes(offset, bytes), 1) => put(&mut now, *offset, bytes),
                 (Write::Bytes(offset, bytes), 2) => {
                     put(&mut now, *offset, &bytes[..cut(chance, bytes.len())]);
@@ -253,7 +253,7 @@ impl Contents {
         let mut now = self.durable.clone();
         for write in &self.pending {
             match write {
-                Write::Length(length) => now.resize(*length, 0),
+                Write::Length(length) => set_length(&mut now, *length),
                 Write::Bytes(offset, bytes) => {
                     put(&mut now, *offset, &bytes[..length.min(bytes.len())]);
                 }
@@ -404,7 +404,7 @@ impl File for FakeFile {
             let contents = &mut world.contents[place];
             contents.holes.extend(contents.now.len().div_ceil(PAGE)..length / PAGE);
             contents.holes.retain(|page| (page + 1) * PAGE <= length);
-            contents.now.resize(length, 0);
+            set_length(&mut contents.now, length);
             contents.pending.push(Write::Length(length));
         })
     }
@@ -425,12 +425,18 @@ fn pages(offset: usize, length: usize) -> Range<usize> {
     offset / PAGE..(offset + length).div_ceil(PAGE)
 }
 
+/// As `resize`, which a test's build does byte by byte: that took half the time of these tests.
+fn set_length(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.extend_from_slice(&vec![0; length - bytes.len()]);
+}
+
 fn put(into: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     if bytes.is_empty() {
         return;
     }
     if into.len() < offset + bytes.len() {
-        into.resize(offset + bytes.len(), 0);
+        set_length(into, offset + bytes.len());
     }
     into[offset..offset + bytes.len()].copy_from_slice(bytes);
 }
