@@ -1,14 +1,12 @@
 //! The examples do what they say. They share their ports, so one runs after the other.
 
-use std::env;
+mod built;
+
 use std::process::Command;
 
-/// What an example prints. Cargo builds it first, since `cargo test --all-targets` does not.
+/// What an example prints.
 fn run(name: &str) -> String {
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let arguments =
-        ["run", "--locked", "--quiet", "--package", "coracle-server", "--example", name];
-    let ended = Command::new(cargo).args(arguments).output().unwrap();
+    let ended = Command::new(built::example(name)).output().unwrap();
     let errors = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{name}: {errors}");
     String::from_utf8(ended.stdout).unwrap()

@@ -1,33 +1,19 @@
 //! The generals, as the readers of `docs/generals.md` use them: the real program, and curl.
 
+mod built;
+
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Once;
+use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The program. Cargo builds it first, since not every `cargo test` does.
-fn program() -> PathBuf {
-    static BUILT: Once = Once::new();
-    BUILT.call_once(|| {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let arguments = [
-            "build",
-            "--locked",
-            "--quiet",
-            "--package",
-            "coracle-server",
-            "--example",
-            "generals",
-        ];
-        let built = Command::new(cargo).args(arguments).status().expect("cargo");
-        assert!(built.success(), "the example is not built");
-    });
-    let test = std::env::current_exe().expect("a path");
-    test.parent().and_then(|deps| deps.parent()).expect("a folder").join("examples/generals")
+fn program() -> &'static Path {
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    PROGRAM.get_or_init(|| built::example("generals"))
 }
 
 /// A running general. It ends with the test.

@@ -131,11 +131,8 @@ struct Program {
 }
 
 impl Program {
-    /// Cargo builds it first, and then becomes it.
     fn start(name: &str, cluster: &Cluster) -> Self {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut process = Command::new(cargo)
-            .args(["run", "--quiet", "--package", "coracle-store", "--example", "leader", "--"])
+        let mut process = Command::new(crate::built::example("leader"))
             .arg(name)
             .args(cluster.addresses.map(|address| address.to_string()))
             .stdout(Stdio::piped())

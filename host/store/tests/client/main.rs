@@ -1,5 +1,7 @@
 //! The client with three members, as programs use them: real sockets on the loopback interface.
 
+#[path = "../../../server/tests/built/mod.rs"]
+mod built;
 mod cluster;
 mod locks;
 
