@@ -45,7 +45,7 @@ const PAGES: [&str; 25] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 38] = [
+const LONG: [(&str, &str); 39] = [
     ("cargo build --release", "sim"),
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
@@ -80,6 +80,7 @@ const LONG: [(&str, &str); 38] = [
     ("tests/run release", "planted"),
     ("tests/run seeds", "seeds"),
     ("tests/run soak", "soak"),
+    ("tests/run witnesses", "witnesses"),
     ("tests/udp/durable-figures --write", BY_HAND),
     ("tests/udp/figures --write", BY_HAND),
     ("tests/udp/slow-links --write", BY_HAND),
