@@ -2,8 +2,8 @@
 
 use coracle::{Address, Change, LogSize, Part, Sizes, Ticks};
 use coracle_rules::harness::{
-    Bench, DATAGRAM_BYTES, ELECTION_MIN, FOUR, ONE, Small, THREE, TWO, at, matched, member,
-    mismatch, options, voters,
+    Bench, DATAGRAM_BYTES, ELECTION_MIN, FOUR, HEARTBEAT, ONE, Small, THREE, TWO, at, matched,
+    member, mismatch, options, voters,
 };
 
 /// A server whose log has so many slots, and these entries.
@@ -104,8 +104,9 @@ fn a_server_that_answers_and_stores_nothing_stays_gone() {
         bench.raft.copies()
     };
     let copies: Vec<_> = (0..8).map(|_| answer(before)).collect();
-    assert_eq!(copies[0], Some(2));
-    assert_eq!(copies[5..], [Some(1); 3]);
+    let in_time = |beat| beat * HEARTBEAT.0 < ELECTION_MIN.0;
+    let expected: Vec<_> = (1..=8).map(|beat| Some(if in_time(beat) { 2 } else { 1 })).collect();
+    assert_eq!(copies, expected);
     assert_eq!(answer(before + 1), Some(2));
 }
 
