@@ -425,7 +425,7 @@ fn pages(offset: usize, length: usize) -> Range<usize> {
     offset / PAGE..(offset + length).div_ceil(PAGE)
 }
 
-/// As `resize`, which a test's build does byte by byte: that took half the time of these tests.
+/// As `resize`, which a test's build does byte by byte: that would double the time of these tests.
 fn set_length(bytes: &mut Vec<u8>, length: usize) {
     bytes.truncate(length);
     bytes.extend_from_slice(&vec![0; length - bytes.len()]);
