@@ -116,6 +116,8 @@ type IsPart = fn(char) -> bool;
 struct Shell {
     child: Child,
     output: BufReader<std::process::ChildStdout>,
+    /// The command in the background runs for as long as this file is there.
+    background: Option<Scratch>,
 }
 
 impl Shell {
@@ -131,7 +133,40 @@ impl Shell {
             .unwrap();
         writeln!(child.stdin.as_mut().unwrap(), "exec 2>&1").unwrap();
         let output = BufReader::new(child.stdout.take().unwrap());
-        Self { child, output }
+        Self { child, output, background: None }
+    }
+
+    /// All lines that a step prints. A page has seconds where it means that one thing comes after another, and no
+    /// number of seconds does that on a busy machine.
+    fn take(&mut self, step: &Step) -> Vec<String> {
+        if let Some(command) = step.typed.strip_suffix(IN_THE_BACKGROUND) {
+            return self.begin(command, step.printed.len());
+        }
+        if step.typed.starts_with("wait;") {
+            self.background = None;
+        }
+        let mut lines = self.run(&step.typed);
+        if ASKED_AGAIN.iter().any(|start| step.typed.starts_with(start)) {
+            eventually(|| {
+                if !is_as_said(step, &lines) {
+                    lines = self.run(&step.typed);
+                }
+                is_as_said(step, &lines)
+            });
+        }
+        lines
+    }
+
+    /// Has a command run something until the page waits for it. Returns its first lines.
+    fn begin(&mut self, command: &str, count: usize) -> Vec<String> {
+        let file = self.background.insert(Scratch::new("background", "")).path();
+        let command = format!("{command} -- sh -c 'while [ -e {file} ]; do sleep 0.1; done' &");
+        let mut lines = self.run(&command);
+        eventually(|| {
+            lines.extend(self.run(":"));
+            lines.len() >= count
+        });
+        lines
     }
 
     /// All lines that a command prints. Each ends by itself, in seconds.
@@ -151,6 +186,11 @@ impl Drop for Shell {
 }
 
 const END: &str = "the-command-has-ended";
+/// How a page says that a command has begun before the next line, and runs until `wait`.
+const IN_THE_BACKGROUND: &str = " -- sleep 3 & sleep 1";
+/// Questions whose answer may be late: a member hears a moment later than others that a change is done, and a key
+/// ends after its time.
+const ASKED_AGAIN: [&str; 2] = ["coracle member list ", "sleep 2; coracle client get "];
 
 /// Consecutive ports that are free, of those that the system gives to nobody by itself.
 fn free_base(count: u16) -> u16 {
@@ -243,15 +283,7 @@ pub fn run(steps: &[Step]) {
     let mut terminals: BTreeMap<String, Process> = BTreeMap::new();
     for step in steps {
         if step.terminal.is_empty() {
-            let mut lines = shell.run(&step.typed);
-            // A member that is asked may hear a moment later than others that a change is done.
-            if step.typed.starts_with("coracle member list ") {
-                eventually(|| {
-                    lines = shell.run(&step.typed);
-                    is_as_said(step, &lines)
-                });
-            }
-            compare(step, &lines);
+            compare(step, &shell.take(step));
             continue;
         }
         if step.is_command {
