@@ -294,8 +294,11 @@ fn a_replacement_that_cannot_go_on_says_what_was_done_and_goes_on_when_it_is_ask
     assert_eq!(lasting.members(), ["1 voter", "2 voter", "3 voter", "4 recruit"]);
     newcomer.send("heal");
     newcomer.expect("ok heal");
-    let steps = lasting.done(&replace);
-    let steps: Vec<&str> = steps.lines().collect();
+    let ended = lasting.ask(&replace);
+    // The leader may have promoted it before the command looks.
+    let notes = ["", "node 4 is a member already: node 1 is only removed\n"];
+    assert!(ended.code == Some(0) && notes.contains(&ended.errors.as_str()), "{ended:?}");
+    let steps: Vec<&str> = ended.output.lines().collect();
     assert_eq!(steps.len(), 2, "{steps:?}");
     assert!(steps[0].starts_with("promoted: node 4 (version "), "{steps:?}");
     assert!(steps[1].starts_with("removed: node 1 (version "), "{steps:?}");
