@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;
-use crate::trio::{Ended, run, status};
+use crate::trio::{Ended, run, status, status_of};
 
 /// A cluster of nodes with directories, some of which run. Ids begin with 1.
 struct Cluster {
@@ -118,6 +118,11 @@ impl Cluster {
 
     fn status(&self, place: usize) -> Option<Value> {
         status(self.ports[place])
+    }
+
+    #[track_caller]
+    fn status_of(&self, place: usize) -> Value {
+        status_of(self.ports[place])
     }
 
     /// Waits until the status of a node is so.

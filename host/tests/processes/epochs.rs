@@ -3,7 +3,7 @@
 
 use crate::process::Process;
 use crate::relay::Relay;
-use crate::trio::{Ended, Trio, run, status};
+use crate::trio::{Ended, Trio, run, status_of};
 
 #[test]
 fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_so() {
@@ -48,6 +48,6 @@ fn token_of_add_7(trio: &Trio) -> String {
 }
 
 fn epoch(trio: &Trio) -> String {
-    let status = status(trio.ports[0]).expect("it answers");
+    let status = status_of(trio.ports[0]);
     status["epoch"].as_str().expect("an epoch").to_owned()
 }

@@ -275,8 +275,9 @@ fn a_shell_stops_it_and_lets_it_go_on() {
     unlockpt(&master).unwrap();
     let name = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
     let terminal = fs::File::options().read(true).write(true).open(&name).unwrap();
-    let mut shell = Command::new("setsid")
-        .args(["--ctty", "--wait", "sh", "-im"])
+    // Tests that a script has started in the background inherit that interrupts are ignored.
+    let mut shell = Command::new("env")
+        .args(["--default-signal=INT", "setsid", "--ctty", "--wait", "sh", "-im"])
         .env("PS1", "")
         .stdin(terminal.try_clone().unwrap())
         .stdout(terminal.try_clone().unwrap())

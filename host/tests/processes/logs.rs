@@ -2,7 +2,7 @@
 
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::{Folder, Scratch};
-use crate::trio::{Trio, run, status};
+use crate::trio::{Trio, run, status, status_of};
 
 /// What stands behind time and level in a line of the log; none if it has another form.
 fn said<'a>(line: &'a str, level: &str) -> Option<&'a str> {
@@ -122,7 +122,7 @@ fn a_debug_log_tells_what_nodes_send_each_other() {
     trio.done(&["add", "-4"]);
     let place = trio.leader();
     let (leader, own) = (&trio.nodes[place], trio.ports[place]);
-    let term = status(own).unwrap()["term"].clone();
+    let term = status_of(own)["term"].clone();
     for other in (0..3).filter(|other| *other != place) {
         let (node, other) = (&trio.nodes[other], trio.ports[other]);
         for kind in [format!("heartbeat of term {term}, "), format!("append of term {term}, 1 ")] {
@@ -141,7 +141,7 @@ fn a_debug_log_tells_what_nodes_send_each_other() {
     let voter = 3 - place - next;
     let (leader, own) = (&trio.nodes[next], trio.ports[next]);
     let (voter, other) = (&trio.nodes[voter], trio.ports[voter]);
-    let term = status(own).unwrap()["term"].clone();
+    let term = status_of(own)["term"].clone();
     let (asked, granted) = (
         format!("vote request for term {term}, last entry "),
         format!("vote granted for term {term}"),
@@ -213,7 +213,7 @@ fn nodes_without_disks_wait_for_all_and_say_what_a_majority_needs() {
     for node in &nodes {
         node.expect_error(way_out);
     }
-    assert_eq!(status(ports[2]).unwrap()["role"], "blank");
+    assert_eq!(status_of(ports[2])["role"], "blank");
     let waiting = |node: &Process| node.errors().matches("waiting for").count();
     assert!(eventually(|| waiting(&nodes[0]) > 2));
     assert_eq!(nodes[0].errors().matches(way_out).count(), 1, "{}", nodes[0].errors());
@@ -229,15 +229,11 @@ fn nodes_without_disks_wait_for_all_and_say_what_a_majority_needs() {
     assert_eq!([leader(0), leader(1)], [None; 2]);
     nodes.push(start(2));
     assert!(eventually(|| leader(0).is_some() && leader(0) == leader(1) && leader(1) == leader(2)));
-    let (elected, term) = (leader(0), status(ports[0]).unwrap()["term"].clone());
+    let (elected, term) = (leader(0), status_of(ports[0])["term"].clone());
     for number in [3, 4] {
         nodes.push(start(number));
         assert!(eventually(|| leader(number).is_some()));
         assert_eq!((leader(number), leader(0)), (elected, elected));
-        assert_eq!(
-            status(ports[number]).unwrap()["term"],
-            term,
-            "node {number} has changed nothing"
-        );
+        assert_eq!(status_of(ports[number])["term"], term, "node {number} has changed nothing");
     }
 }

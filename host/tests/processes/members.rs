@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::{Folder, Scratch};
-use crate::trio::{Ended, Trio, run, status};
+use crate::trio::{Ended, Trio, run, status, status_of};
 
 fn ask(trio: &Trio, words: &[&str]) -> Ended {
     run(&[words, &["--servers", &trio.servers()]].concat())
@@ -32,7 +32,7 @@ fn the_members_are_listed_with_the_version_of_their_configuration() {
     assert_eq!(listed["members"].as_array().map(Vec::len), Some(3));
     for member in listed["members"].as_array().expect("members") {
         let port = u16::try_from(member["id"].as_u64().expect("an id")).expect("a port");
-        let own = status(port).expect("a status")["incarnation"].clone();
+        let own = status_of(port)["incarnation"].clone();
         assert!(own.is_string() && member["incarnation"] == own, "{member} of {own}");
     }
     assert!(listed["version"].as_u64().is_some_and(|version| version > 0), "{listed}");

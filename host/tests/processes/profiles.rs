@@ -3,10 +3,10 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::trio::{Trio, run, status};
+use crate::trio::{Trio, run, status_of};
 
 fn heartbeats(port: u16) -> u64 {
-    let status = status(port).expect("a node that answers");
+    let status = status_of(port);
     status["counters"]["heartbeats"].as_u64().expect("a number")
 }
 

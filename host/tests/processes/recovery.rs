@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use crate::process::{Process, eventually};
-use crate::trio::{Ended, Trio, run, status};
+use crate::trio::{Ended, Trio, run, status, status_of};
 
 /// Long enough for many elections.
 const A_WHILE: Duration = Duration::from_secs(2);
@@ -41,9 +41,9 @@ fn a_live_survivor_takes_the_others_back_once_it_is_recovered() {
     }
     // Nothing happens by itself, however long they wait.
     sleep(A_WHILE);
-    let survivor = status(trio.ports[2]).expect("it answers");
+    let survivor = status_of(trio.ports[2]);
     assert!(survivor["leader"].is_null(), "{survivor}");
-    assert_eq!(status(trio.ports[0]).expect("it answers")["role"], "blank");
+    assert_eq!(status_of(trio.ports[0])["role"], "blank");
     let server = format!("127.0.0.1:{}", trio.ports[2]);
     let ended = run(&["recover", "--server", &server]);
     assert_eq!(ended.code, Some(2), "{ended:?}");
@@ -51,14 +51,14 @@ fn a_live_survivor_takes_the_others_back_once_it_is_recovered() {
         ended.output.contains("This starts a new cluster that consists of node"),
         "it says what that is: {ended:?}"
     );
-    assert_eq!(status(trio.ports[2]).expect("it answers")["epoch"], survivor["epoch"]);
+    assert_eq!(status_of(trio.ports[2])["epoch"], survivor["epoch"]);
 
     let ended = trio.recover(2);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert!(ended.output.contains("Restart the other nodes"), "{ended:?}");
     assert_eq!(trio.done(&["get", "K"]), "K = hello");
     assert!(eventually(|| trio.voters() == 3), "all are one cluster");
-    let epochs = trio.ports.map(|port| status(port).expect("it answers")["epoch"].clone());
+    let epochs = trio.ports.map(|port| status_of(port)["epoch"].clone());
     assert_eq!(epochs[0], epochs[2]);
     assert_ne!(epochs[2], survivor["epoch"]);
     trio.nodes[2].kill();

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::process::{Process, eventually};
-use crate::trio::{Trio, run, status};
+use crate::trio::{Trio, run, status, status_of};
 
 /// How soon a node that was started again must have the value.
 const SOON: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ fn value_at(trio: &mut Trio, place: usize) -> String {
 
 /// Waits until the members have agreed upon three voters again, of which this life is one.
 fn is_voter(trio: &Trio, place: usize) {
-    let life = status(trio.ports[place]).expect("it answers")["incarnation"].clone();
+    let life = status_of(trio.ports[place])["incarnation"].clone();
     let is_member = eventually(|| {
         let told = run(&["member", "list", "--json", "--servers", &trio.servers()]);
         let roll: serde_json::Value = serde_json::from_str(&told.output).expect("JSON");
@@ -56,13 +56,13 @@ fn is_voter(trio: &Trio, place: usize) {
 #[test]
 fn two_of_three_that_come_back_with_nothing_halt_the_third_and_it_keeps_what_it_holds() {
     let mut trio = with_the_first_one_halted();
-    let told = status(trio.ports[0]).expect("it answers");
+    let told = status_of(trio.ports[0]);
     assert!(told["log"]["last"].as_u64() > Some(1), "it keeps its entries: {told}");
     assert_eq!(told["counters"]["epochs_lost"], 1);
     trio.nodes[0].expect_error("has halted and keeps its data");
     // The others hold nothing, and form no cluster beside it.
     for place in [1, 2] {
-        let told = status(trio.ports[place]).expect("it answers");
+        let told = status_of(trio.ports[place]);
         assert_eq!(told["condition"], "blank");
     }
     // Its operator gives up what it holds: a new cluster begins, empty.

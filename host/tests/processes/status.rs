@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use serde_json::Value;
 
 use crate::process::{Process, eventually, free_ports};
-use crate::trio::{Trio, run, status};
+use crate::trio::{Trio, run, status, status_of};
 
 #[test]
 fn a_leader_knows_how_far_each_follower_is() {
@@ -14,7 +14,7 @@ fn a_leader_knows_how_far_each_follower_is() {
     let leader = trio.ports[trio.leader()];
     let mut seen = Value::Null;
     let caught_up = eventually(|| {
-        seen = status(leader).expect("the leader answers");
+        seen = status_of(leader);
         let last = &seen["log"]["last"];
         let peers = seen["peers"].as_array().expect("a list");
         peers.len() == 2
@@ -32,7 +32,7 @@ fn a_leader_knows_how_far_each_follower_is() {
     let counters = seen["counters"].as_object().expect("an object");
     assert_eq!(counters.len(), coracle::Counters::default().iter().count());
     for port in trio.ports.into_iter().filter(|port| *port != leader) {
-        let follower = status(port).expect("a follower answers");
+        let follower = status_of(port);
         assert_eq!(follower["role"], "follower");
         assert_eq!((&follower["leader"], &follower["epoch"]), (&leader.into(), &seen["epoch"]));
         let peers = follower["peers"].as_array().expect("a list");
@@ -69,7 +69,7 @@ fn tables_are_as_large_as_the_flags_say() {
     for port in trio.ports {
         let mut seen = Value::Null;
         let agrees = eventually(|| {
-            seen = status(port).expect("an answer");
+            seen = status_of(port);
             let evicted = seen["counters"]["sessions_evicted"].as_u64();
             seen["limits"]["sessions"]["used"] == 2 && evicted >= Some(2)
         });
@@ -84,7 +84,7 @@ fn garbage_is_dropped_counted_and_shown() {
     let mut trio = Trio::start(&[]);
     let port = trio.ports[1];
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let before = status(port).expect("an answer")["counters"]["undecodable"].clone();
+    let before = status_of(port)["counters"]["undecodable"].clone();
     assert_eq!(before, 0);
     let mut like_a_reply = vec![0; 100];
     like_a_reply[..2].copy_from_slice(&[1, 0x8e]);
@@ -94,7 +94,7 @@ fn garbage_is_dropped_counted_and_shown() {
     }
     let mut seen = Value::Null;
     let counted = eventually(|| {
-        seen = status(port).expect("an answer");
+        seen = status_of(port);
         seen["counters"]["undecodable"] == 5
     });
     assert!(counted, "{seen}");

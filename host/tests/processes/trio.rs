@@ -86,6 +86,23 @@ pub fn status(port: u16) -> Option<Value> {
     (ended.code == Some(0)).then(|| serde_json::from_str(&ended.output).expect("JSON"))
 }
 
+/// The same of a node that runs, however late it answers.
+#[track_caller]
+pub fn status_of(port: u16) -> Value {
+    answered(|| status(port))
+}
+
+/// Asks until there is an answer.
+#[track_caller]
+pub fn answered(mut ask: impl FnMut() -> Option<Value>) -> Value {
+    let mut answer = None;
+    eventually(|| {
+        answer = ask();
+        answer.is_some()
+    });
+    answer.expect("it answers")
+}
+
 /// Runs `coracle` to its end.
 #[track_caller]
 pub fn run(arguments: &[&str]) -> Ended {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::examples::{page, run as run_steps, steps, with_ports};
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;
-use crate::trio::{Ended, run, status};
+use crate::trio::{Ended, answered, run, status_of};
 
 /// Nodes 1 and 2 with data, and node 3, which is a witness.
 struct Team {
@@ -97,6 +97,11 @@ impl Team {
         (ended.code == Some(0)).then(|| serde_json::from_str(&ended.output).expect("JSON"))
     }
 
+    #[track_caller]
+    fn status_of(&self, place: usize) -> Value {
+        answered(|| self.status(place))
+    }
+
     /// The place of the server that leads, once it says that new commands have this number of copies.
     #[track_caller]
     fn leader_with(&self, copies: u64) -> usize {
@@ -117,16 +122,17 @@ impl Team {
     #[track_caller]
     fn is_whole(&self) {
         let leader = self.leader_with(2);
-        let witness = || self.status(WITNESS).unwrap_or_default();
+        let witness = || self.status_of(WITNESS);
         let follows = eventually(|| witness()["leader"] == leader as u64 + 1);
         assert!(follows && witness()["witness"] == true, "{}", witness());
         let is_member = eventually(|| {
-            let list = self.done(&["member", "list", "--json"]);
-            let list: Value = serde_json::from_str(&list).unwrap();
+            let list = self.ask(&["member", "list", "--json"]);
+            let list: Value = serde_json::from_str(&list.output).unwrap();
             let members = list["members"].as_array().unwrap();
-            let lives = [0, 1, 2].map(|place| self.status(place).unwrap()["incarnation"].clone());
+            let lives = [0, 1, 2].map(|place| self.status_of(place)["incarnation"].clone());
             let voters: Vec<_> = members.iter().filter(|it| it["part"] == "voter").collect();
-            members.len() == 3
+            list["current"] == true
+                && members.len() == 3
                 && voters.len() == 3
                 && voters.iter().all(|it| lives.contains(&it["incarnation"]))
         });
@@ -135,7 +141,7 @@ impl Team {
 
     #[track_caller]
     fn warns(&self, place: usize, kind: &str) {
-        let status = self.status(place).unwrap();
+        let status = self.status_of(place);
         let warnings = status["warnings"].as_array().unwrap();
         assert!(warnings.iter().any(|warning| warning["kind"] == kind), "{kind}: {status}");
     }
@@ -162,9 +168,9 @@ impl Team {
 #[test]
 fn two_servers_and_a_witness_survive_the_loss_of_each_of_them() {
     let mut team = Team::new("durable", true).start(&[]);
-    let life = team.status(WITNESS).unwrap()["incarnation"].clone();
+    let life = team.status_of(WITNESS)["incarnation"].clone();
     team.survive();
-    assert_eq!(team.status(WITNESS).unwrap()["incarnation"], life, "it goes on from its directory");
+    assert_eq!(team.status_of(WITNESS)["incarnation"], life, "it goes on from its directory");
     team.nodes[WITNESS].kill();
     let shown = run(&["inspect", &team.path(WITNESS)]);
     assert!(shown.output.contains("a witness: it votes"), "{shown:?}");
@@ -179,9 +185,9 @@ fn two_servers_and_a_witness_survive_the_loss_of_each_of_them() {
 #[test]
 fn the_same_without_directories_has_a_witness_replaced_that_comes_back() {
     let mut team = Team::new("memory", false).start(&[]);
-    let life = team.status(WITNESS).unwrap()["incarnation"].clone();
+    let life = team.status_of(WITNESS)["incarnation"].clone();
     team.survive();
-    assert_ne!(team.status(WITNESS).unwrap()["incarnation"], life);
+    assert_ne!(team.status_of(WITNESS)["incarnation"], life);
 }
 
 #[test]
@@ -275,7 +281,7 @@ fn a_witness_is_added_to_two_servers_and_replaced_when_it_is_lost() {
     assert!(replaced.output.contains("removed: node 3"), "{replaced:?}");
     first.kill();
     assert_eq!(ask(&["client", "set", "a", "2"]).code, Some(0));
-    assert_eq!(status(ports[4]).unwrap()["witness"], true);
+    assert_eq!(status_of(ports[4])["witness"], true);
 }
 
 #[test]

@@ -69,13 +69,13 @@ fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
 #[test]
 fn a_leader_with_a_slow_disk_goes_on_leading() {
     let (mut nodes, leader) = at_work("slow", ELECTION);
-    let before = nodes.status(leader).unwrap();
+    let before = nodes.status_of(leader);
     let slow = inject(nodes.node(leader).id(), SLOW);
     let Some(mut strace) = slow else { return };
     for _ in 0..40 {
         nodes.done(&["add", "1"]);
     }
-    let last = nodes.status(leader).unwrap()["log"]["last"].as_u64();
+    let last = nodes.status_of(leader)["log"]["last"].as_u64();
     let after = nodes.until(leader, "durable", |status| status["durable"].as_u64() >= last);
     leads_on(&before, &after);
     end(&mut strace);
@@ -85,17 +85,17 @@ fn a_leader_with_a_slow_disk_goes_on_leading() {
 #[test]
 fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
     let (mut nodes, leader) = at_work("slow-snapshot", SHORT_LOG);
-    let before = nodes.status(leader).unwrap();
+    let before = nodes.status_of(leader);
     let Some(mut strace) = slow_down(nodes.node(leader).id()) else { return };
     let saved = |status: &Value| status["counters"]["snapshots_saved"].as_u64();
     let mut sum = 5;
-    while saved(&nodes.status(leader).unwrap()) == saved(&before) {
+    while saved(&nodes.status_of(leader)) == saved(&before) {
         assert!(sum < 3000, "no snapshot was taken");
         // Where the log is full meanwhile a client waits.
         nodes.done(&["--timeout", "60s", "add", "1"]);
         sum += 1;
     }
-    let after = nodes.status(leader).unwrap();
+    let after = nodes.status_of(leader);
     leads_on(&before, &after);
     end(&mut strace);
     assert_eq!(nodes.value(leader), sum.to_string());
@@ -108,14 +108,14 @@ fn a_follower_with_a_slow_disk_answers_while_it_puts_a_snapshot_in_place() {
     nodes.kill(late);
     // The log is dropped behind what the late one has.
     let first = |status: &Value| status["log"]["first"].as_u64().unwrap();
-    let had = nodes.status(leader).unwrap()["log"]["last"].as_u64().unwrap();
+    let had = nodes.status_of(leader)["log"]["last"].as_u64().unwrap();
     let mut sum = 5;
-    while first(&nodes.status(leader).unwrap()) <= had + 1 {
+    while first(&nodes.status_of(leader)) <= had + 1 {
         assert!(sum < 3000, "the log is never dropped");
         nodes.done(&["add", "1"]);
         sum += 1;
     }
-    let before = nodes.status(leader).unwrap();
+    let before = nodes.status_of(leader);
     nodes.start(late);
     // It does not get far before its disk is slow.
     signal(nodes.node(late), Signal::STOP);
@@ -130,9 +130,9 @@ fn a_follower_with_a_slow_disk_answers_while_it_puts_a_snapshot_in_place() {
     nodes.kill(gone);
     let installed = |status: &Value| status["counters"]["snapshots_installed"] == 1;
     nodes.until(late, "snapshots_installed", installed);
-    let last = nodes.status(leader).unwrap()["log"]["last"].as_u64();
+    let last = nodes.status_of(leader)["log"]["last"].as_u64();
     nodes.until(late, "durable", |status| status["durable"].as_u64() >= last);
-    let after = nodes.status(leader).unwrap();
+    let after = nodes.status_of(leader);
     leads_on(&before, &after);
     end(&mut strace);
     nodes.done(&["add", "1000"]);

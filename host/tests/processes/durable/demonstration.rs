@@ -25,12 +25,12 @@ fn five_nodes_elect_a_leader_when_three_run_and_never_with_fewer() {
 
     nodes.start(2);
     let leader = nodes.leader();
-    let term = nodes.status(leader).unwrap()["term"].clone();
+    let term = nodes.status_of(leader)["term"].clone();
     for place in [3, 4] {
         nodes.start(place);
         nodes.settle();
         assert_eq!(nodes.leader(), leader, "node {} has changed it", place + 1);
-        assert_eq!(nodes.status(leader).unwrap()["term"], term);
+        assert_eq!(nodes.status_of(leader)["term"], term);
     }
     assert_eq!(nodes.done(&["get"]), "7");
 
@@ -38,7 +38,7 @@ fn five_nodes_elect_a_leader_when_three_run_and_never_with_fewer() {
     for step in ["8", "9"] {
         nodes.kill(nodes.leader());
         let leader = nodes.leader();
-        let term = nodes.status(leader).unwrap()["term"].as_u64().unwrap();
+        let term = nodes.status_of(leader)["term"].as_u64().unwrap();
         assert!(term > before, "{term}, {before}");
         before = term;
         nodes.done(&["add", "1"]);
@@ -97,7 +97,7 @@ fn a_suffix_of_two_that_was_never_committed_is_replaced_by_what_three_have() {
     committed(nodes.node(leader));
     nodes.settle();
     assert_eq!(nodes.leader(), leader);
-    let before = nodes.status(leader).unwrap()["log"]["last"].as_u64().unwrap();
+    let before = nodes.status_of(leader)["log"]["last"].as_u64().unwrap();
     let others: Vec<usize> = (0..5).filter(|place| *place != leader).collect();
     let [friend, rest @ ..] = others.as_slice() else { panic!("no others") };
     for place in rest {
@@ -110,7 +110,7 @@ fn a_suffix_of_two_that_was_never_committed_is_replaced_by_what_three_have() {
         });
         assert_eq!(log["commit"].as_u64(), Some(before), "{log}");
     }
-    let log = nodes.status(leader).unwrap()["log"].clone();
+    let log = nodes.status_of(leader)["log"].clone();
     let [last, orphan] = ["last", "last_term"].map(|name| log[name].as_u64().unwrap());
     nodes.kill(leader);
     nodes.kill(*friend);

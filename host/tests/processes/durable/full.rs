@@ -67,7 +67,7 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
         format!("Node {} accepts no commands, or only small ones: its disk is full", leader + 1);
     nodes.node(leader).expect_error(&full);
     // Another one may lead by now, which is as full.
-    let busy_at = |place| nodes.status(place).unwrap()["counters"]["busy"].as_u64().unwrap();
+    let busy_at = |place| nodes.status_of(place)["counters"]["busy"].as_u64().unwrap();
     let busy = || (0..3).map(busy_at).sum::<u64>();
     let before = busy();
     assert!(before > 0, "it was not for want of room");
@@ -173,7 +173,7 @@ fn a_disk_without_room_for_the_next_snapshot_is_named_until_there_is_room() {
     check_refused(&refused);
     assert!(refused.errors.contains("node 1: the disk is full, for "), "{refused:?}");
     nodes.node(0).expect_error("Node 1 has no room on its disk for the next snapshot");
-    let warnings = nodes.status(0).unwrap()["warnings"].to_string();
+    let warnings = nodes.status_of(0)["warnings"].to_string();
     assert!(warnings.contains("disk_full"), "{warnings}");
     mount.grow("16m");
     assert!(eventually(|| set(&nodes, 0).code == Some(0)), "{:?}", nodes.status(0));
@@ -218,9 +218,9 @@ fn where_no_member_has_room_for_a_snapshot_the_leader_stays() {
     };
     let refused = (0..1000).map(|number| set(&nodes, number)).find(|it| it.code != Some(0));
     check_refused(&refused.expect("full disks"));
-    let term = nodes.status(nodes.leader()).unwrap()["term"].clone();
+    let term = nodes.status_of(nodes.leader())["term"].clone();
     check_settles(&nodes, || check_refused(&set(&nodes, 1000)));
-    assert_eq!(nodes.status(nodes.leader()).unwrap()["term"], term);
+    assert_eq!(nodes.status_of(nodes.leader())["term"], term);
     nodes.kill_all();
     drop(mounts);
 }
@@ -237,7 +237,7 @@ fn check_refused(ended: &Ended) {
 /// One leader must stay for five refused commands in a row: all members are as full.
 #[track_caller]
 fn check_settles(nodes: &Cluster, refuses: impl Fn()) {
-    let term = || nodes.status(nodes.leader()).unwrap()["term"].clone();
+    let term = || nodes.status_of(nodes.leader())["term"].clone();
     let (mut before, mut stayed) = (term(), 0);
     for _ in 0..15 {
         refuses();

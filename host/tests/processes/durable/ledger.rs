@@ -143,7 +143,7 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
     nodes.start_all();
     check(&mut nodes, &ledger.outcomes());
     for place in 0..3 {
-        let first = nodes.status(place).unwrap()["log"]["first"].as_u64();
+        let first = nodes.status_of(place)["log"]["first"].as_u64();
         assert!(first > Some(1), "node {} has made no snapshot", place + 1);
     }
 }
@@ -190,10 +190,8 @@ fn check(nodes: &mut Cluster, outcomes: &[(usize, Outcome)]) {
 #[track_caller]
 fn check_keys(nodes: &Cluster, place: usize, outcomes: &[(usize, Outcome)]) {
     let id = (place + 1).to_string();
-    if nodes.leader() != place {
-        let ended = run(&["transfer", "--servers", &nodes.servers(), "--to", &id]);
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-    }
+    let lead = || run(&["transfer", "--servers", &nodes.servers(), "--to", &id]);
+    assert!(eventually(|| nodes.leader() == place || lead().code == Some(0)), "{:?}", lead());
     let server = format!("127.0.0.1:{}", nodes.ports[place]);
     for (number, outcome) in outcomes.iter().filter(|(number, _)| is_key(*number)) {
         let ended = run(&["client", "--servers", &server, "get", &key(*number)]);

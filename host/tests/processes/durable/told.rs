@@ -27,12 +27,12 @@ fn a_member_that_stores_nothing_and_one_without_a_majority_say_so() {
     };
     assert_eq!(stored(), [Some(true), Some(true), Some(false)]);
 
-    assert_eq!(nodes.status(0).unwrap()["warnings"], Value::Array(Vec::new()));
+    assert_eq!(nodes.status_of(0)["warnings"], Value::Array(Vec::new()));
     nodes.kill(1);
     assert_eq!(stored(), [Some(true), None, Some(false)], "one that does not answer says nothing");
     nodes.kill(2);
     let status = || run(&["status", "--server", &first]).output;
     let alone = "\ncondition     ready\nwarning       no leader for ";
     assert!(eventually(|| status().contains(alone)), "{}", status());
-    assert_eq!(nodes.status(0).unwrap()["warnings"][0]["kind"], "no_leader");
+    assert_eq!(nodes.status_of(0)["warnings"][0]["kind"], "no_leader");
 }
