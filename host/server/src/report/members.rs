@@ -115,7 +115,7 @@ impl Listing {
         latest.map(|(term, leader, status)| (term, leader, status.member.id))
     }
 
-    /// Whether the members of its epoch have removed this one: their leader has committed a later list without it,
+    /// Whether the members of its epoch have removed this one: their leader has committed a list without it,
     /// and a majority of the voters there follows that leader, so that no other one can have added it again.
     pub(crate) fn has_removed(&self, known: Known) -> bool {
         let Known { member, epoch, version, was_member } = known;
@@ -128,10 +128,11 @@ impl Listing {
                     && (status.term, status.leader) == (term, Some(leader))
             })
         };
-        let is_later = self.is_current && list.is_settled() && list.version > version;
+        // It may be the very list that the member has applied last.
+        let is_latest = self.is_current && list.is_settled() && list.version >= version;
         // One that is not known to have been a member may be about to replace its earlier incarnation.
         let is_named = if was_member { list.find(member).is_some() } else { self.names(member.id) };
-        is_later && !is_named && 2 * voters().filter(follows).count() > voters().count()
+        is_latest && !is_named && 2 * voters().filter(follows).count() > voters().count()
     }
 
     fn names(&self, id: NodeId) -> bool {
@@ -241,13 +242,14 @@ mod tests {
     fn a_member_is_removed_only_where_a_majority_follows_a_leader_that_says_so() {
         assert!(has_removed(|_, _| {}));
         assert!(has_removed(|_, known| known.was_member = false));
+        assert!(has_removed(|_, known| (known.version, known.was_member) = (Index(9), false)));
         assert!(has_removed(|listing, _| listing.told.retain(|id, _| *id != NodeId(3))));
         assert!(has_removed(|_, known| known.member.id = NodeId(3)), "another one has its place");
         let stale: [fn(&mut Listing, &mut Known); 10] = [
             |_, known| (known.member.id, known.was_member) = (NodeId(3), false),
             |_, known| known.member = id(3),
             |_, known| known.epoch = Epoch(8),
-            |_, known| known.version = Index(9),
+            |_, known| known.version = Index(10),
             |listing, _| listing.is_current = false,
             |listing, _| listing.list.is_committed = false,
             |listing, _| listing.list.members[2].part = Part::Outgoing,

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::Cluster;
-use crate::process::{Process, free_ports};
+use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;
 use crate::trio::run;
 
@@ -36,6 +36,20 @@ fn a_node_that_was_removed_while_it_was_away_ends_when_it_is_back() {
 
 #[test]
 fn a_node_that_has_joined_and_was_removed_while_it_was_away_ends_too() {
+    a_learner_comes_back_and_ends(|_| {});
+}
+
+/// A new leader sends it the entry that removes it. That does not end a node that has asked to join.
+#[test]
+fn it_ends_also_when_it_has_applied_its_removal() {
+    a_learner_comes_back_and_ends(|nodes| {
+        let lead = || run(&["transfer", "--servers", &nodes.servers()]);
+        assert!(eventually(|| lead().code == Some(0)));
+    });
+}
+
+#[track_caller]
+fn a_learner_comes_back_and_ends(meanwhile: impl FnOnce(&Cluster)) {
     let nodes = Cluster::form::<3>("removed-learner");
     let ([port], folder) = (free_ports(), Folder::new("learner"));
     let (listen, servers) = (format!("127.0.0.1:{port}"), nodes.servers());
@@ -47,6 +61,8 @@ fn a_node_that_has_joined_and_was_removed_while_it_was_away_ends_too() {
     remove(&nodes, "4");
     thread::sleep(FAREWELL);
     let mut learner = Process::start(&line);
+    learner.expect_error("Node 4 started on port");
+    meanwhile(&nodes);
     assert_eq!(learner.status().code(), Some(0));
     learner.expect_error("Node 4 was removed from its cluster while it heard no leader");
 }
