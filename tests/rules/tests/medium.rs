@@ -180,6 +180,16 @@ fn a_leader_whose_medium_hangs_waits_for_a_successor_that_writes_slowly() {
 }
 
 #[test]
+fn a_leader_whose_medium_is_full_begins_no_handover_until_a_member_has_stored_all() {
+    let mut bench = Bench::leader(&[1]);
+    (0..2).for_each(|_| _ = bench.propose(b"x"));
+    bench.raft.set_room(0);
+    lag(&mut bench, 2 * PATIENCE);
+    assert_eq!(bench.raft.counters().transfers, 0);
+    assert_ne!(orders(&mut bench, 2, |_| ()), [0; 0]);
+}
+
+#[test]
 fn commands_do_not_wait_for_ever_for_a_successor_that_writes_nothing() {
     let mut bench = handing_over();
     lag(&mut bench, PATIENCE + TRANSFER);
