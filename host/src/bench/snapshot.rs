@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use coracle::{Change, NodeId, Status};
+use coracle::{Change, Index, NodeId, Status};
 use coracle_machines::MAX_VALUE_BYTES;
 use coracle_machines::store::Command;
 use coracle_server::address::loopback;
@@ -101,7 +101,8 @@ impl<'a> Bench<'a> {
             Sessions::new(clients.collect::<io::Result<_>>()?, usize::from(arguments.size))
         };
         let mut filling = Filling { sessions: sessions(FILLERS)?, next: 0 };
-        while filling.next < KEYS {
+        // A leader keeps the front of its log for a follower that lags, and would send a new node that.
+        while filling.next < KEYS || look(&cluster)?.base.index == Index::ZERO {
             load.run(&mut filling, SLICE)?;
         }
         let mut sessions = sessions(arguments.inflight.unwrap_or(1))?;
@@ -136,7 +137,7 @@ impl<'a> Bench<'a> {
     fn transfer(&mut self) -> io::Result<()> {
         let ports = free_ports(1)?;
         let port = *ports.first().ok_or(io::ErrorKind::NotFound)?;
-        let first = self.look()?;
+        let first = look(&self.cluster)?;
         let start = Instant::now();
         let joined = Processes::start(&[self.joining(port)])?;
         let mut asked = key::session(&servers_on(&ports))?;
@@ -145,7 +146,7 @@ impl<'a> Bench<'a> {
         let mut before = first;
         loop {
             let slice = self.load.run(&mut self.sessions, SLICE)?;
-            let now = self.look()?;
+            let now = look(&self.cluster)?;
             if now.term != first.term {
                 return Err(io::Error::other(
                     "another leader was elected during a transfer, so there are no figures: try a \
@@ -168,7 +169,11 @@ impl<'a> Bench<'a> {
                 }
             }
             if start.elapsed() > LONGEST_TRANSFER {
-                return Err(io::Error::other("the new node did not get the snapshot in time"));
+                let sent = now.counters.chunks_sent.saturating_sub(first.counters.chunks_sent);
+                return Err(io::Error::other(format!(
+                    "the new node did not get the snapshot in time: {sent} chunks were sent in {} s",
+                    LONGEST_TRANSFER.as_secs()
+                )));
             }
         }
         self.spans_ms.push(start.elapsed().as_secs_f64() * 1000.0);
@@ -189,10 +194,6 @@ impl<'a> Bench<'a> {
         line
     }
 
-    fn look(&self) -> io::Result<Status> {
-        self.cluster.status(self.cluster.leader)
-    }
-
     fn report(&self) -> Report {
         let (idle, sending) = (self.idle.figures(), self.sending.figures());
         Report {
@@ -210,6 +211,13 @@ impl<'a> Bench<'a> {
             sending,
         }
     }
+}
+
+/// The status of the leader, which does not answer while it encodes the state.
+fn look(cluster: &Cluster) -> io::Result<Status> {
+    let mut session = key::session(&cluster.servers())?;
+    session.limit(LONGEST_TRANSFER);
+    session.status(cluster.leader).map_err(|why| io::Error::other(why.to_string()))
 }
 
 impl Sum {
@@ -298,7 +306,7 @@ impl Flow for Filling {
     }
 }
 
-/// Their values have 10 MB: more than half of a log, so that its front is gone, and with it all
+/// Their values have 10 MB: more than half of a log, so that its front goes, and with it all
 /// ways to the state but a snapshot.
 const KEYS: usize = 10_000_000_usize.div_ceil(MAX_VALUE_BYTES);
 const FILLERS: u16 = 64;
