@@ -146,7 +146,8 @@ impl Shell {
             self.background = None;
         }
         let mut lines = self.run(&step.typed);
-        if ASKED_AGAIN.iter().any(|start| step.typed.starts_with(start)) {
+        // A member that is asked may hear a moment later than others that a change is done.
+        if step.typed.starts_with("coracle member list ") {
             eventually(|| {
                 if !is_as_said(step, &lines) {
                     lines = self.run(&step.typed);
@@ -188,9 +189,6 @@ impl Drop for Shell {
 const END: &str = "the-command-has-ended";
 /// How a page says that a command has begun before the next line, and runs until `wait`.
 const IN_THE_BACKGROUND: &str = " -- sleep 3 & sleep 1";
-/// Questions whose answer may be late: a member hears a moment later than others that a change is done, and a key
-/// ends after its time.
-const ASKED_AGAIN: [&str; 2] = ["coracle member list ", "sleep 2; coracle client get "];
 
 /// Consecutive ports that are free, of those that the system gives to nobody by itself.
 fn free_base(count: u16) -> u16 {

@@ -126,8 +126,11 @@ impl Team {
         let follows = eventually(|| witness()["leader"] == leader as u64 + 1);
         assert!(follows && witness()["witness"] == true, "{}", witness());
         let is_member = eventually(|| {
-            let list = self.ask(&["member", "list", "--json"]);
-            let list: Value = serde_json::from_str(&list.output).unwrap();
+            let ended = self.ask(&["member", "list", "--json"]);
+            assert_eq!(ended.code, Some(0), "{ended:?}");
+            let list: Value = serde_json::from_str(&ended.output).unwrap();
+            // During an election it says that the list may be old.
+            assert!(ended.errors.is_empty() || list["current"] == false, "{ended:?}");
             let members = list["members"].as_array().unwrap();
             let lives = [0, 1, 2].map(|place| self.status_of(place)["incarnation"].clone());
             let voters: Vec<_> = members.iter().filter(|it| it["part"] == "voter").collect();

@@ -75,7 +75,7 @@ fn a_leader_with_a_slow_disk_goes_on_leading() {
     for _ in 0..40 {
         nodes.done(&["add", "1"]);
     }
-    let last = nodes.status_of(leader)["log"]["last"].as_u64();
+    let last = nodes.status(leader).unwrap()["log"]["last"].as_u64();
     let after = nodes.until(leader, "durable", |status| status["durable"].as_u64() >= last);
     leads_on(&before, &after);
     end(&mut strace);
@@ -89,13 +89,13 @@ fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
     let Some(mut strace) = slow_down(nodes.node(leader).id()) else { return };
     let saved = |status: &Value| status["counters"]["snapshots_saved"].as_u64();
     let mut sum = 5;
-    while saved(&nodes.status_of(leader)) == saved(&before) {
+    while saved(&nodes.status(leader).unwrap()) == saved(&before) {
         assert!(sum < 3000, "no snapshot was taken");
         // Where the log is full meanwhile a client waits.
         nodes.done(&["--timeout", "60s", "add", "1"]);
         sum += 1;
     }
-    let after = nodes.status_of(leader);
+    let after = nodes.status(leader).unwrap();
     leads_on(&before, &after);
     end(&mut strace);
     assert_eq!(nodes.value(leader), sum.to_string());

@@ -83,7 +83,7 @@ fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
     let slow = "\nwarning       the disk ";
     assert!(eventually(|| status().contains(slow)), "{}", status());
     nodes.node(2).expect_error("Node 3 waits for its disk: a write takes longer than 1.0 s");
-    let applied = nodes.status_of(2)["applied"].as_u64();
+    let applied = nodes.status(2).unwrap()["applied"].as_u64();
     assert!(applied > Some(60), "its state is that of the snapshot: {applied:?}");
     drop(hanging);
     nodes.node(2).expect_error("Node 3 goes on: its disk has written again, after ");
