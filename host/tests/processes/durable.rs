@@ -152,6 +152,14 @@ impl Cluster {
         *leader.expect("a leader that runs")
     }
 
+    /// Has this node lead.
+    #[track_caller]
+    fn hand_to(&self, place: usize) {
+        let id = (place + 1).to_string();
+        let lead = || run(&["transfer", "--servers", &self.servers(), "--to", &id]);
+        assert!(eventually(|| self.leader() == place || lead().code == Some(0)), "{:?}", lead());
+    }
+
     /// Waits until all that run have applied the same, which is all that the leader has.
     #[track_caller]
     fn settle(&self) {

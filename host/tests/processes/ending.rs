@@ -6,7 +6,7 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::process::{CORACLE, Process, eventually, free_ports};
+use crate::process::{CORACLE, Process, awaited, eventually, free_ports};
 use crate::trio::{Trio, run};
 
 fn signal(process: &Process, signal: Signal) {
@@ -78,11 +78,8 @@ fn a_terminal_that_is_closed_ends_a_node_and_is_no_failure() {
     let server = format!("127.0.0.1:{port}");
     let is_there = eventually(|| run(&["status", "--server", &server]).code == Some(0));
     drop(master);
-    let mut status = None;
-    let has_ended = eventually(|| {
-        status = node.try_wait().unwrap();
-        status.is_some()
-    });
+    let status = awaited(|| node.try_wait().unwrap());
+    let has_ended = status.is_some();
     if !has_ended {
         node.kill().unwrap();
         node.wait().unwrap();

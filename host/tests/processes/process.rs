@@ -185,17 +185,13 @@ impl Process {
     /// Waits for its end, and that of everything that shares its standard error.
     #[track_caller]
     pub fn status(&mut self) -> ExitStatus {
-        let mut status = None;
-        if !eventually(|| {
-            status = self.child.try_wait().unwrap();
-            status.is_some()
-        }) {
+        let Some(status) = awaited(|| self.child.try_wait().unwrap()) else {
             self.fail("it does not end");
-        }
+        };
         if self.errors_end.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
             self.fail("a process that it started does not end");
         }
-        status.unwrap()
+        status
     }
 
     pub fn is_running(&mut self) -> bool {
@@ -235,6 +231,16 @@ pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
         thread::sleep(Duration::from_millis(2));
     }
     holds()
+}
+
+/// What this finds before patience ends.
+pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
+    let mut found = None;
+    eventually(|| {
+        found = find();
+        found.is_some()
+    });
+    found
 }
 
 /// Ports that were free a moment ago, in ascending order.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::process::{Process, eventually, free_ports};
+use crate::process::{Process, awaited, eventually, free_ports};
 
 /// Three nodes on this machine, with their ports as their ids.
 pub struct Trio {
@@ -89,18 +89,7 @@ pub fn status(port: u16) -> Option<Value> {
 /// The same of a node that runs, however late it answers.
 #[track_caller]
 pub fn status_of(port: u16) -> Value {
-    answered(|| status(port))
-}
-
-/// Asks until there is an answer.
-#[track_caller]
-pub fn answered(mut ask: impl FnMut() -> Option<Value>) -> Value {
-    let mut answer = None;
-    eventually(|| {
-        answer = ask();
-        answer.is_some()
-    });
-    answer.expect("it answers")
+    awaited(|| status(port)).expect("it answers")
 }
 
 /// Runs `coracle` to its end.

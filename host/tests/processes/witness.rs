@@ -13,9 +13,9 @@ use rand_core::SeedableRng as _;
 use serde_json::Value;
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::process::{Process, eventually, free_ports};
+use crate::process::{Process, awaited, eventually, free_ports};
 use crate::scratch::Folder;
-use crate::trio::{Ended, answered, run, status_of};
+use crate::trio::{Ended, run, status_of};
 
 /// Nodes 1 and 2 with data, and node 3, which is a witness.
 struct Team {
@@ -99,7 +99,7 @@ impl Team {
 
     #[track_caller]
     fn status_of(&self, place: usize) -> Value {
-        answered(|| self.status(place))
+        awaited(|| self.status(place)).expect("it answers")
     }
 
     /// The place of the server that leads, once it says that new commands have this number of copies.

@@ -9,6 +9,7 @@ use std::thread;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
 use super::*;
+use crate::process::awaited;
 
 const INTERRUPT: &str = "\x03";
 const END: &str = "\x04";
@@ -66,14 +67,9 @@ impl Terminal {
     /// Waits until this is shown, behind what was expected before.
     #[track_caller]
     fn expect(&mut self, text: &str) {
-        let mut end = None;
-        let is_shown = eventually(|| {
-            let shown = self.shown.lock().unwrap();
-            end = shown[self.seen..].find(text).map(|at| self.seen + at + text.len());
-            end.is_some()
-        });
-        assert!(is_shown, "{text:?} is not shown: {:?}", self.shown.lock().unwrap());
-        self.seen = end.unwrap();
+        let at = awaited(|| self.shown.lock().unwrap()[self.seen..].find(text));
+        assert!(at.is_some(), "{text:?} is not shown: {:?}", self.shown.lock().unwrap());
+        self.seen += at.unwrap() + text.len();
     }
 
     /// Types a line, and waits for its answer and the next prompt.
@@ -86,12 +82,8 @@ impl Terminal {
 
     #[track_caller]
     fn expect_end(mut self) {
-        let mut status = None;
-        assert!(eventually(|| {
-            status = self.child.try_wait().unwrap();
-            status.is_some()
-        }));
-        assert!(status.unwrap().success(), "{status:?}");
+        let status = awaited(|| self.child.try_wait().unwrap()).expect("it ends");
+        assert!(status.success(), "{status:?}");
     }
 }
 

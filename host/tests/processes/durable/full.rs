@@ -192,9 +192,7 @@ fn a_leader_without_room_for_a_snapshot_hands_over_to_a_member_that_has_room() {
     let mounts = [("768k", 0), ("16m", 1), ("16m", 2)]
         .map(|(size, place)| Mount::new(nodes.data(place), size));
     nodes.start_all();
-    nodes.leader();
-    let lead = || run(&["transfer", "--servers", &nodes.servers(), "--to", "1"]);
-    assert!(eventually(|| lead().code == Some(0) || nodes.leader() == 0));
+    nodes.hand_to(0);
     let value = "v".repeat(1000);
     for number in 0..1000 {
         nodes.done(&["set", &format!("key{number}"), &value]);

@@ -189,9 +189,8 @@ fn check(nodes: &mut Cluster, outcomes: &[(usize, Outcome)]) {
 /// Has a node lead, so that it is the one that answers.
 #[track_caller]
 fn check_keys(nodes: &Cluster, place: usize, outcomes: &[(usize, Outcome)]) {
-    let id = (place + 1).to_string();
-    let lead = || run(&["transfer", "--servers", &nodes.servers(), "--to", &id]);
-    assert!(eventually(|| nodes.leader() == place || lead().code == Some(0)), "{:?}", lead());
+    nodes.hand_to(place);
+    let id = place + 1;
     let server = format!("127.0.0.1:{}", nodes.ports[place]);
     for (number, outcome) in outcomes.iter().filter(|(number, _)| is_key(*number)) {
         let ended = run(&["client", "--servers", &server, "get", &key(*number)]);

@@ -41,7 +41,7 @@ fn a_node_that_has_joined_and_was_removed_while_it_was_away_ends_too() {
 
 /// A new leader sends it the entry that removes it. That does not end a node that has asked to join.
 #[test]
-fn it_ends_also_when_it_has_applied_its_removal() {
+fn a_node_that_has_joined_ends_also_when_it_has_applied_its_removal() {
     a_learner_comes_back_and_ends(|nodes| {
         let lead = || run(&["transfer", "--servers", &nodes.servers()]);
         assert!(eventually(|| lead().code == Some(0)));
