@@ -10,7 +10,7 @@ use coracle_server::Keyring;
 use coracle_udp::{Client, Faults, Relay, Way};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{CORACLE, PATIENCE, Process};
+use crate::process::{CORACLE, PATIENCE, Process, free_port};
 
 /// The places among the ends of three nodes.
 pub const NODES: [usize; 3] = [0, 1, 2];
@@ -75,11 +75,10 @@ impl Cluster {
         more: impl Fn(usize) -> Vec<String>,
     ) -> Self {
         let count = inits.len();
-        let any = |_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        // Held until the relay has all of its own ports, lest it takes one of these.
-        let held: Vec<UdpSocket> = (0..count).map(any).collect();
+        // No other test gets the port of a node while that is dead.
         let addresses: Vec<SocketAddr> =
-            held.iter().map(|socket| socket.local_addr().unwrap()).collect();
+            (0..count).map(|_| (Ipv4Addr::LOCALHOST, free_port()).into()).collect();
+        let any = |_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         // Behind the others there is one client for each node, for questions and last reads.
         let sockets: Vec<UdpSocket> = (0..clients + count).map(any).collect();
         let mut clients: Vec<SocketAddr> =
