@@ -397,7 +397,8 @@ impl<M: ThreadMachine> Steps<M> {
         // Questions of its own would pass by a filter.
         if self.event_loop.filter.is_none() {
             self.relief.update(&mut self.node, &self.contacts, self.now);
-            self.is_removed = self.removal.update(&self.node, &self.contacts, self.now);
+            let is_asking = self.asking.as_ref().is_some_and(Asking::goes_on);
+            self.is_removed = self.removal.update(&self.node, &self.contacts, is_asking, self.now);
         }
         self.begin_anew()?;
         if self.view.is_outdated(&self.node) {

@@ -26,10 +26,15 @@ pub struct Asking {
     pub members: Vec<(NodeId, SocketAddr)>,
     refusals: Receiver<String>,
     /// While this is there the node goes on asking.
-    _joining: Arc<()>,
+    joining: Arc<()>,
 }
 
 impl Asking {
+    /// Whether it has had no answer so far.
+    pub fn goes_on(&self) -> bool {
+        Arc::weak_count(&self.joining) > 0
+    }
+
     /// Why the node is refused, if it is.
     pub fn refusal(&self) -> Option<String> {
         self.refusals.try_recv().ok()
@@ -119,7 +124,7 @@ pub fn ask<M: StateMachine>(
         }
     };
     thread::Builder::new().name("joining".to_owned()).spawn(asks)?;
-    Ok(Some(Asking { members, refusals, _joining: joining }))
+    Ok(Some(Asking { members, refusals, joining }))
 }
 
 /// Nobody was asked so far, and another attempt may succeed: so it has a kind of its own.

@@ -28,8 +28,6 @@ pub struct Removal {
     /// How long it waits for a leader, and then before it asks again.
     patience: Ticks,
     ask_at: Option<Ticks>,
-    /// Whether it was in no cluster since its start. Then one may be about to take it in.
-    was_blank: bool,
     /// Whether the others have removed it.
     answer: Inquiry<bool>,
 }
@@ -46,22 +44,20 @@ impl Removal {
             joined,
             patience: settings.timing.election_max.times(PATIENCE),
             ask_at: None,
-            was_blank: false,
             answer: Inquiry::new(waker),
         }
     }
 
-    /// Looks at the node, and says whether it is a member no longer.
+    /// Looks at the node, and says whether it is a member no longer. One that `is_asking` to join may be taken in yet.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         contacts: &Contacts,
+        is_asking: bool,
         now: Ticks,
     ) -> bool {
         let raft = node.raft();
-        let is_blank = raft.role() == RoleName::Blank;
-        self.was_blank |= is_blank;
-        if raft.leader().is_some() || is_blank {
+        if raft.leader().is_some() || raft.role() == RoleName::Blank || is_asking {
             self.ask_at = None;
             self.answer.forget();
             return false;
@@ -90,7 +86,7 @@ impl Removal {
         let was_member = committed.find(member).is_some();
         let others = others(node, contacts);
         let joined = self.joined.clone().filter(|_| others.is_empty());
-        if self.was_blank && !was_member || others.is_empty() && joined.is_none() {
+        if others.is_empty() && joined.is_none() {
             return;
         }
         let (epoch, version) = (raft.hard_state().epoch, committed.index);

@@ -3,8 +3,13 @@
 use std::thread;
 use std::time::Duration;
 
-use super::Cluster;
-use crate::process::{Process, eventually, free_ports};
+use coracle::Change;
+use coracle_server::Session;
+use coracle_server::address::{encode, loopback, server};
+use rustix::process::Signal;
+
+use super::{Cluster, signal};
+use crate::process::{Process, awaited, eventually, free_ports};
 use crate::scratch::Folder;
 use crate::trio::run;
 
@@ -46,6 +51,28 @@ fn a_node_that_has_joined_ends_also_when_it_has_applied_its_removal() {
         let lead = || run(&["transfer", "--servers", &nodes.servers()]);
         assert!(eventually(|| lead().code == Some(0)));
     });
+}
+
+#[test]
+fn a_node_that_is_removed_before_it_has_caught_up_ends_too() {
+    let nodes = Cluster::form::<3>("removed-early");
+    let ([port], folder) = (free_ports(), Folder::new("early"));
+    let listen = format!("127.0.0.1:{port}");
+    let line = ["node", "--id=4", "--listen", &listen, "--wait-to-be-added"];
+    let mut learner = Process::start(&[&line[..], &["--data-dir", folder.path()]].concat());
+    let session = |port| Session::new(&[server(loopback(port))]).unwrap();
+    let member = awaited(|| session(port).status(0).ok()).expect("it answers").member;
+    // It gets the leader's first datagrams when nothing follows them any more.
+    signal(&learner, Signal::STOP);
+    let mut session = session(nodes.ports[0]);
+    let sizes = session.members().unwrap().members[0].sizes;
+    let address = encode(loopback(port));
+    session.change_members(Change::Add { member, sizes, address, is_voter: false }).unwrap();
+    remove(&nodes, "4");
+    thread::sleep(FAREWELL);
+    signal(&learner, Signal::CONT);
+    assert_eq!(learner.status().code(), Some(0));
+    learner.expect_error("Node 4 was removed from its cluster");
 }
 
 #[track_caller]
