@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle::{Change, NodeId, Part};
+use coracle::{Change, Index, NodeId, Part};
 use coracle_server::Failure;
 use coracle_server::address::{loopback, server};
 use coracle_server::limits::MAX_NODES;
 
-use super::actions::refused;
+use super::actions::{LEAD_LIMIT, refused};
 use super::lead::Lead;
 use super::nodes::{Member, StartError};
 use super::{ASK_INTERVAL, Cluster, MOST_ATTEMPTS, Who, free_ports};
@@ -61,6 +61,7 @@ impl Cluster {
         let version = version.map_err(|why| {
             format!("failed in part: node {id} was added, but is not a {part} yet: {why}")
         })?;
+        self.await_commit(id, version);
         Ok(format!("joined: node {id} at {address} is a {part} (version {version})"))
     }
 
@@ -74,8 +75,23 @@ impl Cluster {
             Err(why) => return log::warn!("node {id} was not added: {why}"),
         };
         match newcomer.add(&mut self.observer, false) {
-            Ok(_) => self.nodes.is_in(id),
+            Ok(version) => {
+                self.nodes.is_in(id);
+                self.await_commit(id, version);
+            }
             Err(failure) => log::warn!("node {id} was not added: {failure}"),
+        }
+    }
+
+    /// Waits until a new member knows that it is one, but not longer than a few seconds. If it were removed before,
+    /// it would still wait to be added.
+    fn await_commit(&mut self, id: NodeId, version: Index) {
+        let Ok((place, _)) = self.find(Who::Node(id)) else { return };
+        let deadline = Instant::now() + LEAD_LIMIT;
+        while !self.observer.status(place).is_ok_and(|status| status.commit >= version)
+            && Instant::now() < deadline
+        {
+            thread::sleep(ASK_INTERVAL);
         }
     }
 

@@ -169,9 +169,7 @@ fn a_learner_that_comes_back_with_nothing_is_taken_in_as_one() {
     answer(&mut cluster, "add 1", "committed: ");
     answer(&mut cluster, "restart 4", "restarted node 4: it takes part; node ");
     let removed = answer(&mut cluster, "remove 4", "removed: node 4 (version ");
-    // It may be slow to hear of it.
-    let ends = ["; it has ended by itself; node ", "; it was ended; node "];
-    assert!(ends.iter().any(|end| removed.contains(end)), "{removed}");
+    assert!(removed.contains("; it has ended by itself; node "), "{removed}");
 }
 
 #[test]
