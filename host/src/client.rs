@@ -42,7 +42,8 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
         Ok(session) => session,
         Err(why) => return failed(format_args!("error: {why}; nothing happened")),
     };
-    limit(&mut session, arguments.timeout.map(Duration::from));
+    let timeout = arguments.timeout.map(Duration::from);
+    limit(&mut session, timeout);
     let mut client = Client::new(session);
     match task.run(arguments, &mut client) {
         Ok(status) => status,
@@ -52,8 +53,8 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
                 give(&unmet.json());
             }
             complain(&trouble);
-            if client.session().was_busy() {
-                trouble::explain(client.session());
+            if client.session().has_given_up() {
+                trouble::explain(client.session(), timeout);
             }
             let token = if task.is_resumed() { client.session().token() } else { client.token() };
             if let Some(token) = token {

@@ -244,6 +244,11 @@ impl Session {
         self.asked.1 > 0
     }
 
+    /// Whether an operation was given up for want of an answer in time.
+    pub const fn has_given_up(&self) -> bool {
+        self.asked.0 > 0
+    }
+
     /// The present leader, if a node knows it. The node that answered last is asked first.
     pub fn leader(&mut self) -> Option<NodeId> {
         self.reign().map(|(leader, _)| leader)

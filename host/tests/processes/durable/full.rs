@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread;
 
 use super::Cluster;
-use crate::process::eventually;
+use crate::process::{awaited, eventually};
 use crate::trio::{Ended, run};
 
 /// A file system in memory; it goes with its guard.
@@ -62,25 +62,44 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
         assert!(acknowledged.len() < LEFT / 900, "more was acknowledged than there is room for");
     };
     assert!(acknowledged.len() > 50, "{}", acknowledged.len());
-    let leader = nodes.leader();
-    let full =
-        format!("Node {} accepts no commands, or only small ones: its disk is full", leader + 1);
-    nodes.node(leader).expect_error(&full);
-    // Another one may lead by now, which is as full.
-    let busy_at = |place| nodes.status_of(place)["counters"]["busy"].as_u64().unwrap();
-    let busy = || (0..3).map(busy_at).sum::<u64>();
-    let before = busy();
-    assert!(before > 0, "it was not for want of room");
     check_refused(&refused);
-    check_refused(&nodes.client(&["--timeout", "1s", "set", "other", &value]));
-    assert!(busy() > before);
-    let refuses = || check_refused(&nodes.client(&["--timeout", "1s", "set", "other", &value]));
-    check_settles(&nodes, refuses);
-    for place in 0..3 {
+    let busy_at = |place| nodes.status_of(place)["counters"]["busy"].as_u64().unwrap();
+    assert!((0..3).any(|place| busy_at(place) > 0), "it was not for want of room");
+
+    // Who has written entries in batches has more room left. It may take commands when it leads, and these are
+    // committed, or wait for room elsewhere.
+    let mut not_set = Vec::new();
+    let mut numbers = 0..;
+    let mut set = || {
+        let key = format!("other{}", numbers.next().unwrap());
+        let ended = nodes.client(&["--timeout", "1s", "set", &key, &value]);
+        match ended.code {
+            Some(0) => acknowledged.push(key),
+            Some(1) => not_set.push(key),
+            _ => assert_eq!(ended.code, Some(3), "{ended:?}"),
+        }
+        ended
+    };
+    check_settles(&nodes, || set().code != Some(0));
+    let names_disk = eventually(|| set().errors.contains(": the disk is full, for "));
+    assert!(names_disk, "{:?}", set());
+    let says_full = |place: &usize| {
+        let full = "accepts no commands, or only small ones: its disk is full";
+        nodes.nodes[*place].as_ref().unwrap().errors().contains(full)
+    };
+    assert!(eventually(|| (0..3).filter(says_full).count() >= 2), "a majority has room");
+
+    // A minority may have had no room for the last of what is committed.
+    let has_all = awaited(|| {
+        let applied = [0, 1, 2].map(|place| nodes.status_of(place)["applied"].as_u64());
+        let most = applied.into_iter().max()?;
+        let places: Vec<usize> = (0..3).filter(|place| applied[*place] == most).collect();
+        (places.len() >= 2).then_some(places)
+    });
+    for place in has_all.expect("a majority has applied the same") {
         check_some(&nodes, place, &acknowledged, &value, 20);
         assert_eq!(nodes.value(place), "0");
     }
-    assert_eq!(nodes.done(&["get", "other"]), "other is not set");
 
     // Killed and started again it is as full as before, and has all that it had. A member may have had room for a
     // small entry that the others refuse. It comes last: as their leader it could commit nothing.
@@ -111,6 +130,9 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
     nodes.settle();
     for place in 0..3 {
         check_some(&nodes, place, &acknowledged, &value, 3);
+    }
+    for key in not_set {
+        assert_eq!(nodes.done(&["get", &key]), format!("{key} is not set"));
     }
     nodes.kill_all();
     drop(mounts);
@@ -217,7 +239,10 @@ fn where_no_member_has_room_for_a_snapshot_the_leader_stays() {
     let refused = (0..1000).map(|number| set(&nodes, number)).find(|it| it.code != Some(0));
     check_refused(&refused.expect("full disks"));
     let term = nodes.status_of(nodes.leader())["term"].clone();
-    check_settles(&nodes, || check_refused(&set(&nodes, 1000)));
+    check_settles(&nodes, || {
+        check_refused(&set(&nodes, 1000));
+        true
+    });
     assert_eq!(nodes.status_of(nodes.leader())["term"], term);
     nodes.kill_all();
     drop(mounts);
@@ -234,13 +259,13 @@ fn check_refused(ended: &Ended) {
 
 /// One leader must stay for five refused commands in a row: all members are as full.
 #[track_caller]
-fn check_settles(nodes: &Cluster, refuses: impl Fn()) {
+fn check_settles(nodes: &Cluster, mut is_refused: impl FnMut() -> bool) {
     let term = || nodes.status_of(nodes.leader())["term"].clone();
     let (mut before, mut stayed) = (term(), 0);
-    for _ in 0..15 {
-        refuses();
+    for _ in 0..20 {
+        let is_refused = is_refused();
         let now = term();
-        stayed = if now == before { stayed + 1 } else { 0 };
+        stayed = if is_refused && now == before { stayed + 1 } else { 0 };
         before = now;
         if stayed == 5 {
             return;
