@@ -281,7 +281,10 @@ pub fn run(steps: &[Step]) {
     let mut terminals: BTreeMap<String, Process> = BTreeMap::new();
     for step in steps {
         if step.terminal.is_empty() {
-            compare(step, &shell.take(step));
+            let printed = shell.take(step);
+            // Shown where a test fails: what a placeholder has stood for may explain a later step.
+            println!("$ {}\n{}", step.typed, printed.join("\n"));
+            compare(step, &printed);
             continue;
         }
         if step.is_command {

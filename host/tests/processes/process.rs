@@ -138,7 +138,12 @@ impl Process {
 
     /// Takes the next line of its standard output, without the newline.
     pub fn line(&mut self) -> String {
-        match self.lines.recv_timeout(PATIENCE) {
+        self.line_within(PATIENCE)
+    }
+
+    /// The same, of one that has much to do before it.
+    pub fn line_within(&mut self, limit: Duration) -> String {
+        match self.lines.recv_timeout(limit) {
             Ok(line) => {
                 self.output.push_str(&line);
                 line.trim_end_matches('\n').to_owned()

@@ -4,14 +4,13 @@ use std::net::{SocketAddr, UdpSocket};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use coracle::Status;
 use coracle_machines::MAX_VALUE_BYTES;
 use coracle_udp::Client;
 use num_bigint::BigInt;
 
-use crate::process::{Process, eventually, free_ports};
+use crate::process::{PATIENCE, Process, eventually, free_ports};
 use crate::trio::Trio;
 
 #[test]
@@ -96,7 +95,7 @@ fn transfer(case: &Case<'_>) -> Transfer {
         scope.spawn(|| {
             let mut client = client(&servers, 2);
             while !is_over.load(Ordering::Relaxed) {
-                client.add(&BigInt::from(1), LIMIT).expect("a command is committed");
+                client.add(&BigInt::from(1), PATIENCE).expect("a command is committed");
                 done.fetch_add(1, Ordering::Relaxed);
             }
         });
@@ -126,17 +125,24 @@ fn join(trio: &Trio, case: &Case<'_>, first: Status, done: &AtomicU64) -> Transf
     let mut looks = vec![first];
     let mut seen = look(&mut learner);
     let mut growths = 0;
-    let is_installed = eventually(|| {
-        let before = done.load(Ordering::Relaxed);
-        assert!(eventually(|| done.load(Ordering::Relaxed) > before), "no command is committed");
-        let now = look(&mut leader);
-        growths +=
-            u32::from(now.counters.chunks_sent > looks[looks.len() - 1].counters.chunks_sent);
-        looks.push(now);
-        seen = look(&mut learner);
-        seen.counters.snapshots_installed > 0
-    });
-    assert!(is_installed, "{seen:?}");
+    // A busy machine takes longer than patience lasts: it is enough that chunks keep coming.
+    while seen.counters.snapshots_installed == 0 {
+        let had = seen.counters.chunks_taken;
+        let goes_on = eventually(|| {
+            let before = done.load(Ordering::Relaxed);
+            let is_committed = eventually(|| done.load(Ordering::Relaxed) > before);
+            assert!(is_committed, "no command is committed");
+            let now = look(&mut leader);
+            growths +=
+                u32::from(now.counters.chunks_sent > looks[looks.len() - 1].counters.chunks_sent);
+            looks.push(now);
+            seen = look(&mut learner);
+            seen.counters.snapshots_installed > 0 || seen.counters.chunks_taken > had
+        });
+        assert!(goes_on, "{seen:?}");
+        let taken = usize::try_from(seen.counters.chunks_taken).unwrap();
+        assert!(taken * DATAGRAM < 4 * case.state_bytes, "it begins again and again: {seen:?}");
+    }
     // Between any two of these looks a command was committed.
     assert!(growths > 3, "the transfer was over after {growths} looks");
     let caught_up = eventually(|| {
@@ -169,15 +175,16 @@ fn fill(servers: &[SocketAddr], bytes: usize) {
                         return;
                     }
                     let value = [key.to_le_bytes()[0]; MAX_VALUE_BYTES];
-                    client.put(&key.to_le_bytes(), &value, LIMIT).expect("a key is set");
+                    client.put(&key.to_le_bytes(), &value, PATIENCE).expect("a key is set");
                 }
             });
         }
     });
 }
 
+#[track_caller]
 fn look(client: &mut Client) -> Status {
-    client.status(0, LIMIT).expect("a status")
+    client.status(0, PATIENCE).expect("a status")
 }
 
 fn client(servers: &[SocketAddr], seed: u64) -> Client {
@@ -188,8 +195,6 @@ fn loopback(port: u16) -> SocketAddr {
     ([127, 0, 0, 1], port).into()
 }
 
-/// How long one operation may take.
-const LIMIT: Duration = Duration::from_secs(10);
 const FILLERS: u64 = 32;
 /// A chunk fits one.
 const DATAGRAM: usize = 1200;

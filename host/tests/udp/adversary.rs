@@ -163,10 +163,10 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     assert!(wishes.len() > 3, "{}", wishes.len());
     // Both are undone, and must stay so.
     operator.change_members(Change::Promote(third), PATIENCE).unwrap();
+    // It gets its vote when it has the log, and no leader hands over during that change.
+    assert!(eventually(|| operator.voters(PATIENCE) == Ok(3)));
     operator.transfer(NodeId(u32::try_from(old + 1).unwrap()), PATIENCE).unwrap();
     assert!(eventually(|| cluster.leader(&NODES) == old));
-    // It gets its vote when it has the log.
-    assert!(eventually(|| operator.voters(PATIENCE) == Ok(3)));
     let version = operator.members_version(PATIENCE).unwrap();
     let term = cluster.status(old).unwrap().term;
     let answers = || NODES.map(|from| cluster.relay.counts_of(Way { from, to: 3 }).forwarded);

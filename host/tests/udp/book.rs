@@ -25,6 +25,8 @@ pub struct Book {
     is_over: AtomicBool,
     /// How long a client waits between its rounds.
     pause: Duration,
+    /// Whether clients wait for a write as long as a test waits for anything.
+    is_patient: bool,
 }
 
 /// When clients stop.
@@ -40,6 +42,11 @@ impl Book {
     /// Books of clients that wait so long between their rounds.
     pub fn paced(pause: Duration) -> Self {
         Self { pause, ..Self::default() }
+    }
+
+    /// Books of clients that do not give up a write after [`WRITE_LIMIT`].
+    pub fn patient() -> Self {
+        Self { is_patient: true, ..Self::default() }
     }
 
     /// Has clients at work while `trouble` happens, and ends them with it if they are to be told.
@@ -112,9 +119,13 @@ impl Book {
         assert!(matches!(until, Until::Rounds(_)), "it took more rounds than there are books for");
     }
 
+    const fn write_limit(&self) -> Duration {
+        if self.is_patient { PATIENCE } else { WRITE_LIMIT }
+    }
+
     fn add(&self, client: &mut Client) {
         let (place, operand) = self.ledger.lock().unwrap().begin();
-        let result = client.add(&operand, WRITE_LIMIT);
+        let result = client.add(&operand, self.write_limit());
         let mut ledger = self.ledger.lock().unwrap();
         match result {
             Ok(()) => ledger.acknowledge(place),
@@ -126,7 +137,7 @@ impl Book {
 
     fn write(&self, client: &mut Client, key: usize, value: u64) {
         let id = self.history.lock().unwrap().write(key, value);
-        let result = client.set(NAMES[key], value, WRITE_LIMIT);
+        let result = client.set(NAMES[key], value, self.write_limit());
         let mut history = self.history.lock().unwrap();
         match result {
             Ok(()) => history.acknowledge(id),

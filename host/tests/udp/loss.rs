@@ -10,13 +10,12 @@ use crate::cluster::{Cluster, NODES};
 /// Three clients have their commands done on such a network, and everything adds up.
 fn works(seed: u64, faults: Faults, rounds: usize) -> Counts {
     let trio = Cluster::start(seed, &["0"; 3], CLIENTS, faults);
-    let book = Book::default();
+    let book = Book::patient();
     book.keep(&trio, CLIENTS, Until::Rounds(rounds), || {});
     let counts = trio.relay.counts();
     trio.heal();
     book.check(&trio, &NODES);
-    let (acknowledged, asked) = (book.additions(), CLIENTS * rounds);
-    assert!(acknowledged * 10 >= asked * 9, "{acknowledged} of {asked} additions: {counts:?}");
+    assert_eq!(book.additions(), CLIENTS * rounds, "{counts:?}");
     assert_eq!(counts.strange, 0);
     counts
 }
