@@ -12,7 +12,7 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::process::{CORACLE, PATIENCE, Process, eventually, free_ports};
+use crate::process::{CORACLE, PATIENCE, Process, free_ports};
 use crate::scratch::Folder;
 use crate::trio::{Ended, Trio, run};
 
@@ -244,11 +244,10 @@ fn a_service_manager_does_not_wait_for_the_lock() {
     assert_eq!(told(), "READY=1");
     while !told().starts_with("STATUS=waiting behind 1: held by ") {}
     while told() != "WATCHDOG=1" {}
-    first.send("");
-    assert!(eventually(|| locks.holds("a") != Some(0)));
     let begun = Instant::now();
+    first.send("");
     while !told().starts_with("STATUS=held, with token ") {}
-    assert!(begun.elapsed() > Duration::from_millis(500), "it lingers: {:?}", begun.elapsed());
+    assert!(begun.elapsed() > Duration::from_millis(700), "it lingers: {:?}", begun.elapsed());
     second.expect(".");
     while told() != "STOPPING=1" {}
 }

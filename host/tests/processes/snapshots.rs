@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use coracle::Status;
+use coracle::{Counters, Status};
 use coracle_machines::MAX_VALUE_BYTES;
 use coracle_udp::Client;
 use num_bigint::BigInt;
@@ -88,6 +88,12 @@ fn transfer(case: &Case<'_>) -> Transfer {
     let servers = trio.ports.map(loopback);
     fill(&servers, case.state_bytes);
     let mut leader = client(&[loopback(trio.ports[trio.leader()])], 1);
+    // A voter that has lagged gets a snapshot too.
+    let commit = look(&mut leader).commit;
+    for server in servers {
+        let mut voter = client(&[server], 5);
+        assert!(eventually(|| look(&mut voter).applied >= commit));
+    }
     let first = look(&mut leader);
     assert!(first.base.index.0 > 0, "the log has all of it");
     let (done, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
@@ -156,7 +162,12 @@ fn join(trio: &Trio, case: &Case<'_>, first: Status, done: &AtomicU64) -> Transf
     assert!(taken * DATAGRAM > case.state_bytes, "{seen:?}");
     assert!(looks.iter().all(|look| look.term == first.term), "another leader was elected");
     looks.push(look(&mut leader));
-    assert_eq!(looks[looks.len() - 1].counters.snapshots_sent, 1);
+    // Only a later snapshot, or a shorter log, is a reason to begin again, for each of the three others.
+    let (before, after) = (first.counters, looks[looks.len() - 1].counters);
+    let reasons = |counters: Counters| counters.snapshots_saved + counters.compactions;
+    let most = 1 + 3 * (reasons(after) - reasons(before));
+    let begun = after.snapshots_sent - before.snapshots_sent;
+    assert!((1..=most).contains(&begun), "{before:?}\n{after:?}");
     Transfer { looks, learner: seen }
 }
 
