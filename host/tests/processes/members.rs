@@ -88,17 +88,26 @@ fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
 }
 
 #[test]
-fn a_stranger_is_not_said_to_be_removed_when_answers_are_lost() {
+fn nothing_is_said_to_have_happened_to_a_stranger_when_answers_are_lost() {
     let trio = Trio::start(&[]);
+    let why = format!("refused: {NO_MEMBER}; nothing happened\n");
+    for words in [["member", "remove", "7"], ["transfer", "--to", "7"]] {
+        let ended = ask_with_loss(&trio, &words);
+        assert_eq!((ended.code, &ended.errors), (Some(1), &why), "{words:?}");
+    }
+}
+
+/// Asks the leader, of whose answers every other one is lost.
+fn ask_with_loss(trio: &Trio, words: &[&str]) -> Ended {
     let leader = format!("127.0.0.1:{}", trio.ports[trio.leader()]).parse().unwrap();
     let between = UdpSocket::bind("127.0.0.1:0").unwrap();
     between.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
     let server = between.local_addr().unwrap().to_string();
-    let ended = thread::scope(|scope| {
-        let words = ["member", "remove", "7", "--timeout", "20s", "--servers", &server];
-        let removal = scope.spawn(move || run(&words));
+    thread::scope(|scope| {
+        let words = [words, &["--timeout", "20s", "--servers", &server]].concat();
+        let command = scope.spawn(move || run(&words));
         let (mut client, mut is_lost, mut buffer) = (None, false, [0; 2048]);
-        while !removal.is_finished() {
+        while !command.is_finished() {
             let Ok((length, from)) = between.recv_from(&mut buffer) else { continue };
             if from != leader {
                 client = Some(from);
@@ -110,10 +119,8 @@ fn a_stranger_is_not_said_to_be_removed_when_answers_are_lost() {
                 between.send_to(&buffer[..length], client.unwrap()).unwrap();
             }
         }
-        removal.join().unwrap()
-    });
-    let why = format!("refused: {NO_MEMBER}; nothing happened\n");
-    assert_eq!((ended.code, ended.errors), (Some(1), why));
+        command.join().unwrap()
+    })
 }
 
 #[test]

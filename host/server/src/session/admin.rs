@@ -283,7 +283,7 @@ impl Session {
                     let why = "the node is in another epoch by now".to_owned();
                     return Err(Failure::Unknown(why));
                 }
-                Err(refused) => return Err(refused.failure(false)),
+                Err(refused) => return Err(refused.failure(None)),
             }
         }
     }
@@ -331,21 +331,22 @@ impl Session {
             {
                 Failure::Refused(format!("node {to} leads already"))
             }
-            _ => refused.failure(was_repeated),
+            _ => refused.failure(was_repeated.then_some(admin)),
         })
     }
 }
 
 impl Refused {
-    /// No session guards such a request: when it was sent again, an answer that the first one may
+    /// No session guards such a request: when it was `repeated`, an answer that the first one may
     /// have brought about does not say that nothing happened.
-    fn failure(&self, was_repeated: bool) -> Failure {
+    fn failure(&self, repeated: Option<Admin>) -> Failure {
+        let is_removal = matches!(repeated, Some(Admin::Change(Change::Remove(_))));
         let (why, may_be_own_doing) = match self {
-            Self::Change(error) => (change_error(*error), follows_a_change(*error)),
-            Self::Transfer(error) => (transfer_error(*error), true),
+            Self::Change(error) => (change_error(*error), follows_a_change(*error, is_removal)),
+            Self::Transfer(error) => (transfer_error(*error), follows_a_transfer(*error)),
             Self::Founding(error) => (found_error(*error), false),
         };
-        if was_repeated && may_be_own_doing {
+        if repeated.is_some() && may_be_own_doing {
             return Failure::Unknown(format!(
                 "{why}; the request was sent more than once, and an earlier copy may have done it"
             ));
@@ -379,13 +380,19 @@ fn beside_the_point() -> Failure {
     Failure::Unknown("the answer is not understood".to_owned())
 }
 
-const fn follows_a_change(error: ChangeError) -> bool {
-    matches!(
+const fn follows_a_change(error: ChangeError, is_removal: bool) -> bool {
+    match error {
+        ChangeError::InProgress | ChangeError::AlreadyMember | ChangeError::NothingToDo => true,
+        ChangeError::UnknownMember => is_removal,
+        _ => false,
+    }
+}
+
+/// No copy hands leadership to a node that cannot lead.
+const fn follows_a_transfer(error: TransferError) -> bool {
+    !matches!(
         error,
-        ChangeError::InProgress
-            | ChangeError::AlreadyMember
-            | ChangeError::UnknownMember
-            | ChangeError::NothingToDo
+        TransferError::UnknownMember | TransferError::NotAVoter | TransferError::Witness
     )
 }
 
@@ -533,12 +540,17 @@ mod tests {
     #[test]
     fn a_refusal_says_that_nothing_happened_unless_it_was_sent_twice() {
         let refused = Refused::Change(ChangeError::UnknownMember);
-        let text = refused.failure(false).to_string();
+        let removal = Some(Admin::Change(Change::Remove(NodeId(7))));
+        let text = refused.failure(None).to_string();
         assert_eq!(text, "refused: no member has this id; nothing happened");
-        assert!(matches!(refused.failure(true), Failure::Unknown(_)));
+        assert!(matches!(refused.failure(removal), Failure::Unknown(_)));
         let full = Refused::Change(ChangeError::TooManyMembers { capacity: 32 });
-        assert_eq!(full.failure(true), full.failure(false), "no change makes the cluster full");
+        assert_eq!(full.failure(removal), full.failure(None), "no change makes the cluster full");
         let transfer = Refused::Transfer(TransferError::InProgress);
-        assert!(matches!(transfer.failure(true), Failure::Unknown(_)));
+        let repeated = Some(Admin::Transfer(Some(NodeId(7))));
+        assert!(matches!(transfer.failure(repeated), Failure::Unknown(_)));
+        for change in [Change::Promote(NodeId(7)), Change::Demote(NodeId(7))] {
+            assert!(matches!(refused.failure(Some(Admin::Change(change))), Failure::Refused(_)));
+        }
     }
 }
