@@ -65,10 +65,12 @@ fn each_node_of_a_durable_bench_syncs_a_lone_command_once() {
     assert!(number(&report, "/durable/latency_ratio") > 0.0, "{report}");
     // The first command of a turn may find a mark that was not settled, and segments end.
     let leader = number(&report, "/durable/leader_syncs_per_command");
-    assert!((0.9..1.5).contains(&leader), "{report}");
+    // A disk that is idle for 20 ms settles its mark: on a slow machine it does so behind each command.
+    let most = if number(&report, "/cluster/p99_us") < 20_000.0 { 1.5 } else { 2.5 };
+    assert!((0.9..most).contains(&leader), "{report}");
     // A slow follower writes several commands at once.
     let all = number(&report, "/durable/syncs_per_command");
-    assert!((leader + 0.5..leader + 3.0).contains(&all), "{report}");
+    assert!((leader + 0.5..leader + 2.0 * most).contains(&all), "{report}");
     assert_eq!(names(folder.path()), [""; 0], "something is left");
 }
 

@@ -11,6 +11,7 @@ const NAME: &str = "log-00000001";
 #[test]
 fn a_node_refuses_to_start_with_a_byte_of_an_acknowledged_entry_changed() {
     let mut nodes = Cluster::form::<3>("flipped");
+    nodes.settle();
     nodes.done(&["set", "A", "a value to be found"]);
     nodes.done(&["add", "5"]);
     nodes.settle();
@@ -26,7 +27,8 @@ fn a_node_refuses_to_start_with_a_byte_of_an_acknowledged_entry_changed() {
     assert!(errors.contains(&format!("{} is damaged at byte ", path.display())), "{errors}");
     let (_, behind) = errors.split_once("damaged at byte ").unwrap();
     let offset: usize = behind.split_once(':').unwrap().0.parse().unwrap();
-    assert!(offset <= at && at - offset < 64, "{offset}, {at}");
+    // The record may begin with the client's session.
+    assert!(offset <= at && at - offset < 96, "{offset}, {at}");
     assert!(errors.contains("nothing was changed. If more than half of the members"), "{errors}");
     assert!(before == nodes.files(1), "the directory was changed");
     // The others have all of it, and so has this one once the byte is as it was.
