@@ -219,16 +219,15 @@ impl Cluster {
         let place = usize::from(self.leader == 0);
         self.processes.restart(place)?;
         let deadline = Instant::now() + START_LIMIT;
-        let follows = |status: Status| {
-            status.leader == Some(leader.member.id) && status.commit >= leader.commit
-        };
+        // On a busy machine another one may be elected meanwhile.
+        let follows = |status: Status| status.leader.is_some() && status.commit >= leader.commit;
         while !self.status(place).is_ok_and(follows) {
             if Instant::now() >= deadline {
                 return Err(io::Error::other("a node that was restarted does not come back"));
             }
             thread::sleep(ASK_INTERVAL);
         }
-        Ok(())
+        self.find_leader()
     }
 
     /// Waits until a node leads, and remembers its place.
