@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::process::Process;
+use crate::process::{PATIENCE, Process};
 
 /// A file with a new key, which goes with its directory.
 pub fn key_file() -> (TempDir, String) {
@@ -23,7 +23,7 @@ pub fn key_file() -> (TempDir, String) {
 /// What a bench with this key prints as JSON.
 fn measured(key: &str, arguments: &[&str]) -> Value {
     let mut bench = Process::start(&[&["bench", "--json", "--key-file", key], arguments].concat());
-    let line = bench.line();
+    let line = bench.line_within(5 * PATIENCE);
     assert!(bench.status().success(), "{}", bench.errors());
     serde_json::from_str(&line).unwrap()
 }

@@ -89,14 +89,7 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
     };
     assert!(eventually(|| (0..3).filter(says_full).count() >= 2), "a majority has room");
 
-    // A minority may have had no room for the last of what is committed.
-    let has_all = awaited(|| {
-        let applied = [0, 1, 2].map(|place| nodes.status_of(place)["applied"].as_u64());
-        let most = applied.into_iter().max()?;
-        let places: Vec<usize> = (0..3).filter(|place| applied[*place] == most).collect();
-        (places.len() >= 2).then_some(places)
-    });
-    for place in has_all.expect("a majority has applied the same") {
+    for place in up_to_date(&nodes) {
         check_some(&nodes, place, &acknowledged, &value, 20);
         assert_eq!(nodes.value(place), "0");
     }
@@ -272,6 +265,18 @@ fn check_settles(nodes: &Cluster, mut is_refused: impl FnMut() -> bool) {
         }
     }
     panic!("the leader changes all the time, in term {before} now");
+}
+
+/// The places of a majority that has applied the same: the other may have had no room for the last of it.
+#[track_caller]
+fn up_to_date(nodes: &Cluster) -> Vec<usize> {
+    let places = awaited(|| {
+        let applied = [0, 1, 2].map(|place| nodes.status_of(place)["applied"].as_u64());
+        let most = applied.into_iter().max()?;
+        let places: Vec<usize> = (0..3).filter(|place| applied[*place] == most).collect();
+        (places.len() >= 2).then_some(places)
+    });
+    places.expect("a majority has applied the same")
 }
 
 /// Reads the last key, and each of so many before it.
