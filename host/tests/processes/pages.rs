@@ -45,7 +45,7 @@ const PAGES: [&str; 25] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 39] = [
+const LONG: [(&str, &str); 38] = [
     ("cargo build --release", "sim"),
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
@@ -71,7 +71,6 @@ const LONG: [(&str, &str); 39] = [
     ("tests/failover/profiles --write", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
-    ("tests/planted --write", "planted"),
     ("tests/run bench", "bench"),
     ("tests/run exhaustive", "exhaustive"),
     ("tests/run footprint", "footprint"),

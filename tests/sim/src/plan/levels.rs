@@ -83,7 +83,7 @@ impl Plan {
     }
 }
 
-/// Chosen so that no seed which docs/planted-bugs.md names for another bug has them.
+/// Chosen so that no seed which tests/sim/planted/README.md names for another bug has them.
 const LEVELS: u64 = 30;
 
 /// How many runs in a thousand have them.
