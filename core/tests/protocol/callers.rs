@@ -1,0 +1,191 @@
+//! Programs on all members have commands take effect, whichever of them leads.
+
+use std::collections::VecDeque;
+
+use coracle::message::{Answer, Message, Reply};
+use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::{
+    Array, Caller, Checksum, ClientId, ClusterId, Destination, Epoch, Event, MachineEvent, Node,
+    NodeId, Options, Platform, Raft, RandomFn, RoleName, Ticks, Timing, Volatile,
+};
+
+use crate::support::sum::Sum;
+
+type Dice = RandomFn<Box<dyn FnMut() -> u64>>;
+
+struct Board;
+
+impl Platform for Board {
+    type Memory = Array<4096, 128>;
+    type Random = Dice;
+    type Seal = Checksum;
+    type Storage = Volatile;
+    type Machine = Sum;
+    type Address = u32;
+}
+
+type Member = Node<Board, 4, 4, 8>;
+
+fn dice(seed: u64) -> Dice {
+    let mut state = seed;
+    RandomFn(Box::new(move || {
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state ^ (state >> 29)
+    }))
+}
+
+/// Three programs, each with a node and a caller; addresses are ids.
+struct Programs {
+    now: u64,
+    members: Vec<(Member, Caller<Board, Dice, 64>)>,
+    network: VecDeque<(u32, u32, Vec<u8>)>,
+    /// The one whose datagrams are all lost.
+    cut: Option<u32>,
+    /// How many thousandths of the others are lost.
+    loss: u64,
+    dice: Dice,
+}
+
+impl Programs {
+    fn new(seed: u64, loss: u64) -> Self {
+        let member = |id: u32| {
+            let mut options =
+                Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(50)));
+            options.datagram = 512;
+            let others: Vec<_> = (1..=3).filter(|other| *other != id).map(NodeId).collect();
+            let random = dice(seed * 10 + u64::from(id));
+            let raft = Raft::new(&options, &others, Array::zeroed(), random, Checksum).unwrap();
+            let node = Member::new(raft, Volatile, Sum(0));
+            let random = dice(seed * 10 + 5 + u64::from(id));
+            let caller = Caller::new(&node, id, Checksum, random, Ticks(10)).unwrap();
+            (node, caller)
+        };
+        let members = (1..=3).map(member).collect();
+        let network = VecDeque::new();
+        Self { now: 0, members, network, cut: None, loss, dice: dice(seed) }
+    }
+
+    /// A millisecond goes by.
+    fn turn(&mut self) {
+        self.now += 1;
+        let mut buffer = [0; 512];
+        for (to, from, datagram) in std::mem::take(&mut self.network) {
+            let is_lost = (self.dice.0)() >> 8 & 1023 < self.loss;
+            if !is_lost && self.cut != Some(to) && self.cut != Some(from) {
+                let (node, caller) = &mut self.members[to as usize - 1];
+                // It may be late.
+                let _dropped = caller.receive(node, from, &datagram);
+            }
+        }
+        for ((node, caller), id) in self.members.iter_mut().zip(1..) {
+            node.tell_time(Ticks(self.now));
+            while let Some(event) = caller.poll(node, &mut buffer).unwrap() {
+                if let Event::Send { to, datagram } = event {
+                    let to = match to {
+                        Destination::Peer(NodeId(to), _) | Destination::Client(to) => to,
+                    };
+                    assert_ne!(to, id, "nobody writes to itself over the network");
+                    self.network.push_back((to, id, datagram.to_vec()));
+                }
+            }
+        }
+    }
+
+    /// Each program adds a number and learns the sum. Those sums are different if each took effect once.
+    fn each_adds(&mut self, who: &[usize], number: u64) -> Vec<u64> {
+        for at in who {
+            self.members[*at].1.command(&number).unwrap();
+        }
+        let mut sums = vec![None; who.len()];
+        let end = self.now + 20_000;
+        while sums.contains(&None) {
+            assert!(self.now < end, "no response within 20 s: {sums:?}");
+            self.turn();
+            for (at, sum) in who.iter().zip(&mut sums) {
+                let mut buffer = [0; 512];
+                match self.members[*at].1.finished(&mut buffer) {
+                    None => {}
+                    Some(MachineEvent::Applied { response, .. }) => *sum = Some(response),
+                    Some(other) => panic!("{other:?}"),
+                }
+            }
+        }
+        let mut sums: Vec<u64> = sums.into_iter().flatten().collect();
+        sums.sort_unstable();
+        sums
+    }
+
+    fn leader(&self) -> Option<usize> {
+        self.members.iter().position(|(node, _)| node.raft().role() == RoleName::Leader)
+    }
+}
+
+#[test]
+fn every_member_has_commands_take_effect_once() {
+    for (seed, loss) in [(1, 0), (2, 100), (3, 300)] {
+        let mut programs = Programs::new(seed, loss);
+        for round in 0..20 {
+            let before = 15 * round;
+            assert_eq!(
+                programs.each_adds(&[0, 1, 2], 5),
+                [before + 5, before + 10, before + 15],
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_program_sleeps_until_its_node_or_its_command_needs_it() {
+    let mut programs = Programs::new(1, 0);
+    programs.each_adds(&[0, 1, 2], 1);
+    (0..200).for_each(|_| programs.turn());
+    for (node, caller) in &mut programs.members {
+        let idle = caller.next_timeout(node);
+        assert_eq!(idle, node.next_timeout());
+        assert!(idle > Some(Ticks(0)));
+        caller.command(&1).unwrap();
+        assert_eq!(caller.next_timeout(node), Some(Ticks(0)));
+    }
+}
+
+#[test]
+fn a_command_finds_the_next_leader() {
+    for seed in 0..10 {
+        let mut programs = Programs::new(seed, 0);
+        programs.each_adds(&[0, 1, 2], 1);
+        let leader = programs.leader().unwrap();
+        let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
+        programs.cut = Some(u32::try_from(leader).unwrap() + 1);
+        assert_eq!(programs.each_adds(&others, 1), [4, 5]);
+        // The old leader's own program learns that too, and is told of the present.
+        programs.members[leader].1.query(&()).unwrap();
+        (0..500).for_each(|_| programs.turn());
+        let mut buffer = [0; 512];
+        assert_eq!(programs.members[leader].1.finished(&mut buffer), None, "it is cut off");
+        programs.cut = None;
+        let answer = loop {
+            programs.turn();
+            assert!(programs.now < 60_000);
+            if let Some(event) = programs.members[leader].1.finished(&mut buffer) {
+                let MachineEvent::Answered { answer, .. } = event else { panic!("{event:?}") };
+                break answer.read::<u64>();
+            }
+        };
+        assert_eq!(answer, Some(5));
+    }
+}
+
+/// It would look as if somebody had taken it.
+#[test]
+fn an_answer_to_another_client_is_dropped_with_an_error() {
+    let mut programs = Programs::new(1, 0);
+    let (node, caller) = &mut programs.members[0];
+    let route = ClientRoute { cluster: ClusterId(7), epoch: Epoch(0), client: ClientId(77) };
+    let header = Header { number: 1, route: Route::Client(route) };
+    let reply = Reply { echo: 1, from: NodeId(2), answer: Answer::Busy };
+    let mut buffer = [0; 100];
+    let length = wire::encode(&header, &Message::Reply(reply), &Checksum, &mut buffer).unwrap();
+    assert!(caller.receive(node, 2, &buffer[..length]).is_err());
+}

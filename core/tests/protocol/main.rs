@@ -1,0 +1,28 @@
+//! Core's integration tests. They are one program, so that the generic code is compiled and linked once.
+
+mod asked;
+mod callers;
+#[cfg(feature = "envelope")]
+mod envelope;
+mod flow_rules;
+mod levels;
+mod narrow;
+mod node_entries;
+mod node_storage;
+mod node_waiting;
+mod proposals;
+mod raft_costs;
+mod raft_images;
+mod raft_members;
+mod raft_pace;
+mod raft_path;
+mod room;
+mod setup;
+mod snapshot_md;
+mod snapshots;
+mod starts;
+mod support;
+mod time;
+mod trio;
+mod wire_md;
+mod words;

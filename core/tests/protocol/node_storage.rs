@@ -1,0 +1,308 @@
+//! A storage that refuses something stops its node for good, and a snapshot that cannot be taken changes nothing.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use coracle::{
+    Array, BadSnapshot, Checksum, ClusterId, Contents, Destination, Event, FoundAloneError, Full,
+    Node, NodeError, NodeId, Options, Persisted, Place, Platform, Raft, Receipt, ResumeError,
+    RetireError, RoleName, Saving, Sink, Snapshot, SnapshotName, Source, Staging, StateMachine,
+    Storage, Ticks, Timing, Volatile, VolatileSnapshots, Write,
+};
+
+use crate::support::dice::Dice;
+
+/// The sum of all commands, and how many bytes it wants of a snapshot: it writes eight.
+#[derive(Clone, Copy)]
+struct Machine {
+    sum: u64,
+    wants: usize,
+}
+
+impl StateMachine for Machine {
+    type Command<'a> = u64;
+    type Response = ();
+    type Query = ();
+    type Answer<'a> = ();
+
+    fn apply(&mut self, number: u64) {
+        self.sum += number;
+    }
+
+    fn query(&self, (): &()) {}
+
+    fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
+        sink.write(&self.sum.to_le_bytes())
+    }
+
+    fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
+        let mut bytes = [0; 8];
+        for byte in bytes.iter_mut().take(self.wants) {
+            source.read(std::slice::from_mut(byte))?;
+        }
+        for _ in 8..self.wants {
+            source.read(&mut [0])?;
+        }
+        self.sum = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+}
+
+/// What a snapshot takes on its way.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Trouble {
+    None,
+    /// This call is refused, of those that concern snapshots.
+    Refuses(u64),
+    /// This byte is another one in each snapshot that is saved.
+    Writes(usize),
+}
+
+#[derive(Debug, PartialEq)]
+struct Refused;
+
+struct Shaky {
+    snapshots: VolatileSnapshots<Vec<u8>>,
+    trouble: Trouble,
+    calls: Rc<Cell<u64>>,
+    /// The length of the snapshot that was saved last.
+    length: u64,
+    room: usize,
+}
+
+impl Shaky {
+    fn new(trouble: Trouble) -> Self {
+        let snapshots = VolatileSnapshots::new(vec![0; 2048], vec![0; 2048]);
+        Self { snapshots, trouble, calls: Rc::default(), length: 0, room: 4096 }
+    }
+
+    fn call(&self) -> Result<(), Refused> {
+        self.calls.set(self.calls.get() + 1);
+        if self.has_refused() { Err(Refused) } else { Ok(()) }
+    }
+
+    fn has_refused(&self) -> bool {
+        self.trouble == Trouble::Refuses(self.calls.get())
+    }
+}
+
+impl Storage for Shaky {
+    type Error = Refused;
+
+    fn is_durable(&self) -> bool {
+        false
+    }
+
+    fn room(&self) -> usize {
+        self.room
+    }
+
+    fn persist(&mut self, _: &Write<'_>, _: Receipt) -> Result<Persisted, Refused> {
+        Ok(Persisted::Done)
+    }
+
+    fn save_snapshot(&mut self, of: &Snapshot<'_>, with: Contents<'_>) -> Result<Saving, Refused> {
+        self.call()?;
+        let mut bytes = heapless::Vec::<u8, 2048>::new();
+        with(&mut bytes).unwrap();
+        if let Trouble::Writes(at) = self.trouble {
+            bytes[at] ^= 1;
+        }
+        self.length = bytes.len() as u64;
+        let Ok(saving) = self.snapshots.save_snapshot(of, &|sink| sink.write(&bytes));
+        Ok(saving)
+    }
+
+    fn read_snapshot(&mut self, at: Place, from: u64, into: &mut [u8]) -> Result<(), Refused> {
+        self.call()?;
+        let Ok(()) = self.snapshots.read_snapshot(at, from, into);
+        Ok(())
+    }
+
+    fn stage(&mut self, name: SnapshotName, at: u64, bytes: &[u8]) -> Result<Staging, Refused> {
+        self.call()?;
+        let Ok(staging) = self.snapshots.stage(name, at, bytes);
+        Ok(staging)
+    }
+
+    fn install(&mut self, of: &Snapshot<'_>, receipt: Receipt) -> Result<Persisted, Refused> {
+        self.call()?;
+        let Ok(persisted) = self.snapshots.install(of, receipt);
+        Ok(persisted)
+    }
+}
+
+struct Board<S>(S);
+
+impl<S: Storage> Platform for Board<S> {
+    type Memory = Array<1024, 32>;
+    type Random = Dice;
+    type Seal = Checksum;
+    type Storage = S;
+    type Machine = Machine;
+    type Address = ();
+}
+
+type Member<S> = Node<Board<S>, 3, 2, 2>;
+
+fn start<S: Storage>(id: u32, others: &[NodeId], storage: S, wants: usize) -> Member<S> {
+    let options = Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(10)));
+    let random = Dice(u64::from(id));
+    let raft = Raft::new(&options, others, Array::zeroed(), random, Checksum).unwrap();
+    Node::new(raft, storage, Machine { sum: 0, wants })
+}
+
+/// Node 1 leads. Node 2 is cut off for so long that it needs a snapshot.
+struct Trio {
+    nodes: Vec<Member<Shaky>>,
+    network: VecDeque<(usize, Vec<u8>)>,
+    is_cut: bool,
+    ended: [Option<NodeError<Refused>>; 3],
+}
+
+impl Trio {
+    /// Runs until node 2 has all, or a node has ended, or for three seconds.
+    fn run(troubles: [Trouble; 2], wants: usize) -> Self {
+        let [first, second] = troubles;
+        let others = |id| [1, 2, 3].map(NodeId).into_iter().filter(move |it| *it != NodeId(id));
+        let node = |(id, trouble, wants)| {
+            start(id, &others(id).collect::<Vec<_>>(), Shaky::new(trouble), wants)
+        };
+        let nodes = [(1, first, 8), (2, second, wants), (3, Trouble::None, 8)].map(node).into();
+        let (network, ended) = (VecDeque::new(), [None, None, None]);
+        let mut trio = Self { nodes, network, is_cut: false, ended };
+        trio.nodes[1..].iter_mut().for_each(Node::never_lead);
+        trio.until(|it| {
+            let has_begun = |node: &Member<Shaky>| node.raft().commit().0 > 0;
+            it.nodes[0].raft().role() == RoleName::Leader && it.nodes.iter().all(has_begun)
+        });
+        trio.is_cut = true;
+        let missed = trio.nodes[1].raft().last().index;
+        trio.until(|it| {
+            let _full = it.nodes[0].propose(&1);
+            it.nodes[0].raft().base().index > missed
+        });
+        trio.is_cut = false;
+        trio.until(|it| it.nodes[1].machine().sum == it.nodes[0].machine().sum);
+        trio
+    }
+
+    fn until(&mut self, is_so: impl Fn(&mut Self) -> bool) {
+        for _ in 0..3000 {
+            if is_so(self) || self.ended.iter().any(Option::is_some) {
+                return;
+            }
+            self.turn();
+        }
+    }
+
+    fn turn(&mut self) {
+        for (to, datagram) in std::mem::take(&mut self.network) {
+            if !self.is_cut || to != 1 {
+                // It may be late.
+                let _dropped = self.nodes[to].receive((), &datagram);
+                if self.nodes[to].storage().has_refused() {
+                    has_stopped(&mut self.nodes[to]);
+                }
+            }
+        }
+        let mut buffer = [0; 1200];
+        for (place, node) in self.nodes.iter_mut().enumerate() {
+            node.tick(Ticks(1));
+            loop {
+                match node.poll(&mut buffer) {
+                    Ok(None) => break,
+                    Ok(Some(Event::Send { to: Destination::Peer(id, _), datagram })) => {
+                        if !self.is_cut || place != 1 {
+                            self.network.push_back((id.0 as usize - 1, datagram.to_vec()));
+                        }
+                    }
+                    Ok(Some(_)) => {}
+                    Err(error) => {
+                        self.ended[place] = Some(error);
+                        assert_eq!(node.poll(&mut buffer), Err(NodeError::Dead));
+                        assert_eq!(node.next_timeout(), None);
+                        has_stopped(node);
+                        break;
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn has_stopped(node: &mut Member<Shaky>) {
+    assert_eq!(node.retire(&mut [0; 2048]), Err(RetireError::Dead));
+    assert_eq!(node.found_alone(), Err(FoundAloneError::Failed));
+}
+
+#[test]
+fn a_node_stops_for_good_at_the_first_thing_that_its_storage_refuses() {
+    for place in 0..2 {
+        let mut refused = 0;
+        loop {
+            let mut troubles = [Trouble::None; 2];
+            troubles[place] = Trouble::Refuses(refused + 1);
+            let trio = Trio::run(troubles, 8);
+            if trio.nodes[place].storage().calls.get() <= refused {
+                break;
+            }
+            assert_eq!(trio.ended[place], Some(NodeError::Storage(Refused)), "call {refused}");
+            refused += 1;
+        }
+        println!("node {} was refused each of {refused} calls", place + 1);
+        assert!(refused >= 2);
+    }
+}
+
+/// The name of a snapshot says of which entry it is, and so do its own first bytes, behind the epoch.
+#[test]
+fn a_snapshot_that_is_of_something_else_than_it_is_said_to_be_is_not_taken() {
+    for at in [1, 17] {
+        let trio = Trio::run([Trouble::Writes(at), Trouble::None], 8);
+        assert_eq!(trio.ended, [None, None, None]);
+        assert_eq!(trio.nodes[1].machine().sum, 0, "with another byte {at}");
+    }
+    let trio = Trio::run([Trouble::None; 2], 8);
+    assert!(trio.nodes[1].machine().sum > 0);
+}
+
+#[test]
+fn a_machine_that_takes_less_of_a_snapshot_or_more_is_not_the_one_that_has_written_it() {
+    for wants in [7, 9] {
+        let trio = Trio::run([Trouble::None; 2], wants);
+        assert_eq!(trio.ended[1], Some(NodeError::Snapshot), "{wants} bytes");
+        let mut image = [0; 2048];
+        start(1, &[], Volatile, 8).retire(&mut image).unwrap();
+        let resumed = start(1, &[], Volatile, wants).resume(&mut image);
+        assert_eq!(resumed, Err(ResumeError::State), "{wants} bytes");
+    }
+}
+
+#[test]
+fn a_kept_snapshot_is_restored_through_the_storage() {
+    let trio = Trio::run([Trouble::None; 2], 8);
+    let kept = trio.nodes[0].storage();
+    let restore = |trouble, wants| {
+        let storage = Shaky { snapshots: kept.snapshots.clone(), ..Shaky::new(trouble) };
+        let mut node = start(1, &[], storage, wants);
+        node.restore_kept(kept.length).map(|()| node.machine().sum)
+    };
+    let mut sum = [0; 8];
+    let Ok(()) = kept.snapshots.clone().read_snapshot(Place::Kept, kept.length - 8, &mut sum);
+    let sum = u64::from_le_bytes(sum);
+    assert!(sum > 0);
+    assert_eq!(restore(Trouble::None, 8), Ok(sum));
+    assert_eq!(restore(Trouble::None, 9), Err(NodeError::Snapshot));
+    assert_eq!(restore(Trouble::Refuses(1), 8), Err(NodeError::Storage(Refused)));
+}
+
+#[test]
+fn a_node_whose_storage_is_full_says_so() {
+    for (room, is_full) in [(0, true), (4096, false)] {
+        let mut node = start(1, &[], Shaky { room, ..Shaky::new(Trouble::None) }, 8);
+        let _refused = node.propose(&1);
+        assert_eq!(node.status().health.unwrap().is_full, is_full, "{room} bytes");
+    }
+}

@@ -1,0 +1,100 @@
+//! How many chunks of a snapshot are on their way, as in TCP: it doubles in a round trip until the first loss, is
+//! halved then, and grows by one in a round trip from there on.
+
+#[path = "../../src/raft/pace.rs"]
+mod pace;
+
+use std::collections::HashMap;
+
+use pace::Pace;
+
+/// Sends as many as may leave, and says how many that were.
+fn burst(pace: &mut Pace) -> u32 {
+    let sent = (0..1000).take_while(|_| {
+        let may_send = pace.may_send();
+        if may_send {
+            pace.on_sent();
+        }
+        may_send
+    });
+    sent.count().try_into().unwrap()
+}
+
+/// So many leave in each round trip when all that leave arrive, one answer for each.
+fn bursts(pace: &mut Pace, rounds: usize) -> Vec<u32> {
+    let round = |_| {
+        let sent = burst(pace);
+        (0..sent).for_each(|_| pace.on_answer(1));
+        sent
+    };
+    (0..rounds).map(round).collect()
+}
+
+#[test]
+fn the_first_chunk_goes_alone_and_then_the_number_doubles_up_to_a_limit() {
+    assert_eq!(bursts(&mut Pace::new(), 6), [1, 11, 22, 44, 64, 64]);
+}
+
+#[test]
+fn after_a_loss_half_as_many_leave_and_one_more_in_each_round_trip() {
+    let mut pace = Pace::new();
+    bursts(&mut pace, 3);
+    assert_eq!(burst(&mut pace), 44);
+    (0..40).for_each(|_| pace.on_answer(1));
+    // By then 64 might have left.
+    pace.on_lost(4);
+    assert_eq!(bursts(&mut pace, 4), [32, 33, 34, 35]);
+    // However much is lost, one may leave at once.
+    for _ in 0..10 {
+        burst(&mut pace);
+        pace.on_lost(0);
+        assert_eq!(burst(&mut pace), 1);
+    }
+}
+
+#[test]
+fn what_was_lost_is_on_its_way_no_longer() {
+    let mut pace = Pace::new();
+    assert_eq!(bursts(&mut pace, 1), [1]);
+    assert_eq!(burst(&mut pace), 11);
+    pace.on_lost(9);
+    // Two are still on their way, of five that may be.
+    assert_eq!(burst(&mut pace), 3);
+    pace.forget();
+    assert_eq!(burst(&mut pace), 5);
+}
+
+#[test]
+fn after_a_silence_one_chunk_is_tried_whose_answer_may_be_that_of_a_heartbeat() {
+    let mut pace = Pace::new();
+    bursts(&mut pace, 3);
+    burst(&mut pace);
+    pace.on_silence();
+    assert!(pace.is_probing());
+    assert_eq!(burst(&mut pace), 1);
+    let mut heartbeat = pace;
+    pace.on_answer(1);
+    assert!(!pace.is_probing());
+    assert_eq!(burst(&mut pace), 45, "nothing was lost");
+    heartbeat.on_answer(0);
+    assert_eq!(burst(&mut heartbeat), 22, "the chunk was");
+}
+
+/// Searches through all states of a cluster take two with the same words for one.
+#[test]
+fn what_is_known_of_the_pace_is_in_its_words() {
+    let (mut known, mut dice) = (HashMap::new(), 1_u64);
+    let mut pace = Pace::new();
+    for _ in 0..3000 {
+        dice = dice.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
+        match dice >> 33 & 15 {
+            0 => pace.on_silence(),
+            1 => pace.on_lost(2),
+            it @ 2..8 => pace.on_answer(u32::try_from(it).unwrap() - 2),
+            _ => pace.on_sent(),
+        }
+        let text = format!("{pace:?}");
+        assert_eq!(known.entry(pace.words()).or_insert(text.clone()), &text);
+    }
+    assert!(known.len() > 100);
+}

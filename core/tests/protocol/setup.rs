@@ -1,0 +1,154 @@
+//! What a node is told at its start, and how its parts are put together.
+
+use std::any::Any;
+
+use coracle::{
+    Address, Array, BadSnapshot, Checksum, ClusterId, Full, Incarnation, LogSize, MAX_MEMBERS,
+    Member, MemberId, Node, NodeId, Options, Platform, Raft, RandomFn, SetupError, Sink, Sizes,
+    SnapshotName, Source, Staging, Storage, Ticks, Timing, Volatile, VolatileSnapshots, Witness,
+    encode_members,
+};
+use rand_core::Rng;
+
+use crate::support::sum::Sum;
+
+#[test]
+fn a_timing_has_the_same_spans_whatever_a_tick_is() {
+    // Ticks in a second, and the shortest retransmission in ticks.
+    for (second, retransmit_min) in
+        [(20, 1), (1000, 1), (1999, 1), (2000, 2), (32_768, 32), (1_000_000, 1000)]
+    {
+        let floor = Ticks(retransmit_min);
+        let wan = Timing::wan(Ticks(second));
+        assert_eq!((wan.heartbeat, wan.retransmit_min), (Ticks(second / 4), floor), "{second}");
+        let quiet = Timing::quiet(Ticks(second));
+        assert_eq!((quiet.heartbeat, quiet.retransmit_min), (Ticks(3 * second), floor), "{second}");
+        assert_eq!(
+            (quiet.election_min, quiet.election_max),
+            (Ticks(7 * second), Ticks(10 * second))
+        );
+    }
+}
+
+#[test]
+fn a_node_has_room_for_no_more_members_than_the_protocol() {
+    fn start<const ROOM: usize>(others: u32) -> Option<SetupError> {
+        let options = Options::new(ClusterId(7), NodeId(99), Timing::from_heartbeat(Ticks(50)));
+        let others: Vec<NodeId> = (1..=others).map(NodeId).collect();
+        let random = RandomFn(|| 7);
+        Witness::<u8, _, _, ROOM>::new(&options, &others, random, Checksum).err()
+    }
+    let too_many = |capacity| Some(SetupError::TooManyMembers { capacity });
+    assert_eq!(start::<MAX_MEMBERS>(2), None);
+    assert_eq!(start::<{ MAX_MEMBERS + 1 }>(2), too_many(MAX_MEMBERS + 1));
+    assert_eq!((start::<3>(2), start::<3>(3)), (None, too_many(3)));
+}
+
+/// A machine hands what it is given to its parts, by reference.
+#[test]
+fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
+    fn store(mut sink: impl Sink) -> Result<bool, Full> {
+        sink.write(b"state")?;
+        Ok(sink.defer(&()))
+    }
+    fn load(mut source: impl Source) -> Result<([u8; 3], Option<u64>), BadSnapshot> {
+        let mut bytes = [0; 3];
+        source.read(&mut bytes)?;
+        Ok((bytes, source.left()))
+    }
+    /// Takes what comes later.
+    struct Patient;
+    impl Sink for Patient {
+        fn write(&mut self, _: &[u8]) -> Result<(), Full> {
+            Ok(())
+        }
+        fn defer(&mut self, _: &dyn Any) -> bool {
+            true
+        }
+    }
+    assert_eq!(store(&mut Patient), Ok(true));
+    let mut sink = heapless::Vec::<u8, 9>::new();
+    assert_eq!(store(&mut sink), Ok(false), "what is put off would be lost");
+    assert_eq!(store(&mut sink), Err(Full));
+    /// Does not know how long it is.
+    struct Endless;
+    impl Source for Endless {
+        fn read(&mut self, into: &mut [u8]) -> Result<(), BadSnapshot> {
+            into.fill(7);
+            Ok(())
+        }
+    }
+    assert_eq!(load(&mut Endless), Ok(([7; 3], None)));
+    let mut source = &sink[..];
+    assert_eq!(load(&mut source), Ok((*b"sta", Some(2))));
+    assert_eq!((load(&mut source), source), (Err(BadSnapshot), &b"te"[..]));
+}
+
+/// The others wait for a node that is known to store its state.
+#[test]
+fn a_node_without_a_durable_storage_says_so() {
+    struct Board<S>(S);
+    impl<S: Storage> Platform for Board<S> {
+        type Memory = Array<4096, 128>;
+        type Random = RandomFn<fn() -> u64>;
+        type Seal = Checksum;
+        type Storage = S;
+        type Machine = Sum;
+        type Address = u8;
+    }
+    fn is_stored<S: Storage>(storage: S) -> (bool, bool) {
+        let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
+        let random = RandomFn((|| 7) as fn() -> u64);
+        let raft = Raft::new(&options, &[NodeId(2)], Array::zeroed(), random, Checksum).unwrap();
+        let node = Node::<Board<S>, 4, 4, 4>::new(raft, storage, Sum(0));
+        (node.raft().member().incarnation.is_stored(), node.status().health.unwrap().is_durable)
+    }
+    assert_eq!(is_stored(Volatile), (false, false));
+    assert_eq!(is_stored(VolatileSnapshots::new([0; 64], [0; 64])), (false, false));
+}
+
+#[test]
+fn a_function_is_a_source_of_random_numbers_of_any_length() {
+    let mut drawn = 0x0102_0304_0506_0700;
+    let mut random = RandomFn(|| {
+        drawn += 1;
+        drawn
+    });
+    assert_eq!(random.next_u64(), 0x0102_0304_0506_0701);
+    assert_eq!(random.next_u32(), 0x0506_0702);
+    let mut bytes = [0; 10];
+    random.fill_bytes(&mut bytes);
+    assert_eq!(bytes, [3, 7, 6, 5, 4, 3, 2, 1, 4, 7]);
+}
+
+/// All members travel in one datagram.
+#[test]
+fn a_datagram_has_room_for_all_members_and_their_addresses() {
+    let voter = MemberId { id: NodeId(1), incarnation: Incarnation(1) };
+    let sizes = Sizes { datagram: 1200, log: LogSize::new(4096, 128) };
+    for bytes in [0, 6, Address::MAX_BYTES] {
+        let address = Address::new(&[1; Address::MAX_BYTES][..bytes]).unwrap();
+        let others: Vec<NodeId> = (2..=20).map(NodeId).collect();
+        let mut options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
+        options.address = address;
+        let mut start = |datagram| {
+            options.datagram = datagram;
+            Witness::<u8, _, _, 32>::new(&options, &others, RandomFn(|| 7), Checksum).err()
+        };
+        let Some(SetupError::Datagram { least }) = start(0) else { panic!("it takes any") };
+        assert_eq!(start(least), None);
+        let members = [Member { address, ..Member::voter(voter, sizes) }; 20];
+        let length = encode_members(&members, &mut [0; 1200]).unwrap();
+        assert!(length + 64 < usize::from(least), "{least} for {length} bytes");
+    }
+}
+
+/// Else a leader would send all of it before it hears that there is no room.
+#[test]
+fn a_snapshot_that_will_not_fit_is_refused_at_its_first_piece() {
+    let mut storage = VolatileSnapshots::new([0; 100], [0; 100]);
+    for (length, staging) in [(100, Staging::Kept), (101, Staging::NoRoom)] {
+        let name = SnapshotName { length, ..SnapshotName::default() };
+        assert_eq!(storage.stage(name, 0, &[7; 10]), Ok(staging), "{length} bytes");
+    }
+}

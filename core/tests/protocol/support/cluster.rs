@@ -1,0 +1,256 @@
+//! Three whole nodes on a network that takes its time, each with or without a disk, and with a clock of its
+//! own.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::marker::PhantomData;
+use std::rc::Rc;
+
+use coracle::{
+    Array, Checksum, ClusterId, Contents, Destination, EntryId, Event, HardState, Index, MemberId,
+    Node, NodeId, Options, Persisted, Place, Platform, Raft, Receipt, RoleName, SaveOutcome, Saved,
+    Saving, Snapshot, SnapshotName, Staging, StateMachine, Storage, Ticks, Timing, Write,
+};
+
+use super::dice::Dice;
+use super::sum::Sum;
+
+/// How often a leader is heard, in microseconds.
+pub const HEARTBEAT: u64 = 50_000;
+/// How long each datagram is on its way.
+pub const LATENCY: u64 = 200;
+
+pub type Cluster = ClusterOf<Sum, 4>;
+pub type Member = MemberOf<Sum, 4>;
+pub type MemberOf<M, const ROOM: usize> = Node<Board<M>, ROOM, 4, 4>;
+
+/// A state machine that a cluster can create for its nodes.
+pub trait FirstState: StateMachine {
+    fn first_state(place: usize) -> Self;
+}
+
+impl FirstState for Sum {
+    fn first_state(_: usize) -> Self {
+        Self(0)
+    }
+}
+
+pub struct Board<M>(PhantomData<M>);
+
+impl<M: StateMachine> Platform for Board<M> {
+    type Memory = Array<4096, 128>;
+    type Random = Dice;
+    type Seal = Checksum;
+    type Storage = Medium;
+    type Machine = M;
+    type Address = u8;
+}
+
+/// Nodes 1 to 3, some of which run. Each has room for `ROOM` members.
+pub struct ClusterOf<M: StateMachine, const ROOM: usize> {
+    pub now: u64,
+    pub nodes: [Option<MemberOf<M, ROOM>>; 3],
+    pub disks: [Disk; 3],
+    /// How many thousandths of the time each node's clock counts; 1,000 at first.
+    pub speeds: [u64; 3],
+    /// Which nodes no datagram reaches or leaves.
+    pub is_cut: [bool; 3],
+    /// What nodes have answered clients.
+    pub answers: Vec<Vec<u8>>,
+    /// What each clock has counted too little of so far.
+    remainders: [u64; 3],
+    under_way: BTreeMap<(u64, u64), (usize, Vec<u8>)>,
+    sent: u64,
+    dice: Dice,
+}
+
+impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
+    /// None runs, and all disks are empty.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            now: 0,
+            nodes: [None, None, None],
+            disks: Default::default(),
+            speeds: [1000; 3],
+            is_cut: [false; 3],
+            answers: Vec::new(),
+            remainders: [0; 3],
+            under_way: BTreeMap::new(),
+            sent: 0,
+            dice: Dice(seed),
+        }
+    }
+
+    /// A random number below this one.
+    pub fn draw(&mut self, below: u64) -> u64 {
+        self.dice.below(below)
+    }
+
+    /// Starts a node anew, with what its disk holds, or without any storage.
+    pub fn start(&mut self, place: usize, has_disk: bool) {
+        let id = [NodeId(1), NodeId(2), NodeId(3)][place];
+        let options = Options::new(ClusterId(7), id, Timing::from_heartbeat(Ticks(HEARTBEAT)));
+        let others: Vec<NodeId> = (1..=3).map(NodeId).filter(|other| *other != id).collect();
+        let (random, memory) = (Dice(self.dice.next()), Array::zeroed());
+        let disk = self.disks[place].clone();
+        let stored = disk.0.borrow();
+        let raft = match stored.hard.filter(|_| has_disk) {
+            None => Raft::new(&options, &others, memory, random, Checksum).unwrap(),
+            Some(hard) => {
+                let (applied, base, configuration) = (Index(0), EntryId::default(), Index(0));
+                let saved = Saved { hard, applied, base, configuration, members: None };
+                let raft = Raft::recover(&options, &others, memory, random, Checksum, &saved);
+                let mut raft = raft.unwrap();
+                let run: Vec<u8> = stored.runs.iter().flat_map(|(_, run)| run.clone()).collect();
+                raft.recover_run(&run).unwrap();
+                raft
+            }
+        };
+        drop(stored);
+        self.nodes[place] =
+            Some(Node::new(raft, Medium(has_disk.then_some(disk)), M::first_state(place)));
+        self.settle();
+    }
+
+    pub fn stop(&mut self, place: usize) {
+        self.nodes[place] = None;
+    }
+
+    pub fn node(&mut self, place: usize) -> &mut MemberOf<M, ROOM> {
+        self.nodes[place].as_mut().expect("it runs")
+    }
+
+    pub fn member(&self, place: usize) -> MemberId {
+        self.nodes[place].as_ref().expect("it runs").raft().member()
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = &MemberOf<M, ROOM>> {
+        self.nodes.iter().flatten()
+    }
+
+    /// Runs until one leads, and says which.
+    pub fn leader(&mut self) -> usize {
+        let leads = |node: &MemberOf<M, ROOM>| {
+            let raft = node.raft();
+            raft.role() == RoleName::Leader && raft.commit() > Index(0) && !raft.is_changing()
+        };
+        self.until("one leads", |it| it.running().any(leads));
+        let mut nodes = self.nodes.iter();
+        nodes.position(|node| node.as_ref().is_some_and(leads)).expect("it does")
+    }
+
+    /// Runs until this is so, and says how long that took. It must be so within 100 heartbeats.
+    pub fn until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) -> u64 {
+        let begin = self.now;
+        while !is_so(self) {
+            assert!(self.now - begin < 100 * HEARTBEAT, "never: {what}");
+            self.step(begin + 100 * HEARTBEAT);
+        }
+        self.now - begin
+    }
+
+    /// Lets so much time pass.
+    pub fn pass(&mut self, span: u64) {
+        let end = self.now + span;
+        while self.now < end {
+            self.step(end);
+        }
+    }
+
+    /// Goes on to the next thing that happens, but no further than `end`.
+    fn step(&mut self, end: u64) {
+        let due = self.running().filter_map(Node::next_timeout);
+        // A slow clock gets there a moment later, and is asked again.
+        let due = due.map(|it| self.now + it.0.max(1));
+        let arrival = self.under_way.keys().next().map(|(at, _)| *at);
+        let next = due.chain(arrival).min().unwrap_or(end).clamp(self.now, end);
+        let elapsed = Ticks(next - self.now);
+        self.now = next;
+        for (place, node) in self.nodes.iter_mut().enumerate() {
+            let counted = elapsed.0 * self.speeds[place] + self.remainders[place];
+            self.remainders[place] = counted % 1000;
+            node.iter_mut().for_each(|node| node.tick(Ticks(counted / 1000)));
+        }
+        while let Some(first) = self.under_way.first_entry().filter(|it| it.key().0 <= next) {
+            let (to, datagram) = first.remove();
+            if let Some(node) = self.nodes[to].as_mut().filter(|_| !self.is_cut[to]) {
+                // It may be for an earlier incarnation.
+                let _dropped = node.receive(0, &datagram);
+            }
+        }
+        self.settle();
+    }
+
+    /// Does all that there is to do now.
+    pub fn settle(&mut self) {
+        let mut buffer = [0; 1200];
+        for (place, node) in self.nodes.iter_mut().enumerate() {
+            let Some(node) = node else { continue };
+            while let Some(event) = node.poll(&mut buffer).unwrap() {
+                match event {
+                    Event::Send { to: Destination::Peer(id, _), datagram }
+                        if !self.is_cut[place] =>
+                    {
+                        self.sent += 1;
+                        let (at, to) = ((self.now + LATENCY, self.sent), id.0 as usize - 1);
+                        self.under_way.insert(at, (to, datagram.to_vec()));
+                    }
+                    Event::Send { to: Destination::Client(_), datagram } => {
+                        self.answers.push(datagram.to_vec());
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
+/// What outlives a node.
+#[derive(Clone, Default)]
+pub struct Disk(Rc<RefCell<Stored>>);
+
+#[derive(Default)]
+struct Stored {
+    hard: Option<HardState>,
+    /// Entries, each time with the index of the first.
+    runs: Vec<(Index, Vec<u8>)>,
+}
+
+/// A disk, or none.
+pub struct Medium(Option<Disk>);
+
+impl Storage for Medium {
+    type Error = Infallible;
+
+    fn is_durable(&self) -> bool {
+        self.0.is_some()
+    }
+
+    fn persist(&mut self, write: &Write<'_>, _: Receipt) -> Result<Persisted, Infallible> {
+        let Some(disk) = &self.0 else { return Ok(Persisted::Done) };
+        let mut stored = disk.0.borrow_mut();
+        stored.hard = write.hard.or(stored.hard);
+        if write.has_entries() {
+            stored.runs.retain(|(first, _)| *first < write.first);
+            stored.runs.push((write.first, write.runs.concat()));
+        }
+        Ok(Persisted::Done)
+    }
+
+    fn save_snapshot(&mut self, _: &Snapshot<'_>, _: Contents<'_>) -> Result<Saving, Infallible> {
+        Ok(Saving::Done(SaveOutcome::NoRoom))
+    }
+
+    fn read_snapshot(&mut self, _: Place, _: u64, _: &mut [u8]) -> Result<(), Infallible> {
+        Ok(())
+    }
+
+    fn stage(&mut self, _: SnapshotName, _: u64, _: &[u8]) -> Result<Staging, Infallible> {
+        Ok(Staging::NoRoom)
+    }
+
+    fn install(&mut self, _: &Snapshot<'_>, _: Receipt) -> Result<Persisted, Infallible> {
+        Ok(Persisted::Done)
+    }
+}

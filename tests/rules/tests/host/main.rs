@@ -1,0 +1,15 @@
+//! The rules, on the host: the portable ones that microcontrollers also run, and those that need `std`.
+
+mod epochs;
+mod failed;
+mod fingerprint;
+mod hearing;
+mod leading;
+mod lending;
+mod levels;
+mod medium;
+mod members;
+mod portable;
+mod slow;
+mod terms;
+mod witnesses;
