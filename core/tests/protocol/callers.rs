@@ -6,12 +6,11 @@ use coracle::message::{Answer, Message, Reply};
 use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Array, Caller, Checksum, ClientId, ClusterId, Destination, Epoch, Event, MachineEvent, Node,
-    NodeId, Options, Platform, Raft, RandomFn, RoleName, Ticks, Timing, Volatile,
+    NodeId, Options, Platform, Raft, RoleName, Ticks, Timing, Volatile,
 };
 
+use crate::support::dice::Dice;
 use crate::support::sum::Sum;
-
-type Dice = RandomFn<Box<dyn FnMut() -> u64>>;
 
 struct Board;
 
@@ -25,15 +24,6 @@ impl Platform for Board {
 }
 
 type Member = Node<Board, 4, 4, 8>;
-
-fn dice(seed: u64) -> Dice {
-    let mut state = seed;
-    RandomFn(Box::new(move || {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state ^ (state >> 29)
-    }))
-}
 
 /// Three programs, each with a node and a caller; addresses are ids.
 struct Programs {
@@ -54,16 +44,16 @@ impl Programs {
                 Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(50)));
             options.datagram = 512;
             let others: Vec<_> = (1..=3).filter(|other| *other != id).map(NodeId).collect();
-            let random = dice(seed * 10 + u64::from(id));
+            let random = Dice(seed * 10 + u64::from(id));
             let raft = Raft::new(&options, &others, Array::zeroed(), random, Checksum).unwrap();
             let node = Member::new(raft, Volatile, Sum(0));
-            let random = dice(seed * 10 + 5 + u64::from(id));
+            let random = Dice(seed * 10 + 5 + u64::from(id));
             let caller = Caller::new(&node, id, Checksum, random, Ticks(10)).unwrap();
             (node, caller)
         };
         let members = (1..=3).map(member).collect();
         let network = VecDeque::new();
-        Self { now: 0, members, network, cut: None, loss, dice: dice(seed) }
+        Self { now: 0, members, network, cut: None, loss, dice: Dice(seed) }
     }
 
     /// A millisecond goes by.
@@ -71,7 +61,7 @@ impl Programs {
         self.now += 1;
         let mut buffer = [0; 512];
         for (to, from, datagram) in std::mem::take(&mut self.network) {
-            let is_lost = (self.dice.0)() >> 8 & 1023 < self.loss;
+            let is_lost = self.dice.below(1024) < self.loss;
             if !is_lost && self.cut != Some(to) && self.cut != Some(from) {
                 let (node, caller) = &mut self.members[to as usize - 1];
                 // It may be late.

@@ -7,32 +7,7 @@ use coracle::{
     RoleName, Seal, Summary, Ticks, Timing,
 };
 
-#[derive(Clone, Debug)]
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        let mixed = (self.0 ^ (self.0 >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        mixed ^ (mixed >> 29)
-    }
-}
-
-impl rand_core::TryRng for Dice {
-    type Error = core::convert::Infallible;
-    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
-        self.try_next_u64().map(|word| (word >> 32) as u32)
-    }
-    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
-        Ok(self.roll())
-    }
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Self::Error> {
-        for byte in bytes {
-            [*byte, ..] = self.roll().to_le_bytes();
-        }
-        Ok(())
-    }
-}
+use crate::support::dice::Dice;
 
 const MEMBERS: usize = 4;
 
@@ -125,7 +100,7 @@ impl Trio {
     fn settle(&mut self) {
         (0..3).for_each(|at| self.poll(at));
         while let Some((to, datagram)) = self.network.pop_front() {
-            let is_lost = self.dice.roll() % 1000 < self.lost;
+            let is_lost = self.dice.below(1000) < self.lost;
             if is_lost || datagram.len() > self.longest || self.deaf == Some(to) {
                 continue;
             }

@@ -9,6 +9,7 @@ use coracle::{
 use postcard::fixint::le;
 use serde::{Deserialize, Serialize};
 
+use crate::support::dice::Dice;
 use crate::support::sum::Sum;
 
 /// The protocol's own part; the members follow it.
@@ -164,21 +165,5 @@ impl Alone {
             }
         }
         answers
-    }
-}
-
-struct Dice(u64);
-
-impl rand_core::TryRng for Dice {
-    type Error = std::convert::Infallible;
-    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
-        Ok(4)
-    }
-    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
-        self.0 += 1;
-        Ok(self.0)
-    }
-    fn try_fill_bytes(&mut self, _: &mut [u8]) -> Result<(), Self::Error> {
-        Ok(())
     }
 }

@@ -7,9 +7,11 @@ use std::rc::Rc;
 
 use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Contents, Destination, Event, Full, Node, NodeId,
-    Options, Persisted, Place, Platform, Raft, RandomFn, Receipt, RoleName, Saving, Sink, Snapshot,
+    Options, Persisted, Place, Platform, Raft, Receipt, RoleName, Saving, Sink, Snapshot,
     SnapshotName, Source, Staging, StateMachine, Storage, Ticks, Timing, VolatileSnapshots, Write,
 };
+
+use crate::support::dice::Dice;
 
 /// The sum of all commands.
 struct Machine(u64);
@@ -89,7 +91,7 @@ struct Board;
 
 impl Platform for Board {
     type Memory = Array<2048, 64>;
-    type Random = RandomFn<Box<dyn FnMut() -> u64>>;
+    type Random = Dice;
     type Seal = Checksum;
     type Storage = Shaky;
     type Machine = Machine;
@@ -109,12 +111,7 @@ impl Cluster {
         let node = |id: u32| {
             let options = Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(50)));
             let others: Vec<_> = (1..=3).filter(|other| *other != id).map(NodeId).collect();
-            let mut drawn = u64::from(id);
-            let random: Box<dyn FnMut() -> u64> = Box::new(move || {
-                drawn = drawn.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                drawn ^ (drawn >> 29)
-            });
-            let (memory, random) = (Array::zeroed(), RandomFn(random));
+            let (memory, random) = (Array::zeroed(), Dice(u64::from(id)));
             let raft = Raft::new(&options, &others, memory, random, Checksum).unwrap();
             let snapshots = VolatileSnapshots::new(vec![0; 2048], vec![0; 2048]);
             let storage = Shaky { snapshots, staged: 0, bad_reads: Rc::clone(&bad_reads) };

@@ -1,34 +1,15 @@
 //! Time that drivers tell by a clock of their own.
 
-use std::convert::Infallible;
-
 use coracle::{Array, Checksum, ClusterId, NodeId, Options, Raft, RoleName, Ticks, Timing};
 
-struct Draws(u64);
-
-impl rand_core::TryRng for Draws {
-    type Error = Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(1)
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        self.0 += 1;
-        Ok(self.0)
-    }
-
-    fn try_fill_bytes(&mut self, _into: &mut [u8]) -> Result<(), Infallible> {
-        Ok(())
-    }
-}
+use crate::support::dice::Dice;
 
 /// A clock that counts microseconds, a node that counts milliseconds, and a loop that comes round every 400
 /// microseconds: rounded spans would all be zero.
 #[test]
 fn no_time_is_lost_between_two_calls() {
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
-    let raft = Raft::new(&options, &[NodeId(2)], Array::<4096, 128>::zeroed(), Draws(0), Checksum);
+    let raft = Raft::new(&options, &[NodeId(2)], Array::<4096, 128>::zeroed(), Dice(0), Checksum);
     let mut raft: Raft<_, _, _, 3> = raft.unwrap();
     let start: u64 = 3_000_000_000;
     raft.tell_time(Ticks(start / 1000));

@@ -6,25 +6,7 @@ use coracle::{
     Array, Checksum, ClusterId, NodeId, Options, Output, Raft, Received, RoleName, Ticks, Timing,
 };
 
-#[derive(Clone, Debug)]
-struct Dice(u64);
-
-impl rand_core::TryRng for Dice {
-    type Error = core::convert::Infallible;
-    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
-        self.try_next_u64().map(|word| (word >> 32) as u32)
-    }
-    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        Ok(self.0 ^ (self.0 >> 29))
-    }
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Self::Error> {
-        for byte in bytes {
-            [*byte, ..] = self.try_next_u64()?.to_le_bytes();
-        }
-        Ok(())
-    }
-}
+use crate::support::dice::Dice;
 
 type Member = Raft<Array<4096, 128>, Dice, Checksum, 4>;
 

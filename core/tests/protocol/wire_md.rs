@@ -14,6 +14,8 @@ use coracle::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::support::dice::Dice;
+
 const WIRE_MD: &str = include_str!("../../WIRE.md");
 const VECTORS_MD: &str = include_str!("../../WIRE-VECTORS.md");
 
@@ -627,25 +629,6 @@ fn an_entry_is_postcard() {
 }
 
 type Blank = Raft<Array<1024, 16>, Dice, Checksum, 4>;
-
-struct Dice(u64);
-
-impl rand_core::TryRng for Dice {
-    type Error = std::convert::Infallible;
-    fn try_next_u32(&mut self) -> Result<u32, Self::Error> {
-        self.try_next_u64().map(|word| u32::try_from(word >> 32).expect("32 bits"))
-    }
-    fn try_next_u64(&mut self) -> Result<u64, Self::Error> {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        Ok(self.0 ^ (self.0 >> 29))
-    }
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Self::Error> {
-        for byte in bytes {
-            [*byte, ..] = self.try_next_u64()?.to_le_bytes();
-        }
-        Ok(())
-    }
-}
 
 /// `decode` leaves the run to the log: there every truncation within an entry and every byte too
 /// many is found, and nothing of the run is taken.
