@@ -1,9 +1,10 @@
 //! The client with three members, as programs use them: real sockets on the loopback interface.
 
-#[path = "../../../server/tests/built/mod.rs"]
+#[path = "../../../server/tests/server/built.rs"]
 mod built;
 mod cluster;
 mod locks;
+mod old_members;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use coracle_model::message::Body;
 use coracle_model::world::Step;
 
-use crate::stage::Stage;
+use super::stage::Stage;
 
 const ALL: &[u8] = &[0, 1, 2];
 

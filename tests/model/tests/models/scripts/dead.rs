@@ -5,7 +5,7 @@ use coracle_model::message::Body;
 use coracle_model::mistakes::Mistake;
 use coracle_model::world::Step;
 
-use crate::stage::{Stage, holds};
+use super::stage::{Stage, holds};
 
 #[test]
 fn who_was_cut_off_from_a_rolling_restart_is_hopeless_and_not_dead() {

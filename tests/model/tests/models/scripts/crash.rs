@@ -7,7 +7,7 @@ use coracle_model::message::Configuration;
 use coracle_model::rules::Role;
 use coracle_model::world::Step;
 
-use crate::stage::{Stage, holds};
+use super::stage::{Stage, holds};
 
 /// How far the replacement of the last member has come when the leader crashes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

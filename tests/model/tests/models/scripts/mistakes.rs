@@ -6,7 +6,7 @@ use coracle_model::mistakes::Mistake;
 use coracle_model::rules::Role;
 use coracle_model::world::Step;
 
-use crate::stage::Stage;
+use super::stage::Stage;
 
 fn unseen_term(mistake: Option<Mistake>) -> Result<Stage, Violation> {
     let mut stage = Stage::formed(3, mistake, &[0, 1, 2]);

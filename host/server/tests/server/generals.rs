@@ -1,7 +1,5 @@
 //! The generals, as the readers of `docs/generals.md` use them: the real program, and curl.
 
-mod built;
-
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -13,7 +11,7 @@ use std::time::{Duration, Instant};
 
 fn program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
-    PROGRAM.get_or_init(|| built::example("generals"))
+    PROGRAM.get_or_init(|| crate::built::example("generals"))
 }
 
 /// A running general. It ends with the test.

@@ -1,12 +1,10 @@
 //! The examples do what they say. They share their ports, so one runs after the other.
 
-mod built;
-
 use std::process::Command;
 
 /// What an example prints.
 fn run(name: &str) -> String {
-    let ended = Command::new(built::example(name)).output().unwrap();
+    let ended = Command::new(crate::built::example(name)).output().unwrap();
     let errors = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{name}: {errors}");
     String::from_utf8(ended.stdout).unwrap()

@@ -1,0 +1,8 @@
+//! The server's integration tests, with real sockets, threads and clocks.
+
+mod built;
+mod examples;
+mod generals;
+mod long;
+mod members;
+mod readme;

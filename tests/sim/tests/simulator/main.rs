@@ -1,0 +1,7 @@
+//! The simulator's integration tests: seeded runs, scenarios and their pictures.
+
+mod corpus;
+mod page;
+mod picture;
+mod runs;
+mod scripts;
