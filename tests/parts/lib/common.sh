@@ -1,0 +1,83 @@
+# shellcheck shell=bash disable=SC2034 # The parts use these variables.
+# Shared by all parts. tests/run starts each part in the repository's root, with an empty folder in PART_FOLDER.
+
+readonly work=${PART_FOLDER:?run this part with tests/run}
+# Holds the locks that the parts share.
+readonly parts=${work%/*}
+readonly target_dir=${CARGO_TARGET_DIR:-target}
+readonly TARGET=thumbv7m-none-eabi
+# Miri comes with a nightly toolchain only; this one is known to have it.
+readonly NIGHTLY=nightly-2026-05-20
+readonly SEEDS=${SEEDS:-20000}
+# What a release leaves out of `coracle` is tested in it as well.
+readonly WHOLE=(--locked --workspace --features coracle-host/zeromq)
+# For what runs briefly, or never.
+readonly UNOPTIMISED=(--locked --config profile.dev.package.coracle.opt-level=0)
+
+# Runs what only computes. It leaves the processors to tests with timing.
+aside() {
+    nice -n 19 "$@"
+}
+
+# Runs tests of real processes, or others with timing: never two at a time, whichever parts they belong to.
+timed() {
+    flock --close "$parts/timed" "$@"
+}
+
+# Runs what prints cargo's test results, and counts them. None at all is a failure.
+count() {
+    local status=0 good
+    "$@" 2>&1 | tee "$work/tests" || status=$?
+    awk '/^test result: / { good += $4; bad += $6 } END { print good + 0, bad + 0 }' \
+        "$work/tests" >"$work/count"
+    read -r good _ <"$work/count"
+    [ "$status" -eq 0 ] || return "$status"
+    [ "$good" -gt 0 ] || fail 'no test ran'
+}
+
+# Runs commands side by side, at most as many as the first argument says, and shows what each has printed
+# when it ends.
+side_by_side() {
+    local most=$1 command place=0 status=0 running=()
+    shift
+    # As many bytes as there are places: who begins takes one, and gives it back.
+    mkfifo "$work/places"
+    exec 8<>"$work/places"
+    rm "$work/places"
+    head -c "$most" /dev/zero | tr '\0' . >&8
+    for command; do
+        read -r -n 1 -u 8 _
+        place=$((place + 1))
+        (
+            set +e
+            ($command) >"$work/side-$place" 2>&1 8>&-
+            status=$?
+            flock "$work" cat "$work/side-$place"
+            echo -n . >&8
+            exit "$status"
+        ) &
+        running+=($!)
+    done
+    for command in "${running[@]}"; do wait "$command" || status=1; done
+    exec 8>&-
+    return "$status"
+}
+
+# Builds the simulators and the search. They are always built together, so that cargo picks the same features.
+build_tools() {
+    aside cargo build --locked --release --quiet --package coracle-sim --package coracle-locks --package coracle-search
+}
+
+# Ends a part that this machine cannot run.
+skip() {
+    echo "skipped: $*"
+    touch "$work/skipped"
+    exit 0
+}
+
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
+source tests/parts/lib/install.sh

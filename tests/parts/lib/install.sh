@@ -1,0 +1,61 @@
+# shellcheck shell=bash disable=SC2154 # common.sh sets the variables.
+# Installs and probes what the parts need.
+
+# Installs one thing at a time, whichever parts ask for it.
+alone() {
+    flock --close "$parts/installing" "$@"
+}
+
+install_packages() {
+    echo "installing $* with apt-get"
+    alone apt-get -qq update && alone apt-get -qq install --yes --no-install-recommends "$@" >/dev/null
+}
+
+# Installs what tests/firmware is run and measured with.
+install_emulator() {
+    local missing=()
+    command -v qemu-system-arm >/dev/null || missing+=(qemu-system-arm)
+    command -v arm-none-eabi-objdump >/dev/null || missing+=(binutils-arm-none-eabi)
+    [ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
+    if ! command -v qemu-run >/dev/null; then
+        echo 'installing qemu-run with cargo'
+        aside cargo install --quiet --locked qemu-run
+    fi
+    qemu-system-arm --version | head -n 1
+    qemu-run --version
+}
+
+install_miri() {
+    grep -q "^$NIGHTLY" < <(rustup toolchain list) ||
+        alone rustup toolchain install "$NIGHTLY" --profile minimal --no-self-update
+    alone rustup component add --toolchain "$NIGHTLY" miri rust-src
+}
+
+# Installs what makes machines with a Debian of their own.
+install_debian() {
+    if ! command -v systemd-nspawn >/dev/null || ! command -v mmdebstrap >/dev/null; then
+        install_packages systemd-container mmdebstrap
+    fi
+}
+
+# Whether a namespace with a rule that loses datagrams can be made here.
+probe_namespace() {
+    local name="coracle-probe-$BASHPID" status=0
+    ip netns add "$name" 2>"$work/probe" || return
+    ip netns exec "$name" nft -f - 2>>"$work/probe" <<'END' || status=$?
+add table inet probe
+add chain inet probe input { type filter hook input priority 0; }
+add rule inet probe input meta l4proto udp numgen random mod 1000 < 500 drop
+END
+    ip netns del "$name"
+    return "$status"
+}
+
+# Creates a Python environment in $work/python, with these packages from PyPI.
+install_python_packages() {
+    if ! python3 -m venv "$work/python"; then
+        install_packages python3-venv
+        python3 -m venv --clear "$work/python"
+    fi
+    "$work/python/bin/pip" install --quiet "$@"
+}
