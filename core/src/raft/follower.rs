@@ -10,7 +10,7 @@ use crate::log::{BadRun, EntryKind, Memory};
 use crate::message::Append;
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::Index;
+use crate::types::{Index, Term};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Takes an append of our own term and owes its leader an answer.
@@ -115,7 +115,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let prev = append.prev.index;
         let mut upto = prev;
         if !append.run.is_empty() {
-            upto = self.take_run(prev, append.run)?;
+            upto = self.take_run(prev, append.run, self.hard.term)?;
         }
         let Role::Follower(follower) = &mut self.role else { return None };
         follower.verified = follower.verified.max(upto);
@@ -123,11 +123,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(upto)
     }
 
-    /// Takes entries of our own term's leader, or lent ones, behind `prev`, which is here. Returns up to where the
-    /// log now equals the other one; `None` if nothing has changed, since no correct node sends them.
+    /// Appends a leader's or a lender's entries after `prev`, which the log holds, and returns up to where the two
+    /// logs now match. `None`, with nothing changed, if the run is malformed or has a term above `max_term`.
     #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(super) fn take_run(&mut self, prev: Index, run: &[u8]) -> Option<Index> {
-        let extended = match self.log.extend(prev, run, self.commit, self.hard.term) {
+    pub(super) fn take_run(&mut self, prev: Index, run: &[u8], max_term: Term) -> Option<Index> {
+        let extended = match self.log.extend(prev, run, self.commit, max_term) {
             Ok(extended) => extended,
             Err(BadRun::Malformed | BadRun::ConflictsWithCommitted) => return None,
         };

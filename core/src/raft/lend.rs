@@ -8,6 +8,10 @@
 //! That is safe since the newer of two logs has all that is committed, or may still be, and that the older one
 //! has. So what a candidate gives up for lent entries is neither. It acknowledges nothing of them, and commits
 //! nothing before it leads.
+//!
+//! Only entries of terms below the candidate's are lent. An entry of its own term was written by the node that won
+//! that term, and may name new voters, who have not voted in it and would elect a second leader. Both sides check
+//! this, because release 78343af checks it on neither.
 
 use rand_core::Rng;
 
@@ -108,6 +112,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && (self.is_witness || ask.last.index >= base.index && ask.last.term >= base.term)
             && !self.is_leap(ask.term)
             && self.hard.term <= ask.term
+            && self.log.last().term < ask.term
             && ask.last < self.log.last();
         if may_lend {
             self.owe_later(peer, Owed::Lend(ask));
@@ -156,7 +161,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             return;
         }
-        if self.take_run(prev.index, run).is_none() {
+        let earlier = Term(self.hard.term.0.saturating_sub(1));
+        if self.take_run(prev.index, run, earlier).is_none() {
             return count(&mut self.counters.impossible);
         }
         if self.log.last() == before {
@@ -206,6 +212,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// nothing more to leaders of earlier terms. A witness has none.
     pub(super) fn write_lend(&mut self, peer: usize, ask: Ask, buffer: &mut [u8]) -> Option<usize> {
         let Ask { term, last, at } = ask;
+        // The winner's entries may have arrived since the question did.
+        if self.log.last().term >= term {
+            return None;
+        }
         let is_ready = self.hard.term == term && !self.is_witness;
         let has_them = is_ready && at.index >= self.log.base().index;
         let prev = has_them.then(|| self.log.last_index_at_or_below(at.index, at.term));

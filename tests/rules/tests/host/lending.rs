@@ -1,7 +1,7 @@
 //! Entries that voters lend to a candidate: what is asked for, who answers, and what a late answer does. These
 //! two messages are no part of the interface, so their bytes are written here as `core/WIRE.md` says.
 
-use coracle::message::{Message, VoteReply};
+use coracle::message::{Append, Message, VoteReply};
 use coracle::wire::{self, Header, Route};
 use coracle::{
     Checksum, EntryId, EntryKind, Index, LogSize, NodeId, RoleName, Seal, Sizes, Term, Ticks,
@@ -70,9 +70,9 @@ fn lend(term: u64, last: EntryId, prev: EntryId, run: &[u8]) -> Vec<u8> {
     body
 }
 
-/// A voter with a log of these terms, in the last of them, that a peer can reach.
-fn voter(terms: &[u64]) -> Bench {
-    let mut bench = Bench::follower(terms);
+/// A voter in this term, with a log of these terms, that a peer can reach.
+fn voter(term: u64, terms: &[u64]) -> Bench {
+    let mut bench = Bench::of(3, term, None, terms);
     bench.answers(ONE, pre_vote(1, at(0, 0)));
     bench
 }
@@ -84,45 +84,75 @@ fn a_voter_lends_what_a_candidate_lacks_and_only_then() {
         hears(&mut bench, ONE, ASK, &ask(term, last, last));
         !sent(&mut bench, ONE, LEND).is_empty()
     };
-    let bench = voter(&[1, 2, 2]);
+    assert!(!answers(&voter(4, &[1, 2, 2]), 3, at(1, 1)), "it is in a later term");
+    let bench = voter(3, &[1, 2, 2]);
     for (term, last, is_answered) in [
-        (2, at(1, 1), true),
         (3, at(1, 1), true),
-        (2, at(1, 9), true),
-        (2, at(2, 2), true),
-        (2, at(2, 3), false),
-        (2, at(2, 4), false),
-        (1, at(1, 1), false),
-        (2 + (1 << 32), at(1, 1), true),
-        (3 + (1 << 32), at(1, 1), false),
+        (4, at(1, 1), true),
+        (3, at(1, 9), true),
+        (3, at(2, 2), true),
+        (3, at(2, 3), false),
+        (3, at(2, 4), false),
+        (2, at(1, 1), false),
+        (3 + (1 << 32), at(1, 1), true),
+        (4 + (1 << 32), at(1, 1), false),
     ] {
         assert_eq!(answers(&bench, term, last), is_answered, "term {term}, {last:?}");
     }
     let mut hearing = bench.clone();
-    hearing.answers(THREE, heartbeat(2, at(2, 3), 2));
-    assert!(!answers(&hearing, 2, at(1, 1)), "it hears a leader");
+    hearing.answers(THREE, heartbeat(3, at(2, 3), 2));
+    assert!(!answers(&hearing, 3, at(1, 1)), "it hears a leader");
     // What was committed up to where the log begins now must be in the candidate's.
     hearing.compact();
     hearing.pass_unseen(ELECTION_MIN);
     hearing.answers(ONE, pre_vote(1, at(0, 0)));
     assert_eq!(hearing.raft.base(), at(2, 2));
-    assert!(answers(&hearing, 2, at(2, 2)));
-    assert!(!answers(&hearing, 2, at(2, 1)) && !answers(&hearing, 2, at(1, 2)));
+    assert!(answers(&hearing, 3, at(2, 2)));
+    assert!(!answers(&hearing, 3, at(2, 1)) && !answers(&hearing, 3, at(1, 2)));
+}
+
+#[test]
+fn a_voter_with_an_entry_of_the_candidates_term_lends_nothing() {
+    let mut bench = voter(2, &[1, 1, 2]);
+    hears(&mut bench, ONE, ASK, &ask(2, at(1, 1), at(1, 1)));
+    assert!(sent(&mut bench, ONE, LEND).is_empty());
+
+    // The winner's first entry arrives between the question and the answer.
+    let mut bench = voter(2, &[1, 1]);
+    hears(&mut bench, ONE, ASK, &ask(2, at(1, 1), at(1, 1)));
+    let run = bench.run(3, &[2]);
+    let (term, none) = (Term(2), Index::ZERO);
+    let append = Append { term, prev: at(1, 2), commit: none, everywhere: none, run: run.bytes() };
+    bench.hears(THREE, Message::Append(append));
+    assert_eq!(bench.raft.last(), at(2, 3));
+    assert!(sent(&mut bench, ONE, LEND).is_empty());
+}
+
+/// Release 78343af lends such entries.
+#[test]
+fn a_candidate_borrows_no_entry_of_its_own_term() {
+    let (bench, term) = candidate();
+    for (prev, terms) in [(3, &[term][..]), (3, &[term - 1, term]), (2, &[term])] {
+        let mut bench = bench.clone();
+        let run = bench.run(prev + 1, terms);
+        hears(&mut bench, ONE, LEND, &lend(term, at(1, 3), at(1, prev), run.bytes()));
+        assert_eq!(bench.raft.last(), at(1, 3), "{terms:?} after index {prev}");
+    }
 }
 
 #[test]
 fn entries_are_lent_in_the_term_of_the_candidate_alone() {
-    let bench = voter(&[1, 2, 2]);
+    let bench = voter(3, &[1, 2, 2]);
     let lent = |term, after| {
         let mut bench = bench.clone();
         hears(&mut bench, ONE, ASK, &ask(term, at(1, 1), after));
         sent(&mut bench, ONE, LEND).remove(0)
     };
     let run = bench.run(2, &[2, 2]);
-    assert_eq!(lent(2, at(1, 1)), lend(2, at(1, 1), at(1, 1), run.bytes()));
-    assert_eq!(lent(2, at(1, 9)), lend(2, at(1, 1), at(1, 1), &[]), "there the logs may agree");
+    assert_eq!(lent(3, at(1, 1)), lend(3, at(1, 1), at(1, 1), run.bytes()));
+    assert_eq!(lent(3, at(1, 9)), lend(3, at(1, 1), at(1, 1), &[]), "there the logs may agree");
     let [nothing, yes] = [0, 1];
-    assert_eq!(lent(3, at(1, 1)), [3, 1, 1, nothing], "it is a vote and nothing else, not {yes}");
+    assert_eq!(lent(4, at(1, 1)), [4, 1, 1, nothing], "it is a vote and nothing else, not {yes}");
 }
 
 /// A node that asks for pre-votes for the second time, and for which term.
@@ -161,9 +191,9 @@ fn a_loan_in_sight_is_as_good_as_a_pre_vote_for_the_term_that_was_asked_for() {
     }
 }
 
-/// A candidate of term 2 that has asked node 1 for entries behind its last one, which is (1, 3).
+/// A candidate of term 3 that has asked node 1 for entries behind its last one, which is (1, 3).
 fn candidate() -> (Bench, u64) {
-    refused_by_one(Bench::follower(&[1, 1, 1]))
+    refused_by_one(Bench::of(3, 2, None, &[1, 1, 1]))
 }
 
 fn refused_by_one(bench: Bench) -> (Bench, u64) {
@@ -190,8 +220,8 @@ fn a_candidate_asks_for_entries_again_with_each_heartbeat() {
 /// The candidate may have taken a snapshot since it asked.
 #[test]
 fn lent_entries_may_begin_before_those_that_the_candidate_keeps() {
-    let mut bench = Bench::follower(&[1, 1, 1]);
-    bench.answers(ONE, heartbeat(1, at(1, 3), 3));
+    let mut bench = Bench::of(3, 2, None, &[1, 1, 1]);
+    bench.answers(ONE, heartbeat(2, at(1, 3), 3));
     bench.compact();
     let (mut bench, term) = refused_by_one(bench);
     let run = bench.run(3, &[1, 2]);
@@ -202,7 +232,7 @@ fn lent_entries_may_begin_before_those_that_the_candidate_keeps() {
 /// Lent entries may name another life of a node that has voted already.
 #[test]
 fn a_vote_does_not_count_for_the_life_that_has_taken_the_place_of_its_voter() {
-    let (mut bench, term) = refused_by_one(Bench::follower_of_five(&[1, 1, 1]));
+    let (mut bench, term) = refused_by_one(Bench::of(5, 2, None, &[1, 1, 1]));
     bench.hears(FOUR, granted(term));
     let mut members = bench.voters.clone();
     members[3].member.incarnation.0 += 1;
