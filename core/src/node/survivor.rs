@@ -35,6 +35,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// new cluster, which names this node as the only member. Its epoch and this node's incarnation
     /// are new. Sessions stay.
     ///
+    /// That entry's index is random, at least 2^40 behind the log's end and below 2^53, so that the
+    /// indexes that clients keep from the old cluster, or from another recovery of it, are not used
+    /// again. Only a log that is already near 2^53 continues with the next index.
+    ///
     /// Call it only when a majority is permanently lost. Commands that this node lacks are lost,
     /// and commands that were never acknowledged may take effect. If another member still runs, or
     /// is started again with its stored data, there may be two clusters that both serve clients. No

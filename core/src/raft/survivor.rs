@@ -7,6 +7,9 @@
 //! of the old members do not count. The new log begins with an entry that exists nowhere else: the
 //! one that names the node alone, committed and applied. So a node that joins gets a snapshot of
 //! the new epoch, and never an entry or a snapshot of the old one.
+//!
+//! That entry has a distant, random index. Clients keep indexes as versions and lease ids, and the
+//! lost members may have handed out those that follow the survivor's log.
 
 use rand_core::Rng;
 
@@ -28,7 +31,7 @@ use crate::types::{EntryId, Epoch, HardState, Incarnation, Index};
 pub(crate) struct Founding {
     /// The new incarnation, its epoch, and the term that it leads.
     pub(crate) hard: HardState,
-    /// The entry that names it alone, behind all that the log holds.
+    /// The entry that names it alone, far behind all that the log holds.
     pub(crate) last: EntryId,
     pub(crate) member: Member,
 }
@@ -127,7 +130,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let told = self.configuration.find(self.member());
         let sizes = told.map_or_else(|| self.sizes(), |member| member.sizes);
         let member = Member { address: self.options.address, ..Member::voter(us, sizes) };
-        let last = EntryId { term, index: self.log.last().index.next() };
+        let index = distant_index(self.log.last().index, self.random.next_u64());
+        let last = EntryId { term, index };
         Founding {
             hard: HardState { incarnation, epoch, term, vote: Some(us), commit: last.index },
             last,
@@ -169,5 +173,55 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// missing for one reason only: another one of these nodes has started a new cluster alone.
     pub(crate) fn take_back(&mut self) {
         self.takes_back = true;
+    }
+}
+
+/// The first index of a new history that continues from `last`.
+///
+/// The fixed gap skips what the lost members have written. The random part separates recoveries that
+/// do not know of each other, such as two from one backup. It is a fraction of the room that is left,
+/// so that there is room for the next recovery too.
+fn distant_index(last: Index, random: u64) -> Index {
+    let spread = (USUAL_END.saturating_sub(last.0) / 8).max(GAP);
+    let index = last.plus(GAP).plus(random.checked_rem(spread).unwrap_or(0));
+    if index.plus(GAP).0 < EXACT_END { index } else { last.next() }
+}
+
+/// More entries than a member can be behind: twelve days at a million per second.
+const GAP: u64 = 1 << 40;
+/// The first few dozen recoveries stay below this, which leaves room for numbers that are derived from
+/// indexes, such as fencing tokens.
+const USUAL_END: u64 = 1 << 50;
+/// From here on JSON readers and metrics round integers. No jump goes that far.
+const EXACT_END: u64 = 1 << 53;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thousands_of_recoveries_each_leave_a_gap_and_stay_exact_in_json() {
+        for random in [0, GAP - 1, u64::MAX / 3, u64::MAX] {
+            let mut last = Index(1);
+            for count in 0..3500 {
+                let next = distant_index(last, random);
+                assert!(next.since(last) >= GAP && next.0 < EXACT_END, "{count}: {next}");
+                assert!(count >= 30 || next.0 < USUAL_END, "{count}: {next}");
+                last = next;
+            }
+        }
+    }
+
+    #[test]
+    fn the_first_recovery_chooses_among_2_to_the_46_indexes_and_more() {
+        let (last, far) = (Index(1_000_000), 1 << 46);
+        assert_eq!(distant_index(last, far).since(distant_index(last, 0)), far);
+    }
+
+    #[test]
+    fn a_log_without_room_for_a_jump_continues_with_the_next_index() {
+        for last in [EXACT_END - GAP, EXACT_END, u64::MAX - 3].map(Index) {
+            assert_eq!(distant_index(last, u64::MAX), last.next());
+        }
     }
 }

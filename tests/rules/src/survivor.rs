@@ -18,7 +18,8 @@ pub fn a_survivor_goes_on_alone_with_all_that_it_holds() {
     assert_ne!(now.epoch, before.epoch);
     assert_eq!(now.epoch, epoch);
     assert_eq!(now.term, before.term.next());
-    assert_eq!(first, EntryId { term: now.term, index: last.index.next() });
+    assert_eq!(first.term, now.term);
+    assert!((1 << 40..1 << 48).contains(&first.index.since(last.index)), "it skips lost indexes");
     let raft = cluster.nodes[SURVIVOR].raft();
     assert_eq!((raft.role(), raft.leader()), (RoleName::Leader, Some(NodeId(3))));
     assert_eq!((raft.commit(), raft.applied(), raft.last()), (first.index, first.index, first));
@@ -252,7 +253,8 @@ pub fn a_member_that_founds_a_cluster_alone_does_so_again_as_another_life() {
     let mut cluster = survived(Cluster::new());
     let (epoch, first) = found(&mut cluster);
     let again = cluster.nodes[SURVIVOR].found_alone().expect("it holds something");
-    assert_eq!(again, EntryId { term: first.term.next(), index: first.index.next() });
+    assert_eq!(again.term, first.term.next());
+    assert!(again.index.since(first.index) >= 1 << 40);
     assert_ne!(hard(&cluster, SURVIVOR).epoch, epoch);
     assert_eq!(cluster.sum(SURVIVOR), 5);
     assert_eq!(cluster.nodes[SURVIVOR].raft().base(), again);

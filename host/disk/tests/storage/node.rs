@@ -165,7 +165,7 @@ fn a_cluster_that_is_founded_alone_is_there_in_each_later_life() {
         // Nothing but the log says that the last entries were committed.
         let founded = alone.node.found_alone().unwrap();
         assert_eq!(alone.node.machine().0, COMMANDS, "all of the log is applied");
-        assert_eq!(founded.index, recovered.last.index.next());
+        assert!(founded.index.since(recovered.last.index) >= 1 << 40);
         assert_eq!(founded.term, hard.term.next());
         let now = alone.node.raft().hard_state();
         assert_ne!((now.epoch, now.incarnation), (hard.epoch, hard.incarnation));

@@ -304,7 +304,11 @@ impl InLine {
             self.goal = Goal::Enter;
         } else if left.is_zero() {
             let base = (date.as_secs() << DATE_BITS).saturating_sub(self.version);
-            let least = if version > 0 { old.base.saturating_add(STEP) } else { 0 };
+            // Indexes that a recovery has skipped must not lift tokens above the date: the next
+            // cluster may start from the date alone.
+            let skipped = Some(self.version.saturating_sub(version)).filter(|it| *it >= JUMP);
+            let least = old.base.saturating_add(STEP).saturating_sub(skipped.unwrap_or(0));
+            let least = if version > 0 { least } else { 0 };
             self.goal = Goal::Mark(Marker { epoch, base: base.max(least) }, version);
         } else {
             // Another contender may open it meanwhile.
@@ -369,3 +373,5 @@ const DATE_BITS: u32 = 20;
 /// By how much tokens grow at least when a cluster was formed anew that has kept them. The date grows by more
 /// meanwhile, so that this matters only to clocks that are wrong.
 const STEP: u64 = 1 << 23;
+/// A recovery skips at least this many indexes.
+const JUMP: u64 = 1 << 40;

@@ -40,6 +40,12 @@ impl Cluster {
     }
 }
 
+fn last_index(inspected: &Value) -> u64 {
+    inspected["log"]["last"].as_u64().unwrap()
+}
+
+/// How many indexes a recovery skips at least.
+const GAP: u64 = 1 << 40;
 /// How often a recovery is killed.
 const ATTEMPTS: u32 = 12;
 
@@ -63,7 +69,7 @@ fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
         assert_ne!(now[fresh], before[fresh], "{fresh}");
     }
     assert_eq!(now["configuration"]["members"].as_array().unwrap().len(), 1);
-    assert_eq!(now["snapshot"]["index"], last + 1);
+    assert!(now["snapshot"]["index"].as_u64().unwrap() >= last + GAP);
     assert_eq!(now["log"]["count"], 0);
     // It is alone with all its data.
     cluster.start(2);
@@ -96,6 +102,27 @@ fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
     cluster.start(2);
     cluster.settle();
     assert_eq!([0, 1, 2].map(|place| cluster.value(place)), ["7"; 3]);
+}
+
+#[test]
+fn two_recoveries_from_one_backup_use_different_indexes() {
+    let mut cluster = Cluster::destroyed("twins");
+    let backup = cluster.files(2);
+    let firsts = [0, 1].map(|_| {
+        fs::remove_dir_all(cluster.data(2)).unwrap();
+        fs::create_dir(cluster.data(2)).unwrap();
+        for (name, bytes) in &backup {
+            fs::write(cluster.data(2).join(name), bytes).unwrap();
+        }
+        assert_eq!(cluster.recover(2, &["--yes"]).code, Some(0));
+        last_index(&cluster.inspect(2))
+    });
+    assert!(firsts[0].abs_diff(firsts[1]) > 1000, "{firsts:?}");
+    // The longest key and value still fit their datagrams, beside the longer numbers.
+    cluster.start(2);
+    let (key, value) = ("k".repeat(512), "v".repeat(20_000));
+    cluster.done(&["set", &key, &value]);
+    assert_eq!(cluster.done(&["get", "--raw", &key]), value);
 }
 
 #[test]
@@ -162,10 +189,7 @@ fn a_recovery_that_is_killed_leaves_the_old_cluster_or_the_new_one() {
             assert_eq!(now["log"]["last"], before["log"]["last"]);
             assert_eq!(now["configuration"], before["configuration"]);
         } else {
-            assert_eq!(
-                now["log"]["last"].as_u64(),
-                before["log"]["last"].as_u64().map(|it| it + 1)
-            );
+            assert!(last_index(&now) >= last_index(&before) + GAP);
             assert_eq!(now["configuration"]["members"].as_array().unwrap().len(), 1);
         }
     }
