@@ -1,4 +1,4 @@
-# Builds libcoracle.a and its header with cargo. docs/c.md explains how to use it.
+# Builds libcoracle.a and its header with cargo. docs/embed/c.md explains how to use it.
 #
 #   cmake -S core/c -B build -D CORACLE_MEMBERS=6
 #   cmake --build build
@@ -19,7 +19,7 @@ set(capacities
     DATAGRAM_BYTES ADDRESS_BYTES FLASH_PAGE_BYTES FLASH_WORD_BYTES)
 set(environment "")
 foreach(name IN LISTS capacities)
-    set(CORACLE_${name} "" CACHE STRING "A capacity: docs/c.md says what it is for")
+    set(CORACLE_${name} "" CACHE STRING "A capacity: docs/embed/c.md says what it is for")
     if(CORACLE_${name} STREQUAL "")
         list(APPEND environment --unset=CORACLE_${name})
     else()

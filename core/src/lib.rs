@@ -7,7 +7,7 @@
 //! a loop that moves datagrams and tells the time. [`Client`] and [`MachineClient`] are the other side, for programs that are
 //! no members, and a [`Caller`] lets a member's own program have commands take effect, whichever member leads.
 //! On a server with threads, `coracle-server` has all of that in ten lines. From C there is `coracle.h`
-//! (`docs/c.md`), and `docs/boards.md` has a firmware to copy.
+//! (`docs/embed/c.md`), and `docs/embed/boards.md` has a firmware to copy.
 //!
 //! # The idea
 //!
@@ -137,7 +137,7 @@
 //!   may be lost: [`Node::fate`] says what has become of it.
 //! - When [`Event::Restored`] comes, a leader's snapshot has replaced the state, and there is no
 //!   event for the commands that it covers.
-//! - When too many nodes have lost their data at once, their epoch is dead (`docs/formation.md`). Then a
+//! - When too many nodes have lost their data at once, their epoch is dead (`docs/design/protocol.md`). Then a
 //!   node starts anew and says so with [`Event::LeftEpoch`], or its [`Condition`] is `Halted` and it
 //!   keeps its data. To give up the data, start a new node in its place.
 //! - Begin reads with [`Node::read`] on any node. Query the state machine when [`Event::Reads`]
@@ -172,7 +172,7 @@
 //! again it draws another [`Incarnation`], and is another member to the others: the leader adds it,
 //! and it replaces the old one once it has the log. For that each node needs room for one more
 //! member than the cluster has. It survives the restart of less than half of its voters at once
-//! (`docs/blank-restart.md`). The voters of such a cluster keep the ids that it was formed with; other
+//! (`docs/operate/recovery.md`). The voters of such a cluster keep the ids that it was formed with; other
 //! nodes can only be learners.
 //!
 //! A node that ends on purpose, for a reset or an update of the firmware, can leave an
@@ -194,7 +194,7 @@
 //! # What an embedder must choose
 //!
 //! All capacities are in types or in [`Options`], and `size_of` of the node is their total cost. What
-//! one more of each costs on a microcontroller is in `docs/footprint.md`.
+//! one more of each costs on a microcontroller is in `docs/figures.md`.
 //!
 //! | choice | where | what it costs, and how to size it |
 //! |---|---|---|
@@ -217,7 +217,7 @@
 //!
 //! # On a microcontroller
 //!
-//! `docs/footprint.md` lists what a member needs on a Cortex-M3: flash, RAM, stack, and
+//! `docs/figures.md` lists what a member needs on a Cortex-M3: flash, RAM, stack, and
 //! instructions for each call. Whole programs are in `tests/firmware/examples`: a blocking loop, a
 //! task that waits for a datagram or for [`Node::next_timeout`], whichever comes first, as one does
 //! under embassy, and a member that goes on after a reset. The core contains no executor.

@@ -36,7 +36,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: too many members have lost their data"
-          description: The cluster can elect no leader. Stop, keep all directories, and read docs/recovery.md.
+          description: The cluster can elect no leader. Stop, keep all directories, and read docs/operate/recovery.md.
       - alert: CoracleWarning
         expr: coracle_warning{kind!="no_leader"} == 1
         for: 1m

@@ -363,9 +363,15 @@ mod tests {
     #[test]
     fn every_command_of_the_pages_is_understood() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let docs = std::fs::read_dir(root.join("docs")).unwrap();
-        let pages = docs.map(|entry| entry.unwrap().path()).chain([root.join("README.md")]);
-        let pages = pages.filter(|path| path.extension().is_some_and(|it| it == "md"));
+        let mut paths = vec![root.join("README.md"), root.join("docs")];
+        let mut pages = Vec::new();
+        while let Some(path) = paths.pop() {
+            if path.is_dir() {
+                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            } else if path.extension().is_some_and(|it| it == "md") {
+                pages.push(path);
+            }
+        }
         let mut count = 0;
         for path in pages {
             let page = std::fs::read_to_string(&path).unwrap().replace("\\\n", "");

@@ -78,9 +78,10 @@ class Terminals:
         self.exported = dict.fromkeys(self.machines, "")
         self.shown: dict[str, str] = {}
 
-    def follow(self, page: str) -> None:
-        """Types all commands, and writes all files, each to all machines."""
-        text = (ROOT / "docs" / page).read_text()
+    def follow(self, page: str, heading: str) -> None:
+        """Types the commands of a section, and writes its files to all machines."""
+        _, text = (ROOT / "docs" / page).read_text().split(f"\n## {heading}\n")
+        text, _, _ = text.partition("\n## ")
         for language, place, block in BLOCK.findall(text):
             if language == "console":
                 for typed in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:

@@ -1,4 +1,4 @@
-"""Each failure of two servers and a witness that docs/witness.md names, in its order."""
+"""Each failure of two servers and a witness that docs/use/witness.md names, in its order."""
 
 from parties import Cluster, Party, Server, Witness, cluster, until
 from trials import test

@@ -1,4 +1,4 @@
-/* coracle: Raft for datagrams and small machines. docs/c.md explains how to use this.
+/* coracle: Raft for datagrams and small machines. docs/embed/c.md explains how to use this.
  *
  * A node is one member of a cluster. It has no socket, clock, disk or thread: the program hands it
  * datagrams and the time, and does what coracle_poll() says. All its memory is in its coracle_node.

@@ -1,4 +1,4 @@
-//! coracle for programs in C and C++, which `docs/c.md` explains.
+//! coracle for programs in C and C++, which `docs/embed/c.md` explains.
 //!
 //! This crate becomes `libcoracle.a`, for `include/coracle.h`. `CMakeLists.txt` builds it. It is the
 //! only crate of the core with `unsafe`: it turns pointers into references and calls C's functions. A

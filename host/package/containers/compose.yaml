@@ -1,4 +1,4 @@
-# Five nodes on one machine, each of which keeps its state in a volume. See docs/containers.md.
+# Five nodes on one machine, each of which keeps its state in a volume. See docs/use/install.md.
 
 x-node: &node
   image: coracle

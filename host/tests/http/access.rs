@@ -97,7 +97,7 @@ fn memory(id: u32) -> u64 {
 #[test]
 #[ignore = "needs openssl: run tests/run http"]
 fn every_line_of_the_page_does_what_it_says() {
-    let page = include_str!("../../../docs/http-access.md");
+    let page = include_str!("../../../docs/use/http.md");
     let ports = free_ports::<3>().map(|port| port.to_string());
     let [udp, web, tls] = &ports;
     let page = page.replace("10.0.0.1:9000", &format!("127.0.0.1:{udp}"));

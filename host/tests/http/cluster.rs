@@ -187,4 +187,4 @@ fn a_node_that_is_stuck_is_reported_at_once_whatever_the_number_of_probes() {
 
 const DASHBOARD: &str = include_str!("../../http/grafana.json");
 const ALERTS: &str = include_str!("../../http/alerts.yml");
-const PAGE: &str = include_str!("../../../docs/metrics.md");
+const PAGE: &str = include_str!("../../../docs/operate/metrics.md");

@@ -173,7 +173,7 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
 
 #[test]
 fn the_lines_of_the_page_run_in_a_script() {
-    let page = include_str!("../../../docs/homework.md");
+    let page = include_str!("../../../docs/use/exercises.md");
     let (_, script) = page.split_once("```text\n").unwrap();
     let mut script = script.split("```").next().unwrap().replace("coracle", CORACLE);
     let ports = free_ports::<6>();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::UdpSocket;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -13,8 +13,7 @@ use crate::process::{Process, eventually, free_ports};
 use crate::scratch::{Folder, Scratch};
 
 /// Ports of the examples; the test takes others, which are free.
-const PORTS: [&str; 9] =
-    ["50051", "50052", "50053", "50059", "8001", "8002", "8003", "8004", "8005"];
+const PORTS: [&str; 6] = ["50051", "50052", "50053", "50059", "8004", "8005"];
 
 /// A command or a line of input, and what is printed then.
 #[derive(Debug)]
@@ -225,19 +224,43 @@ fn compare(step: &Step, lines: &[String]) {
     assert!(as_said, "{typed}\nprints\n{lines:#?}\nand not\n{printed:#?}");
 }
 
-/// A page of `docs/`.
+/// A page, by its path from `docs/`. With `#anchor`, only that section and its subsections.
 pub fn page(name: &str) -> String {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    fs::read_to_string(docs.join(name)).unwrap()
+    let (file, wanted) = name.split_once('#').unwrap_or((name, ""));
+    let page = fs::read_to_string(docs().join(file)).unwrap();
+    if wanted.is_empty() {
+        return page;
+    }
+    let section =
+        page.split("\n## ").find(|it| it.lines().next().is_some_and(|it| anchor(it) == wanted));
+    section.unwrap_or_else(|| panic!("no section {name}")).to_owned()
+}
+
+fn docs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
+}
+
+/// The Markdown files in and below a folder, by their paths from `docs/`.
+pub fn pages_in(folder: &str) -> Vec<String> {
+    let mut pages = Vec::new();
+    for entry in fs::read_dir(docs().join(folder)).unwrap().map(Result::unwrap) {
+        let name = entry.file_name().into_string().unwrap();
+        if entry.file_type().unwrap().is_dir() {
+            if name != "target" && !name.starts_with('.') {
+                pages.extend(pages_in(&format!("{folder}{name}/")));
+            }
+        } else if entry.path().extension().is_some_and(|it| it == "md") {
+            pages.push(format!("{folder}{name}"));
+        }
+    }
+    pages
 }
 
 #[test]
-fn the_durable_cluster_of_the_readme_serves_as_shown() {
-    let page = page("../README.md");
-    let (_, page) = page.split_once("\n## A durable cluster").unwrap();
-    let (page, _) = page.split_once("\n## ").unwrap();
+fn the_three_durable_nodes_of_the_page_for_operators_serve_as_shown() {
+    let page = page("operate/operating.md#start-three-nodes");
     let names = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
-    let folder = Folder::new("readme");
+    let folder = Folder::new("three-nodes");
     // The three machines are one here: each node has a port and a directory of its own.
     let mut page = page.replace("(term 1, index 3)", "(term <n>, index <n>)");
     for (name, port) in names.into_iter().zip(free_ports::<3>()) {
@@ -254,9 +277,9 @@ fn the_durable_cluster_of_the_readme_serves_as_shown() {
 
 #[test]
 fn every_command_of_the_examples_prints_what_is_shown() {
-    let base = free_base(9);
+    let base = free_base(6);
     let nodes = Scratch::new("examples", "");
-    let page = with_ports(&page("examples.md"), &PORTS, base..);
+    let page = with_ports(&page("use/nodes.md"), &PORTS, base..);
     let steps = steps(&page.replace("nodes.txt", nodes.path()));
     assert!(steps.iter().filter(|step| step.is_command).count() > 20, "{steps:#?}");
     run(&steps);
@@ -267,7 +290,7 @@ fn every_command_of_the_page_of_members_prints_what_is_shown() {
     let ports: [u16; 7] = free_ports();
     let names = ["9001", "9002", "9003", "9004", "9005", "9006", "9007"];
     let folder = Folder::new("members-page");
-    let page = page("members.md").replace("/var/lib/coracle", folder.path());
+    let page = page("operate/members.md").replace("/var/lib/coracle", folder.path());
     let steps = steps(&with_ports(&page, &names, ports.into_iter()));
     let answered = steps.iter().filter(|step| step.is_command && !step.printed.is_empty());
     assert_eq!(answered.count(), 10, "{steps:#?}");
@@ -312,7 +335,7 @@ pub fn run(steps: &[Step]) {
 
 #[test]
 fn the_exercise_runs_the_node_by_the_file_that_the_page_shows() {
-    let page = page("homework.md");
+    let page = page("use/exercises.md#raft-homework");
     let (_, file) = page.split_once("```python\n").unwrap();
     let (file, _) = file.split_once("```").unwrap();
     let script = Scratch::new("node.py", file);
@@ -331,7 +354,7 @@ fn the_exercise_runs_the_node_by_the_file_that_the_page_shows() {
 /// All texts of this program, each on one line.
 fn sources(folder: &Path) -> String {
     let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let text = |path: std::path::PathBuf| {
+    let text = |path: PathBuf| {
         if path.is_dir() { sources(&path) } else { fs::read_to_string(path).unwrap() }
     };
     let text: String = entries.map(text).collect();
@@ -353,10 +376,9 @@ fn the_pages_quote_messages_as_they_are_printed() {
     let sources = ["src", "server/src", "disk/src", "store/src"]
         .map(|folder| sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)))
         .concat();
-    let (messages, operating) = (page("messages.md"), page("operating.md"));
-    let (_, trouble) = operating.split_once("\n## What can go wrong\n").unwrap();
-    let (trouble, _) = trouble.split_once("\n## ").unwrap();
-    for (quoted, least) in [(quoted(&messages, 0..1), 60), (quoted(trouble, 1..3), 15)] {
+    let messages = page("operate/messages.md");
+    let trouble = page("operate/operating.md#troubleshooting");
+    for (quoted, least) in [(quoted(&messages, 0..1), 60), (quoted(&trouble, 1..3), 15)] {
         for message in &quoted {
             for part in message.split("...").map(str::trim).filter(|part| part.len() > 2) {
                 assert!(sources.contains(part), "nothing says {part:?}, of {message:?}");
@@ -366,37 +388,30 @@ fn the_pages_quote_messages_as_they_are_printed() {
     }
 }
 
-/// The headings of a page, as links name them.
-fn anchors(page: &str) -> Vec<String> {
-    let headings = page.lines().filter(|line| line.starts_with('#'));
-    let anchor = |heading: &str| {
-        let heading = heading.trim_start_matches('#').trim().to_lowercase();
-        let kept = heading.chars().filter(|it| it.is_alphanumeric() || " -_".contains(*it));
-        kept.map(|letter| if letter == ' ' { '-' } else { letter }).collect()
-    };
-    headings.map(anchor).collect()
+/// The name by which links refer to a heading.
+fn anchor(heading: &str) -> String {
+    let heading = heading.trim_start_matches('#').trim().to_lowercase();
+    let kept = heading.chars().filter(|it| it.is_alphanumeric() || " -_".contains(*it));
+    kept.map(|letter| if letter == ' ' { '-' } else { letter }).collect()
 }
 
 #[test]
 fn every_link_of_a_page_leads_to_a_file_and_a_heading() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let docs = fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let others =
-        ["README.md", "ARCHITECTURE.md", "STYLE.md", "CHANGELOG.md"].map(|it| root.join(it));
     let mut count = 0;
-    let pages = docs.filter(|path| path.extension().is_some_and(|it| it == "md"));
-    for path in pages.chain(others) {
-        let page = fs::read_to_string(&path).unwrap();
+    for name in pages_in("../") {
+        let (path, page) = (docs().join(&name), page(&name));
         for link in page.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.contains("://") {
                 continue;
             }
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { path.clone() } else { path.with_file_name(file) };
-            assert!(target.exists(), "{link} in {}", path.display());
-            let is_there =
-                || anchors(&fs::read_to_string(&target).unwrap()).contains(&heading.to_owned());
-            assert!(heading.is_empty() || is_there(), "{link} in {}", path.display());
+            assert!(target.exists(), "{link} in {name}");
+            let is_there = || {
+                let text = fs::read_to_string(&target).unwrap();
+                text.lines().any(|line| line.starts_with('#') && anchor(line) == heading)
+            };
+            assert!(heading.is_empty() || is_there(), "{link} in {name}");
             count += 1;
         }
     }

@@ -23,7 +23,7 @@ fn every_line_of_the_page_of_http_does_what_is_shown() {
         assert!(there.unwrap().status.success(), "install Debian's package {package}");
     }
     let [udp, web] = free_ports();
-    let page = with_ports(&page("http.md"), &["50051", "8080"], [udp, web].into_iter());
+    let page = with_ports(&page("use/http.md"), &["50051", "8080"], [udp, web].into_iter());
 
     let folder = Folder::new("http-page");
     let mut commands = page.clone();

@@ -1,52 +1,40 @@
 //! The commands of the other pages. `examples` runs the pages that are sessions, and
-//! `tests/sim/tests/pages.rs` that of scenarios.
+//! `tests/sim/tests/page.rs` that of scenarios.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::examples::{page, run as run_steps, shape, steps, with_ports};
+use crate::examples::{page, pages_in, run as run_steps, shape, steps, with_ports};
 use crate::process::{CORACLE, Process, eventually, free_ports};
 use crate::scratch::Folder;
 use crate::trio::{Ended, Trio, run, status};
 
 /// The pages with commands, all of which some test runs.
-const PAGES: [&str; 25] = [
+const PAGES: [&str; 16] = [
     "../README.md",
-    "active-passive.md",
-    "blank-restart.md",
-    "board.md",
-    "cluster.md",
-    "examples.md",
-    "generals.md",
-    "homework.md",
-    "http-access.md",
-    "http.md",
-    "idle.md",
-    "install.md",
-    "live.md",
-    "locks.md",
-    "loss.md",
-    "members.md",
-    "operating.md",
-    "reads.md",
-    "recovery.md",
-    "scenarios.md",
-    "security.md",
-    "snapshots.md",
-    "storage.md",
-    "store.md",
-    "witness.md",
+    "../tests/sim/README.md",
+    "design/storage.md",
+    "figures.md",
+    "operate/members.md",
+    "operate/operating.md",
+    "operate/recovery.md",
+    "operate/security.md",
+    "use/cluster.md",
+    "use/exercises.md",
+    "use/failover.md",
+    "use/http.md",
+    "use/install.md",
+    "use/nodes.md",
+    "use/store.md",
+    "use/witness.md",
 ];
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 38] = [
-    ("cargo build --release", "sim"),
+const LONG: [(&str, &str); 35] = [
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
     ("cargo doc -p coracle-server --open", "rustdoc"),
@@ -64,14 +52,12 @@ const LONG: [(&str, &str); 38] = [
     ("cargo sim", "sim"),
     ("cargo sim --seed SEED --shrink", BY_HAND),
     ("cargo sim --seeds 20000", "sim"),
-    ("cargo test", "test"),
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
     ("tests/bench/figures --write", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),
     ("tests/failover/profiles --write", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
-    ("tests/run bench", "bench"),
     ("tests/run exhaustive", "exhaustive"),
     ("tests/run footprint", "footprint"),
     ("tests/run fuzz", "fuzz"),
@@ -132,12 +118,10 @@ fn arguments(command: &str) -> Vec<&str> {
     words.collect()
 }
 
-/// The README and all pages of `docs/`, by their names as seen from there.
+/// The manual, the README and the guides to the test suites, by their paths from `docs/`.
 fn all_pages() -> Vec<String> {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let names = fs::read_dir(docs).unwrap().map(|entry| entry.unwrap().file_name());
-    let names = names.map(|name| name.into_string().unwrap());
-    names.filter(|name| name.ends_with(".md")).chain(["../README.md".to_owned()]).collect()
+    let guides = ["", "tests/model/", "tests/rules/", "tests/sim/"];
+    pages_in("").into_iter().chain(guides.map(|folder| format!("../{folder}README.md"))).collect()
 }
 
 #[test]
@@ -196,9 +180,9 @@ fn cargo_run_and_cargo_install_mean_this_program() {
 
 #[test]
 fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
-    let [start] = commands("cluster.md");
-    // `examples` runs the other five.
-    let [of_readme, _, _, _, _, _] = commands("../README.md");
+    let [start] = commands("use/cluster.md");
+    let [install, test, of_readme] = commands("../README.md");
+    assert_eq!([install.command, test.command], ["cargo install --path host", "cargo test"]);
     assert_eq!(start.command, of_readme.command);
     let words = start.command.strip_prefix("cargo run --release -- ").unwrap();
     let base = free_ports::<1>()[0].min(u16::MAX - 100).to_string();
@@ -254,15 +238,8 @@ impl Machines {
 
 #[test]
 fn the_durable_nodes_of_the_page_for_operators_serve() {
-    let [alone, service, first_start] = commands("operating.md");
-    let machines = Machines::new("operating-alone");
-    let alone = machines.here(&alone.command, &["127.0.0.1:9004"], "/var/lib/coracle/");
-    let mut node = machines.start(&alone, 1);
-    machines.done(1, &["add", "5"]);
-    node.kill();
-    let _again = machines.start(&alone, 1);
-    assert_eq!(machines.done(1, &["get"]), "5\n");
-
+    // `examples` runs the first five, and the test of leases the last.
+    let [_, _, _, _, _, service, first_start, _] = commands("operate/operating.md");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let machines = Machines::new("operating-service");
     let service = machines.here(&service.command, &there, "/var/lib/coracle/");
@@ -272,6 +249,9 @@ fn the_durable_nodes_of_the_page_for_operators_serve() {
     let process = Pid::from_raw(nodes[0].id().try_into().unwrap()).unwrap();
     kill_process(process, Signal::TERM).unwrap();
     assert_eq!(nodes[0].status().code(), Some(0));
+    nodes[1..].iter_mut().for_each(Process::kill);
+    let _restarted = [1, 2, 3].map(|id| machines.start(&service, id));
+    assert_eq!(machines.done(1, &["get"]), "5\n");
 
     let machines = Machines::new("operating-first-start");
     let first_start = machines.here(&first_start.command, &there, "/var/lib/coracle/");
@@ -281,7 +261,7 @@ fn the_durable_nodes_of_the_page_for_operators_serve() {
 
 #[test]
 fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
-    let [new, node] = commands("security.md");
+    let [new, node] = commands("operate/security.md");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let machines = Machines::new("security-page");
     let key = format!("{}/cluster.key", machines.folder.path());
@@ -298,7 +278,7 @@ fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
 
 #[test]
 fn nodes_with_leases_serve_by_the_command_of_the_page_of_reads() {
-    let [with_lease] = commands("reads.md");
+    let [with_lease] = commands("operate/operating.md#read-leases");
     let machines = Machines::new("reads-page");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let with_lease = machines.here(&with_lease.command, &there, "/var/lib/coracle");
@@ -337,7 +317,7 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 
 #[test]
 fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
-    let [inspect, recover] = commands("recovery.md");
+    let [inspect, recover, _, _] = commands("operate/recovery.md");
     let machines = Machines::new("recovery-page");
     let [first, second, third] = &machines.addresses;
     let start = format!(
@@ -366,7 +346,7 @@ fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
 
 #[test]
 fn a_survivor_that_stores_nothing_is_recovered_as_the_page_says() {
-    let commands: [Shown; 2] = commands("blank-restart.md");
+    let commands: [Shown; 2] = commands("operate/recovery.md#without-data-directories");
     let mut trio = Trio::start(&[]);
     trio.done(&["add", "5"]);
     trio.nodes[1].kill();
@@ -390,16 +370,17 @@ fn a_survivor_that_stores_nothing_is_recovered_as_the_page_says() {
 }
 
 #[test]
-fn the_node_of_the_exercise_starts_as_its_page_shows() {
-    let [_] = commands("homework.md");
-    let page =
-        with_ports(&page("homework.md"), &["8001", "8002", "8003"], free_ports::<3>().into_iter());
+fn the_nodes_of_the_exercise_do_what_its_page_shows() {
+    let [_, _, _] = commands("use/exercises.md#raft-homework");
+    let page = page("use/exercises.md#raft-homework");
+    let page = with_ports(&page, &["8001", "8002", "8003"], free_ports::<3>().into_iter());
     run_steps(&steps(&page));
 }
 
 #[test]
 fn an_idle_node_is_measured_by_the_commands_of_its_page() {
-    let [start, memory, written, processor] = commands("idle.md");
+    // The next two tests run the first three.
+    let [_, _, _, start, memory, written, processor] = commands("figures.md");
     let machines = Machines::new("idle-page");
     let there = ["127.0.0.1:9001", "127.0.0.1:9002", "127.0.0.1:9003"];
     let start = machines.here(&start.command, &there, "node-");
@@ -435,14 +416,14 @@ fn measure(Shown { command, printed }: &Shown, smaller: &[(&str, &str)]) {
 /// The page has 50 leaders killed, which takes a minute.
 #[test]
 fn the_failover_of_the_page_of_loss_is_measured_by_its_command() {
-    let [failover] = commands("loss.md");
+    let [failover] = commands("figures.md#leader-failover");
     measure(&failover, &[("--failover 50", "--failover 2")]);
 }
 
 /// The page measures for half a minute.
 #[test]
 fn snapshots_on_their_way_are_measured_by_the_commands_of_their_page() {
-    let both: [Shown; 2] = commands("snapshots.md");
+    let both: [Shown; 2] = commands("figures.md#snapshot-transfer");
     for shown in &both {
         // A debug build is slow enough to lose its leader by a shorter timeout.
         let smaller = [("--snapshot 5", "--snapshot 2"), ("--seconds 5", "--seconds 1")];
@@ -452,7 +433,7 @@ fn snapshots_on_their_way_are_measured_by_the_commands_of_their_page() {
 
 #[test]
 fn a_directory_is_shown_as_on_the_page_of_storage() {
-    let [inspect] = commands("storage.md");
+    let [inspect] = commands("design/storage.md");
     let folder = Folder::new("storage-page");
     let [port] = free_ports();
     let (directory, listen) = (format!("{}/4", folder.path()), format!("127.0.0.1:{port}"));

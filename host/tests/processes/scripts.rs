@@ -11,7 +11,7 @@ use crate::trio::{Ended, run};
 /// What stands in the blocks of the page that are marked with this.
 #[track_caller]
 fn block(mark: &str) -> String {
-    let page = page("scripts.md");
+    let page = page("use/exercises.md#chistributed");
     let start = format!("\n```text {mark}\n");
     let (_, behind) = page.split_once(&start).unwrap_or_else(|| panic!("no block {mark}"));
     behind.split_once("```").unwrap().0.to_owned()

@@ -26,7 +26,7 @@ fn shown(trio: &Trio, words: &[&str]) -> Vec<Value> {
 
 #[test]
 fn every_command_of_the_page_of_the_store_prints_what_is_shown() {
-    let page = with_ports(&page("store.md"), &["50051"], free_ports::<1>().into_iter());
+    let page = with_ports(&page("use/store.md"), &["50051"], free_ports::<1>().into_iter());
     let steps = steps(&page);
     assert!(steps.len() > 25, "{steps:#?}");
     run_steps(&steps);

@@ -46,7 +46,7 @@ struct Arguments {
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "tests/sim/corpus",
         conflicts_with_all = ["seed", "seeds", "start", "script"])]
     corpus: Option<PathBuf>,
-    /// Play these scenarios and print what came of them; `docs/scenarios.md` is their language.
+    /// Play these scenarios and print what came of them; `tests/sim/README.md` is their language.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds", "start"])]
     script: Vec<PathBuf>,
     /// Write into the scenarios what came of them, instead of holding it against what is there.

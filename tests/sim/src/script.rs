@@ -1,5 +1,5 @@
 //! Scenarios: the protocol as golden text. A script says what happens to a cluster, and beneath each
-//! command stands what came of it. `docs/scenarios.md` is the language.
+//! command stands what came of it. `tests/sim/README.md` is the language.
 //!
 //! The cluster is the real core on the simulator's machines, disks and clocks. Nothing happens but
 //! what the script says, so that a run depends on the script alone; after every step the invariants

@@ -270,7 +270,7 @@ fn wear<const WORD: usize, const PAGE: usize>(a_page_holds: usize) {
     assert_eq!(chip.erases(), [0, 11, 10, 10, 10], "words of {WORD} bytes");
 }
 
-/// docs/flash.md counts on these figures.
+/// docs/embed/boards.md counts on these figures.
 #[test]
 fn pages_wear_alike() {
     wear::<1, 4096>(63);

@@ -169,7 +169,7 @@ fn a_witness_writes_only_while_it_is_needed_and_goes_on_after_each_restart() {
     assert!(world.commits());
 }
 
-/// docs/flash.md counts on these figures.
+/// docs/embed/boards.md counts on these figures.
 #[test]
 fn a_witness_writes_two_records_for_an_election_and_one_for_each_command_without_a_server() {
     let mut world = World::new(&Chip::new(4));

@@ -1,4 +1,4 @@
-//! The generals: three nodes that agree on the time of an attack. `docs/generals.md` is the exercise.
+//! The generals: three nodes that agree on the time of an attack. `docs/use/exercises.md` is the exercise.
 //!
 //! `cargo run --release --example generals -- --node 0` starts general 0; 1 and 2 run in two more
 //! terminals. With `--raft` they elect and agree by the library.

@@ -1,4 +1,4 @@
-//! The generals, as the readers of `docs/generals.md` use them: the real program, and curl.
+//! The generals, as the readers of `docs/use/exercises.md` use them: the real program, and curl.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
@@ -186,8 +186,9 @@ fn a_wrong_option_is_told() {
 /// A further command of the page needs a test too.
 #[test]
 fn the_page_has_the_commands_that_are_tried_here() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/generals.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/use/exercises.md");
     let page = std::fs::read_to_string(page).expect("the page");
+    let (_, page) = page.split_once("\n## The generals\n").expect("its section");
     let commands: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     assert_eq!(
         commands,

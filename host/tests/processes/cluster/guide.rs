@@ -1,4 +1,4 @@
-//! The sessions of README.md and docs/cluster.md, run as they stand there.
+//! The sessions of README.md and docs/use/cluster.md, run as they stand there.
 
 use super::*;
 use crate::examples::shape;
@@ -25,7 +25,7 @@ fn session(page: &str) -> Vec<(&str, Vec<&str>)> {
 
 #[test]
 fn the_guide_shows_what_happens() {
-    let page = page("docs/cluster.md");
+    let page = page("docs/use/cluster.md");
     let session = session(&page);
     assert!(session.len() > 20, "{session:?}");
     run(session);

@@ -60,7 +60,7 @@ fn every_rule_is_in_the_list() {
 /// The page of pitfalls says which rules watch over each; those rules must exist.
 #[test]
 fn the_page_of_pitfalls_names_rules_that_there_are() {
-    let page = include_str!("../../../../docs/pitfalls.md");
+    let page = include_str!("../../README.md");
     let rows = page.lines().filter(|line| line.starts_with("| ") && line.contains('`'));
     let mut count = 0;
     for name in rows.flat_map(|row| row.split('`').skip(1).step_by(2)) {

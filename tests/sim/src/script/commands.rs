@@ -43,7 +43,7 @@ pub fn command(name: &str) -> Option<&'static Command> {
     COMMANDS.iter().flat_map(|(_, commands)| *commands).find(|command| command.name == name)
 }
 
-/// Every command and every condition with what it means, as `docs/scenarios.md` has it.
+/// Every command and every condition with what it means, as `tests/sim/README.md` has it.
 #[must_use]
 pub fn reference() -> String {
     let mut text = String::new();

@@ -1,4 +1,4 @@
-//! The commands of `docs/scenarios.md`, with the program that `cargo sim` runs.
+//! The commands of `tests/sim/README.md`, with the program that `cargo sim` runs.
 
 use std::fs;
 use std::path::Path;
@@ -29,7 +29,7 @@ fn the_commands_of_the_page_do_what_it_says() {
         fs::copy(&path, &copied).expect("a copy");
         texts.push((copied, fs::read_to_string(path).expect("a text")));
     }
-    let page = fs::read_to_string(root.join("docs/scenarios.md")).expect("the page");
+    let page = fs::read_to_string(root.join("tests/sim/README.md")).expect("the page");
     let commands: Vec<&str> =
         page.lines().filter_map(|line| line.trim_start().strip_prefix("$ cargo sim ")).collect();
     let [one, update, reference, picture] = commands[..] else { panic!("{commands:?}") };
@@ -42,8 +42,9 @@ fn the_commands_of_the_page_do_what_it_says() {
     let ran = sim(picture, &copy);
     assert!(ran.status.success(), "{ran:?}");
     let drawn = fs::read_to_string(copy.join("vote_restart.svg")).expect("a picture");
-    let shown = fs::read_to_string(root.join("docs/vote_restart.svg")).expect("the page's picture");
-    assert!(drawn == shown, "docs/vote_restart.svg is out of date: {picture}");
+    let shown =
+        fs::read_to_string(root.join("tests/sim/vote_restart.svg")).expect("the page's picture");
+    assert!(drawn == shown, "tests/sim/vote_restart.svg is out of date: {picture}");
 
     // What the scenarios say is taken away first.
     for (path, text) in &texts {

@@ -1,4 +1,4 @@
-//! The scenarios of `scripts/` and of `docs/scenarios.md` go as they are written.
+//! The scenarios of `scripts/` and of `tests/sim/README.md` go as they are written.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ fn the_examples_of_the_page_go_as_they_are_written() {
     assert!(!examples.is_empty(), "the page has no example");
     for example in examples {
         let (text, _) = example.split_once("```").expect("an example ends");
-        assert_eq!(failure("docs/scenarios.md", text), None);
+        assert_eq!(failure("tests/sim/README.md", text), None);
     }
 }
 
@@ -177,7 +177,7 @@ fn scripts() -> Vec<PathBuf> {
 }
 
 fn page() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/scenarios.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
     fs::read_to_string(path).expect("there is a page about scenarios")
 }
 

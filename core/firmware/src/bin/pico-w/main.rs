@@ -63,7 +63,7 @@ async fn main(spawner: Spawner) -> ! {
     let pins = embassy_rp::init(Default::default());
     // The compiler is not to know it, or it would leave out all the rest, with its mistakes.
     if black_box(PROGRAM).is_empty() {
-        panic!("this image was built without the program of the Wi-Fi chip: see docs/boards.md");
+        panic!("this image was built without the program of the Wi-Fi chip: see docs/embed/boards.md");
     }
     let mut pio = Pio::new(pins.PIO0, Interrupts);
     let bus = PioSpi::new(
