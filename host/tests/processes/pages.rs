@@ -181,10 +181,10 @@ fn cargo_run_and_cargo_install_mean_this_program() {
 #[test]
 fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
     let [start] = commands("use/cluster.md");
-    let [install, test, of_readme] = commands("../README.md");
+    let [of_readme, install, test] = commands("../README.md");
     assert_eq!([install.command, test.command], ["cargo install --path host", "cargo test"]);
     assert_eq!(start.command, of_readme.command);
-    let words = start.command.strip_prefix("cargo run --release -- ").unwrap();
+    let words = start.command.strip_prefix("cargo run -- ").unwrap();
     let base = free_ports::<1>()[0].min(u16::MAX - 100).to_string();
     let mut cluster = Process::start(&[words, "--base-port", &base]);
     for line in &start.printed {
