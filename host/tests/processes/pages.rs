@@ -1,11 +1,11 @@
 //! The commands of the other pages. `examples` runs the pages that are sessions, and
-//! `tests/sim/tests/page.rs` that of scenarios.
+//! `tests/sim/tests/simulator/page.rs` that of scenarios.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
 use crate::examples::{page, pages_in, run as run_steps, shape, steps, with_ports};
 use crate::process::{CORACLE, Process, eventually, free_ports};
@@ -157,25 +157,18 @@ fn every_long_command_in_running_text_is_that_of_a_part_of_the_proof() {
 /// A built program stands for `cargo run`, which has the same one run.
 #[test]
 fn cargo_run_and_cargo_install_mean_this_program() {
-    let cargo = Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
-        .unwrap();
-    let metadata: Value = serde_json::from_slice(&cargo.stdout).unwrap();
-    let packages = metadata["packages"].as_array().unwrap();
-    let runs = packages.iter().filter(|package| package["default_run"].is_string());
-    let runs: Vec<&Value> = runs.collect();
-    assert_eq!(runs.len(), 1, "{runs:#?}");
-    assert_eq!(runs[0]["default_run"], "coracle");
-    assert!(metadata["workspace_default_members"].as_array().unwrap().contains(&runs[0]["id"]));
-    // What `cargo install --path host` installs.
-    assert!(runs[0]["manifest_path"].as_str().unwrap().ends_with("/host/Cargo.toml"));
-    let is_program = |target: &&Value| target["kind"][0] == "bin";
-    let targets = runs[0]["targets"].as_array().unwrap();
-    let programs: Vec<&Value> =
-        targets.iter().filter(is_program).map(|target| &target["name"]).collect();
-    assert_eq!(programs, ["coracle"]);
+    let workspace = page("../Cargo.toml");
+    let (_, members) = workspace.split_once("\ndefault-members = [").unwrap();
+    let members = members.split(']').next().unwrap().split('"').skip(1).step_by(2);
+    let names_default =
+        |member: &&str| page(&format!("../{member}/Cargo.toml")).contains("default-run");
+    assert_eq!(members.filter(names_default).collect::<Vec<_>>(), ["host"]);
+    let host = page("../host/Cargo.toml");
+    assert!(host.contains("\ndefault-run = \"coracle\"\n"));
+    // `cargo install --path host` installs every program of the package.
+    let programs: Vec<_> = host.split("[[bin]]\n").skip(1).map(|it| it.lines().next()).collect();
+    assert_eq!(programs, [Some("name = \"coracle\"")]);
+    assert!(!Path::new(env!("CARGO_MANIFEST_DIR")).join("src/bin").exists());
 }
 
 #[test]
