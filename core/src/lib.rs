@@ -333,7 +333,7 @@ pub use sizes::{LogSize, Sizes};
 pub use snapshot::{Contents, Head, Snapshot, SnapshotName, Summary};
 pub use status::{
     Condition, Counters, Crowding, Gauge, Health, Limits, PeerPage, PeerStatus, ProgressStatus,
-    RoleName, Status, Upgrade, Witnessing,
+    RoleName, StaleCredentials, Status, Upgrade, Witnessing,
 };
 pub use storage::{
     Persisted, Place, Receipt, SaveOutcome, Saving, Staging, Storage, Volatile, VolatileSnapshots,

@@ -20,6 +20,8 @@ mod survivor;
 pub use caller::Caller;
 pub use image::RetireError;
 
+use core::num::NonZeroU64;
+
 use rand_core::Rng;
 
 use crate::configuration::Address;
@@ -30,7 +32,7 @@ use crate::raft::{
     ReadId, Reads, Received, Situation, Violation,
 };
 use crate::seal::Seal;
-use crate::status::{Gauge, Health, RoleName, Status};
+use crate::status::{Gauge, Health, RoleName, StaleCredentials, Status};
 use crate::storage::{Persisted, Receipt, Storage};
 use crate::types::{EntryId, Epoch, NodeId, Ticks};
 use pending::PendingTable;
@@ -103,6 +105,9 @@ pub struct Node<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const 
     is_dead: bool,
     /// The name of the key that seals what it sends.
     key: u8,
+    stale: StaleCredentials,
+    /// The wall clock in seconds since 1970, for its status.
+    date: Option<NonZeroU64>,
     /// How, while that has not been told.
     failure: Option<<P::Storage as Storage>::Error>,
 }
@@ -247,6 +252,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             answers: 0,
             is_dead: false,
             key: 0,
+            stale: StaleCredentials::default(),
+            date: None,
             failure: None,
         }
     }
@@ -274,6 +281,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Says in its status with which key its datagrams are sealed; zero is none.
     pub const fn name_key(&mut self, key: u8) {
         self.key = key;
+    }
+
+    /// Reports in its status which credentials are out of date.
+    pub const fn report_stale(&mut self, stale: StaleCredentials) {
+        self.stale = stale;
+    }
+
+    /// Reports the wall clock in its status, in seconds since 1970; zero if it is unknown.
+    pub const fn report_date(&mut self, seconds: u64) {
+        self.date = NonZeroU64::new(seconds);
     }
 
     /// Lets `elapsed` ticks pass.
@@ -495,6 +512,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             leaderless_for: self.raft.leaderless_for(),
             full_for: self.storage.full_for(),
             key: self.key,
+            stale: self.stale,
+            date: self.date.map(NonZeroU64::get),
         });
         status.upgrade = self.upgrade();
         status

@@ -182,6 +182,26 @@ pub struct Health {
     pub full_for: Ticks,
     /// The name of the key that seals what the node sends; zero if nothing does.
     pub key: u8,
+    /// Which of its credentials are out of date. On the wire this follows [`Crowding`].
+    #[serde(skip)]
+    pub stale: StaleCredentials,
+    /// Its wall clock, in seconds since 1970, if it has one. The protocol never uses it. On the wire this follows
+    /// `stale`.
+    #[serde(skip)]
+    pub date: Option<u64>,
+}
+
+/// Credentials whose file has changed and cannot be loaded, so that the node still uses the old ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+#[non_exhaustive]
+pub struct StaleCredentials {
+    /// The keys that seal datagrams.
+    pub keys: bool,
+    /// The tokens of its HTTP API.
+    pub tokens: bool,
+    /// The TLS certificate of its HTTP API.
+    pub certificate: bool,
 }
 
 impl Status {
@@ -194,12 +214,14 @@ impl Status {
         if more.is_empty() {
             return Some(status);
         }
-        let (health, more) = postcard::take_from_bytes(more).ok()?;
+        let (mut health, more) = postcard::take_from_bytes::<Health>(more).ok()?;
         // Nodes whose state machine has one level know no latest one.
         let (upgrade, more) = next::<Upgrade>(more);
         let upgrade = upgrade.filter(|it| it.known > 0);
         let (witness, more) = next(more);
-        let (crowding, _later) = next(more);
+        let (crowding, more) = next(more);
+        let (host, _later) = next(more);
+        (health.stale, health.date) = host.unwrap_or_default();
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }
 }

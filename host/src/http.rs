@@ -9,7 +9,7 @@ use clap::Args;
 use coracle::Server;
 use coracle_http::{Backend, Certificate, Ending, Gateway, Settings, Tokens};
 use coracle_server::address::from_here;
-use coracle_server::{Counted, Session, Traffic};
+use coracle_server::{Counted, Session, Staleness, Traffic};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::key;
@@ -45,7 +45,11 @@ impl HttpArguments {
     ///
     /// # Errors
     /// When the address cannot be had, a file is of no use, or everybody could ask from other machines.
-    pub fn start(&self, backend: impl FnOnce() -> Arc<dyn Backend>) -> io::Result<Option<Gateway>> {
+    pub fn start(
+        &self,
+        staleness: Option<Staleness>,
+        backend: impl FnOnce() -> Arc<dyn Backend>,
+    ) -> io::Result<Option<Gateway>> {
         let Some(address) = &self.http else { return Ok(None) };
         let mut settings = Settings::new(look_up_one("--http", address)?);
         settings.tokens = match (&self.http_token_file, key::keys()) {
@@ -61,6 +65,7 @@ impl HttpArguments {
                 settings.listen.port()
             )));
         }
+        settings.staleness = staleness;
         settings.hosts.clone_from(&self.http_host);
         if let (Some(chain), Some(key)) = (&self.http_cert, &self.http_key) {
             settings.certificate = Some(Certificate { chain: chain.clone(), key: key.clone() });

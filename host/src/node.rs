@@ -131,7 +131,7 @@ impl<M: ThreadMachine> Opened<M> {
     fn answer_http(&self, arguments: &NodeArguments) -> io::Result<Option<Gateway>> {
         let Self { steps, roster, tap, .. } = self;
         let node = || live::Node::new(roster, steps.traffic().clone(), tap.clone());
-        arguments.http.start(|| Arc::new(node()))
+        arguments.http.start(Some(steps.staleness().clone()), || Arc::new(node()))
     }
 }
 

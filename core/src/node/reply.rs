@@ -79,7 +79,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let upgrade = Behind(with_health.then(|| status.upgrade.unwrap_or_default()));
                 let witness = Behind(status.witness.filter(|_| *with_health));
                 let crowding = Behind(status.crowding.filter(|_| *with_health));
-                let payload = (status, health, upgrade, witness, crowding);
+                let host = Behind(health.0.map(|health| (health.stale, health.date)));
+                let payload = (status, health, upgrade, witness, crowding, host);
                 return self.write_payload(asker, STATUS, &[], &payload, buffer);
             }
             Work::Members => return self.write_members(asker, buffer),

@@ -21,6 +21,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use axum::Router;
+use coracle_server::Staleness;
 use log::{info, warn};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
@@ -91,9 +92,15 @@ impl Gateway {
             .enable_time()
             .build();
         let runtime = threads?;
-        let watched = access.files().into_iter();
-        let watched = watched.chain(certificate.as_ref().map(|it| Arc::clone(&it.files) as _));
-        runtime.spawn(files::watch(watched.collect(), limits.look));
+        let poll = |files, report| {
+            runtime.spawn(files::watch(files, limits.look, settings.staleness.clone(), report));
+        };
+        if let Some(files) = access.files() {
+            poll(files, Staleness::set_tokens as fn(&Staleness, bool));
+        }
+        if let Some(certificate) = &certificate {
+            poll(Arc::clone(&certificate.files) as _, Staleness::set_certificate);
+        }
         let places = Arc::new(Places::new(settings.connections));
         let ending = Ending { wanted: Arc::new(watch::Sender::new(false)), places };
         let front = Front::new(routes, access, limits, certificate, ending.wanted.subscribe());

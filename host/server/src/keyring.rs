@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use coracle::Key;
 use log::{info, warn};
+
+use crate::reload::FileWatch;
 
 /// Keys that seal datagrams, so that nobody without them can read, change or forge one. The first one
 /// seals, and all of them open.
@@ -21,17 +23,16 @@ pub struct Keyring(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// Where they are from, and when that file was changed last.
-    file: Option<(PathBuf, Mutex<Stamp>)>,
+    /// Where they are from.
+    file: Option<(PathBuf, Mutex<FileWatch>)>,
+    /// Whether the file has changed and cannot be loaded.
+    is_stale: AtomicBool,
     keys: Mutex<Vec<Key>>,
     /// How often they were replaced.
     version: AtomicU32,
     /// Whether a thread looks for changes of the file.
     is_watched: AtomicBool,
 }
-
-/// What shows that a file has changed.
-type Stamp = Option<(SystemTime, u64)>;
 
 impl Keyring {
     /// These keys, which stay.
@@ -40,20 +41,21 @@ impl Keyring {
         Self::with(None, keys.to_vec())
     }
 
-    /// The keys in this file. A member reads it again when it changes.
+    /// The keys in this file. A member reloads it when it changes, and retries every second while that fails.
     ///
     /// # Errors
     /// When it cannot be read, holds something else, or everybody on this machine may read it.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         let path = path.into();
-        let stamp = stamp(&path);
+        let watch = FileWatch::new(vec![path.clone()]);
         let keys = read(&path, false)?;
-        Ok(Self::with(Some((path, Mutex::new(stamp))), keys))
+        Ok(Self::with(Some((path, Mutex::new(watch))), keys))
     }
 
-    fn with(file: Option<(PathBuf, Mutex<Stamp>)>, keys: Vec<Key>) -> Self {
+    fn with(file: Option<(PathBuf, Mutex<FileWatch>)>, keys: Vec<Key>) -> Self {
         let (version, is_watched) = (AtomicU32::new(0), AtomicBool::new(false));
-        Self(Arc::new(Shared { file, keys: Mutex::new(keys), version, is_watched }))
+        let is_stale = AtomicBool::new(false);
+        Self(Arc::new(Shared { file, is_stale, keys: Mutex::new(keys), version, is_watched }))
     }
 
     /// The keys of now.
@@ -64,6 +66,11 @@ impl Keyring {
 
     pub(crate) fn version(&self) -> u32 {
         self.0.version.load(Ordering::Acquire)
+    }
+
+    /// Whether the file has changed and cannot be loaded, so that the old keys are still valid.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.0.is_stale.load(Ordering::Relaxed)
     }
 
     /// Has a thread look for changes of a member's file, for as long as somebody uses the keys.
@@ -86,14 +93,11 @@ impl Keyring {
 impl Shared {
     /// Reads the file again if it has changed. A bad one leaves the keys as they are.
     fn update(&self) {
-        let Some((path, known)) = &self.file else { return };
-        let now = stamp(path);
-        let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.is_none() || *known == now {
-            return;
-        }
-        *known = now;
-        match read(path, true) {
+        let Some((path, watch)) = &self.file else { return };
+        let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(result) = watch.reload(|_| read(path, true)) else { return };
+        let is_stale = result.is_err();
+        match result {
             Ok(keys) => {
                 let names: Vec<String> = keys.iter().map(|key| key.name().to_string()).collect();
                 info!("{}: the keys are {} now", path.display(), names.join(", "));
@@ -102,12 +106,8 @@ impl Shared {
             }
             Err(error) => warn!("the keys stay as they were: {error}"),
         }
+        self.is_stale.store(is_stale, Ordering::Relaxed);
     }
-}
-
-fn stamp(path: &Path) -> Stamp {
-    let data = fs::metadata(path).ok()?;
-    Some((data.modified().ok()?, data.len()))
 }
 
 fn read(path: &Path, is_member: bool) -> io::Result<Vec<Key>> {
@@ -249,5 +249,13 @@ mod tests {
         keyring.0.update();
         assert_eq!(keyring.keys(), [Key::Member([1; 32]), Key::Plain]);
         assert_eq!(keyring.version(), 1);
+
+        fs::write(&path, format!("member {}", "02".repeat(32))).unwrap();
+        set(0o644);
+        keyring.0.update();
+        assert!(keyring.is_stale() && keyring.version() == 1);
+        set(0o600);
+        keyring.0.update();
+        assert_eq!((keyring.keys(), keyring.is_stale()), (vec![Key::Member([2; 32])], false));
     }
 }

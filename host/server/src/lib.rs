@@ -86,6 +86,7 @@ mod keyring;
 pub mod limits;
 mod pending;
 mod platform;
+mod reload;
 mod report;
 mod request;
 mod roster;
@@ -117,6 +118,9 @@ pub use handle::{End, Handle};
 pub use keyring::Keyring;
 pub use pending::Pending;
 pub use platform::{Host, HostClient, HostNode, ThreadMachine, client, patient_client};
+#[doc(hidden)] // For the files of `coracle-http`.
+pub use reload::FileWatch;
+pub use reload::Staleness;
 pub use report::{Listing, Report, Warning};
 pub use roster::{Naming, Peer, Roster, servers_on};
 pub use seal::FastChecksum;

@@ -6,11 +6,14 @@ mod storing;
 mod text;
 mod warnings;
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 use coracle::{Counters, Epoch, Gauge, Limits, NodeId, PeerStatus, ProgressStatus, Status};
 use serde::{Serialize, Serializer};
 
+use crate::address::place;
 use crate::failure::Failure;
 use crate::session::Session;
 use copies::Copies;
@@ -47,6 +50,21 @@ impl Report {
 }
 
 impl Session {
+    /// Asks all members and all servers of this session for their status, in parallel. Nodes that do not answer
+    /// within `limit` are left out.
+    ///
+    /// # Errors
+    /// When no node lists the members.
+    pub fn statuses(&mut self, limit: Duration) -> Result<Vec<Status>, Failure> {
+        let list = self.members()?;
+        // The addresses that members use among themselves may be unreachable from here.
+        let members = list.members.iter().filter_map(|member| place(&member.address));
+        let servers = self.servers().iter().map(|server| server.address);
+        let addresses: BTreeSet<_> = members.chain(servers).collect();
+        let told = storing::status_at_all(self, addresses.into_iter().map(|at| (None, at)), limit);
+        Ok(told.into_values().collect())
+    }
+
     /// Asks a node for its state, and how it sees the others.
     ///
     /// # Errors

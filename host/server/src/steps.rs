@@ -25,6 +25,7 @@ mod waiting;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use coracle::message::Message;
 use coracle::wire::{Header, Route, decode, is_reply, is_request};
@@ -38,8 +39,10 @@ use log::{Level, debug, info, log_enabled, warn};
 use crate::entries::Describe;
 use crate::event_loop::EventLoop;
 use crate::handle::{End, Ending, Handle};
+use crate::keyring::Keyring;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, ThreadMachine};
+use crate::reload::Staleness;
 use crate::request::{Request, Watcher};
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
@@ -108,6 +111,10 @@ pub struct Steps<M: ThreadMachine> {
     forwarder: Forwarder,
     /// Queries that wait for an answer worth telling.
     waiting: Waiting<M>,
+    staleness: Staleness,
+    wall_clock: fn() -> SystemTime,
+    /// When the two are next copied into the status.
+    refresh_at: Ticks,
 }
 
 /// The state machine of a member, and what belongs to it.
@@ -169,6 +176,9 @@ impl<M: ThreadMachine> Steps<M> {
             paths: Paths::default(),
             forwarder: Forwarder::new(),
             waiting: Waiting::new(questions),
+            staleness: Staleness::default(),
+            wall_clock: SystemTime::now,
+            refresh_at: Ticks(0),
             event_loop,
             roster,
             settings,
@@ -189,6 +199,17 @@ impl<M: ThreadMachine> Steps<M> {
     /// What this member sends, receives and syncs.
     pub const fn traffic(&self) -> &Traffic {
         &self.event_loop.traffic
+    }
+
+    /// Lets the program report credentials that it cannot reload. The member's status then has a warning.
+    pub const fn staleness(&self) -> &Staleness {
+        &self.staleness
+    }
+
+    /// Replaces the system's wall clock. The member only reports it in its status, where clients read it to choose
+    /// the first fencing token of an epoch.
+    pub const fn set_wall_clock(&mut self, clock: fn() -> SystemTime) {
+        self.wall_clock = clock;
     }
 
     /// Turns until the member ends.
@@ -267,12 +288,29 @@ impl<M: ThreadMachine> Steps<M> {
             return;
         }
         self.journal.on_received(&self.node, datagram, self.now);
-        if is_request(datagram) && self.take_client_request(from, datagram) {
-            return;
+        if is_request(datagram) {
+            self.refresh_status();
+            if self.take_client_request(from, datagram) {
+                return;
+            }
         }
         if let Err(error) = self.node.receive(from, datagram) {
             tell_dropped(from, error);
         }
+    }
+
+    /// Updates the parts of the status that only the host knows, at most once per interval.
+    fn refresh_status(&mut self) {
+        if self.now < self.refresh_at {
+            return;
+        }
+        self.refresh_at = self.now.plus(LOOK_INTERVAL);
+        let mut stale = self.staleness.credentials();
+        stale.keys = self.settings.keys.as_ref().is_some_and(Keyring::is_stale);
+        self.node.report_stale(stale);
+        // Zero tells clients that the date is unknown.
+        let date = (self.wall_clock)().duration_since(UNIX_EPOCH);
+        self.node.report_date(date.map_or(0, |date| date.as_secs()));
     }
 
     /// Takes a reply to a request of the own program, or to one that was passed on. Whether it was one.
@@ -329,6 +367,7 @@ impl<M: ThreadMachine> Steps<M> {
     fn take_request(&mut self, request: Request<M>) {
         // As with a datagram: what was asked now is answered as of now.
         self.tell_time(self.event_loop.now());
+        self.refresh_status();
         match request {
             Request::Command(bytes, promise) => self.operations.command(bytes, promise),
             Request::Read(answer) => self.operations.read(answer),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -13,7 +14,7 @@ use coracle_server::Session;
 use coracle_store::{Change, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::process::{CORACLE, PATIENCE, Process, free_ports};
+use crate::process::{CORACLE, PATIENCE, Process, eventually, free_ports};
 use crate::web::{Nodes, ask, get};
 
 /// Half of a thousand connections are idle or send a byte a second, and half of them ask all the time.
@@ -65,6 +66,44 @@ fn a_thousand_connections_hold_up_nobody() {
     println!("a command took {before:?}, then {during:?}; {answered} answers; {grown} KiB more");
     assert!(during < 5 * before + Duration::from_millis(20), "{during:?} after {before:?}");
     assert!(grown < MAX_GROWTH, "{grown} KiB");
+}
+
+#[test]
+fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
+    let folder = tempfile::tempdir().unwrap();
+    let [keys, tokens] = ["keys", "tokens"].map(|name| folder.path().join(name));
+    let chmod = |path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    let write = |path, text: &str, mode| {
+        fs::write(path, text).unwrap();
+        chmod(path, mode);
+    };
+    write(&keys, "plain", 0o600);
+    write(&tokens, "first-first-first", 0o600);
+    let [key_file, token_file] = [&keys, &tokens].map(|path| path.to_str().unwrap());
+    let nodes = Nodes::start(1, &["--key-file", key_file, "--http-token-file", token_file]);
+    let with = |token: &str, path: &str| {
+        let header = format!("authorization: Bearer {token}");
+        ask(nodes.web[0], &format!("GET {path}"), &[&header], &[])
+    };
+    let warns = |text: &str| {
+        let server = nodes.addresses[0].to_string();
+        let status = Command::new(CORACLE).args(["status", "--server", &server]).output().unwrap();
+        String::from_utf8(status.stdout).unwrap().contains(text)
+    };
+    let metric = |token, value: u8| {
+        let line = format!("coracle_warning{{kind=\"stale_credentials\"}} {value}\n");
+        with(token, "/metrics").text().contains(&line)
+    };
+
+    write(&keys, "plain\n", 0o644);
+    write(&tokens, "second-second-second", 0o644);
+    assert!(eventually(|| warns("still uses its old keys and HTTP tokens: ")));
+    assert!(eventually(|| metric("first-first-first", 1)));
+    chmod(&keys, 0o600);
+    assert!(eventually(|| warns("still uses its old HTTP tokens: ")));
+    chmod(&tokens, 0o600);
+    assert!(eventually(|| metric("second-second-second", 0)));
+    assert_eq!(with("first-first-first", "/metrics").status, 401);
 }
 
 fn client(nodes: &Nodes) -> Client {

@@ -43,7 +43,7 @@ impl Access {
         let tokens = match &settings.tokens {
             Tokens::None => Source::Open,
             Tokens::File(path) => {
-                Source::File(Arc::new(Watched::open(vec![path.clone()], read_tokens)?))
+                Source::File(Arc::new(Watched::open(std::slice::from_ref(path), read_tokens)?))
             }
             Tokens::Keys(keys) => Source::Keys(keys.clone()),
         };

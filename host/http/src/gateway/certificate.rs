@@ -27,8 +27,8 @@ pub struct Encryption {
 /// # Errors
 /// When one of them cannot be read, or they do not belong together.
 pub fn open(certificate: &Certificate) -> io::Result<Encryption> {
-    let paths = vec![certificate.chain.clone(), certificate.key.clone()];
-    let files = Arc::new(Watched::open(paths, read)?);
+    let paths = [certificate.chain.clone(), certificate.key.clone()];
+    let files = Arc::new(Watched::open(&paths, read)?);
     let settings = ServerConfig::builder_with_provider(Arc::new(provider()));
     let settings = settings.with_safe_default_protocol_versions().map_err(Error::other)?;
     let latest = Arc::new(Latest(Arc::clone(&files)));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_machines::store::MAX_VALUE_BYTES;
-use coracle_server::Keyring;
+use coracle_server::{Keyring, Staleness};
 
 /// How a gateway is reached, and by whom.
 #[derive(Clone, Debug)]
@@ -21,6 +21,8 @@ pub struct Settings {
     pub certificate: Option<Certificate>,
     /// The most connections at a time.
     pub connections: usize,
+    /// Where to report a token file or a certificate that has changed and cannot be loaded.
+    pub staleness: Option<Staleness>,
 }
 
 impl Settings {
@@ -33,6 +35,7 @@ impl Settings {
             hosts: Vec::new(),
             certificate: None,
             connections: MAX_CONNECTIONS,
+            staleness: None,
         }
     }
 

@@ -28,11 +28,20 @@ pub fn status_of_all(
     places: impl Iterator<Item = (NodeId, SocketAddr)>,
     limit: Duration,
 ) -> Told {
+    status_at_all(session, places.map(|(id, address)| (Some(id), address)), limit)
+}
+
+/// The same for addresses at which any node is accepted unless an id is given.
+pub fn status_at_all(
+    session: &Session,
+    places: impl Iterator<Item = (Option<NodeId>, SocketAddr)>,
+    limit: Duration,
+) -> Told {
     thread::scope(|scope| {
         let asked: Vec<_> = places
             .filter_map(|(id, address)| {
                 let session = session.with_servers(&[server(address)]).ok()?;
-                let ask = move || Some((id, status_of(id, session, limit)?));
+                let ask = move || status_of(id, session, limit).map(|it| (it.member.id, it));
                 thread::Builder::new().spawn_scoped(scope, ask).ok()
             })
             .collect();
@@ -40,11 +49,11 @@ pub fn status_of_all(
     })
 }
 
-fn status_of(id: NodeId, mut session: Session, limit: Duration) -> Option<Status> {
+fn status_of(id: Option<NodeId>, mut session: Session, limit: Duration) -> Option<Status> {
     session.limit(limit);
     session.limit_refusals(Duration::ZERO);
     // Another node may listen there by now.
-    session.status(0).ok().filter(|status| status.member.id == id)
+    session.status(0).ok().filter(|status| id.is_none_or(|id| status.member.id == id))
 }
 
 /// The members as this one of them knows them.

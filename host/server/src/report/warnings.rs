@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coracle::{Condition, Crowding, Health, Status, Upgrade};
+use coracle::{Condition, Crowding, Health, StaleCredentials, Status, Upgrade};
 use serde::Serialize;
 
 use super::copies::Copies;
@@ -22,7 +22,7 @@ pub struct Warning {
 
 impl Warning {
     /// The first ones are those of [`KINDS`](Self::KINDS).
-    const ALL: [&str; 8] = [
+    const ALL: [&str; 9] = [
         "no_leader",
         "disk_slow",
         "disk_hangs",
@@ -31,12 +31,13 @@ impl Warning {
         "too_few_copies",
         "old_member",
         "no_room",
+        "stale_credentials",
     ];
 
     /// The names of those that there were at first.
     #[deprecated(note = "kinds() has all of them")]
     pub const KINDS: [&str; 7] = {
-        let [a, b, c, d, e, f, g, _later] = Self::ALL;
+        let [a, b, c, d, e, f, g, ..] = Self::ALL;
         [a, b, c, d, e, f, g]
     };
 
@@ -56,7 +57,23 @@ pub fn of(status: &Status) -> Vec<Warning> {
     let late = status.upgrade.and_then(old_member);
     let copies = status.witness.and_then(|witness| Copies::from(witness).warning());
     let warnings = disk(&health).into_iter().chain(leaderless.and_then(no_leader));
-    warnings.chain(copies).chain(late).chain(status.crowding.and_then(no_room)).collect()
+    let warnings = warnings.chain(copies).chain(late).chain(status.crowding.and_then(no_room));
+    warnings.chain(stale_credentials(health.stale)).collect()
+}
+
+fn stale_credentials(stale: StaleCredentials) -> Option<Warning> {
+    let all = [
+        (stale.keys, "keys"),
+        (stale.tokens, "HTTP tokens"),
+        (stale.certificate, "TLS certificate"),
+    ];
+    let names: Vec<_> = all.into_iter().filter_map(|(is, name)| is.then_some(name)).collect();
+    let text = format!(
+        "the node still uses its old {}: a changed file cannot be loaded; the log says why, and the node \
+         retries every second",
+        names.join(" and ")
+    );
+    (!names.is_empty()).then_some(Warning { kind: "stale_credentials", r#for: None, text })
 }
 
 fn no_room(Crowding { last, .. }: Crowding) -> Option<Warning> {

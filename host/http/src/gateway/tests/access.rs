@@ -154,3 +154,23 @@ fn a_file_has_a_token_on_each_line_and_is_read_again() {
     files.look();
     assert_eq!([with("first-first-first"), with("third-third-third-third")], [401, 200]);
 }
+
+#[test]
+fn a_token_file_that_was_refused_for_its_mode_is_loaded_after_chmod() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("token");
+    let chmod = |mode| fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+    fs::write(&path, "first-first-first").unwrap();
+    chmod(0o600);
+    let mut settings = local();
+    settings.tokens = Tokens::File(path.clone());
+    let access = access(&settings, true);
+    let old = || status(&access, "/v1/kv/a", &[("authorization", "Bearer first-first-first")]);
+    let files = access.files().unwrap();
+    let is_stale = || [files.look(), files.look()][1];
+    fs::write(&path, "second-second-second").unwrap();
+    chmod(0o644);
+    assert_eq!((is_stale(), old()), (true, 200));
+    chmod(0o600);
+    assert_eq!((is_stale(), old()), (false, 401));
+}

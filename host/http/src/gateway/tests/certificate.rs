@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coracle_server::Staleness;
 use rcgen::{CertifiedKey, KeyPair, generate_simple_self_signed};
 use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -84,6 +85,29 @@ fn a_new_certificate_is_used_without_a_restart() {
     }
     assert!(ask_sealed(gateway.address(), &first).is_err());
     expect(&ask(gateway.address(), HELLO), "400", "https://");
+}
+
+#[test]
+fn a_certificate_that_cannot_be_reloaded_is_reported_until_it_can() {
+    let (files, mut settings, staleness) = (Files::new(), local(), Staleness::default());
+    let first = files.renew();
+    settings.certificate = Some(files.certificate.clone());
+    settings.staleness = Some(staleness.clone());
+    let gateway = start(&settings, PATIENT);
+    let wait_for = |is_stale| {
+        let start = Instant::now();
+        while staleness.credentials().certificate != is_stale {
+            assert!(start.elapsed() < Duration::from_secs(20), "stale is not {is_stale}");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    };
+    let (chain, key, second) = made();
+    fs::write(&files.certificate.chain, chain).unwrap();
+    wait_for(true);
+    expect(&ask_sealed(gateway.address(), &first).unwrap(), "200", "page");
+    fs::write(&files.certificate.key, key).unwrap();
+    wait_for(false);
+    expect(&ask_sealed(gateway.address(), &second).unwrap(), "200", "page");
 }
 
 #[test]

@@ -1,0 +1,193 @@
+//! Credential files that are reloaded while a process runs.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
+
+use coracle::StaleCredentials;
+
+/// Tells a member which credentials of the program around it are out of date, for its status. Clones share the
+/// flags.
+#[derive(Clone, Debug, Default)]
+pub struct Staleness(Arc<Flags>);
+
+#[derive(Debug, Default)]
+struct Flags {
+    tokens: AtomicBool,
+    certificate: AtomicBool,
+}
+
+impl Staleness {
+    /// Sets whether the HTTP token file has changed and cannot be loaded.
+    pub fn set_tokens(&self, is_stale: bool) {
+        self.0.tokens.store(is_stale, Ordering::Relaxed);
+    }
+
+    /// Sets whether the TLS certificate or its key has changed and cannot be loaded.
+    pub fn set_certificate(&self, is_stale: bool) {
+        self.0.certificate.store(is_stale, Ordering::Relaxed);
+    }
+
+    /// The flags that were set last.
+    #[must_use]
+    pub fn credentials(&self) -> StaleCredentials {
+        let mut stale = StaleCredentials::default();
+        stale.tokens = self.0.tokens.load(Ordering::Relaxed);
+        stale.certificate = self.0.certificate.load(Ordering::Relaxed);
+        stale
+    }
+}
+
+/// Detects changes of a set of files, and retries a reload until it succeeds.
+#[derive(Debug)]
+pub struct FileWatch {
+    paths: Vec<PathBuf>,
+    /// The files at the last attempt to load them.
+    loaded: Vec<Stamp>,
+    /// The files at the last call of `is_settled`.
+    seen: Vec<Stamp>,
+    /// Why the last attempt failed.
+    failure: Option<String>,
+}
+
+impl FileWatch {
+    /// Starts to watch. Call it before the first read, so that no change is missed.
+    #[must_use]
+    pub fn new(paths: Vec<PathBuf>) -> Self {
+        let now = stamps(&paths);
+        Self { paths, loaded: now.clone(), seen: now, failure: None }
+    }
+
+    /// Whether the files are unchanged since the last call. Otherwise they may still be written.
+    pub fn is_settled(&mut self) -> bool {
+        let before = std::mem::replace(&mut self.seen, stamps(&self.paths));
+        before == self.seen
+    }
+
+    /// Calls `load` if a file has changed or the last attempt failed. Returns `None` if there is nothing new:
+    /// no change, or the same error as before.
+    pub fn reload<T>(
+        &mut self,
+        load: impl FnOnce(&[PathBuf]) -> io::Result<T>,
+    ) -> Option<io::Result<T>> {
+        let now = stamps(&self.paths);
+        if now == self.loaded && self.failure.is_none() {
+            return None;
+        }
+        self.loaded = now;
+        let result = if self.loaded.contains(&Stamp::Stream) {
+            // A second read of a pipe would block, or return nothing.
+            Err(io::Error::other(format!("{}: only regular files can be reloaded", self.names())))
+        } else {
+            load(&self.paths)
+        };
+        let failure = result.as_ref().err().map(ToString::to_string);
+        let is_repeated = failure.is_some() && failure == self.failure;
+        self.failure = failure;
+        (!is_repeated).then_some(result)
+    }
+
+    /// Whether the last reload failed, so that the old content is still in use.
+    #[must_use]
+    pub const fn is_stale(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// The paths, for a log line.
+    #[must_use]
+    pub fn names(&self) -> String {
+        let names: Vec<_> = self.paths.iter().map(|path| path.display().to_string()).collect();
+        names.join(", ")
+    }
+}
+
+/// Differs whenever a file may have other content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stamp {
+    /// The attempt to load the file will say why.
+    Inaccessible,
+    /// A pipe or a device.
+    Stream,
+    File {
+        length: u64,
+        modified: Option<SystemTime>,
+        inode: Inode,
+    },
+}
+
+fn stamps(paths: &[PathBuf]) -> Vec<Stamp> {
+    paths.iter().map(|path| stamp(path)).collect()
+}
+
+fn stamp(path: &Path) -> Stamp {
+    match fs::metadata(path) {
+        Err(_) => Stamp::Inaccessible,
+        Ok(data) if !data.is_file() && !data.is_dir() => Stamp::Stream,
+        Ok(data) => {
+            Stamp::File { length: data.len(), modified: data.modified().ok(), inode: inode(&data) }
+        }
+    }
+}
+
+/// The number and the change time of an inode. All keys have the same length, and `cp -p` and package stores
+/// preserve the modification time.
+type Inode = (u64, i64, i64);
+
+#[cfg(unix)]
+fn inode(data: &Metadata) -> Inode {
+    use std::os::unix::fs::MetadataExt as _;
+    (data.ino(), data.ctime(), data.ctime_nsec())
+}
+
+#[cfg(not(unix))]
+fn inode(_: &Metadata) -> Inode {
+    (0, 0, 0)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    fn read(paths: &[PathBuf]) -> io::Result<String> {
+        fs::read_to_string(&paths[0])
+    }
+
+    #[test]
+    fn a_replacement_with_the_same_length_and_time_is_noticed() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, new] = ["key", "new"].map(|name| folder.path().join(name));
+        for (path, text) in [(&path, "old"), (&new, "new")] {
+            fs::write(path, text).unwrap();
+            let file = fs::File::options().write(true).open(path).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+        let mut watch = FileWatch::new(vec![path.clone()]);
+        assert!(watch.reload(read).is_none());
+        fs::rename(new, path).unwrap();
+        assert_eq!(watch.reload(read).unwrap().unwrap(), "new");
+    }
+
+    #[test]
+    fn a_failed_reload_is_reported_once_and_retried_without_a_change() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("key");
+        let mut watch = FileWatch::new(vec![path.clone()]);
+        fs::write(&path, "new").unwrap();
+        let fail = |_: &[PathBuf]| Err::<String, _>(io::Error::other("too many open files"));
+        assert!(watch.reload(fail).unwrap().is_err());
+        assert!(watch.reload(fail).is_none() && watch.is_stale());
+        assert_eq!(watch.reload(read).unwrap().unwrap(), "new");
+        assert!(!watch.is_stale());
+        fs::remove_file(path).unwrap();
+        assert!(watch.reload(read).unwrap().is_err() && watch.is_stale());
+    }
+
+    #[test]
+    fn a_device_is_never_read_again() {
+        let mut watch = FileWatch::new(vec!["/dev/null".into()]);
+        assert!(watch.reload(read).is_none() && !watch.is_stale());
+    }
+}
