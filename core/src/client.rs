@@ -298,6 +298,12 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         matches!(self.phase, Phase::Finished(_))
     }
 
+    /// The epoch of its session, if it has one. Its commands can take effect in no other epoch.
+    #[must_use]
+    pub fn session_epoch(&self) -> Option<Epoch> {
+        self.session.map(|session| session.epoch)
+    }
+
     /// The id that this client has drawn.
     #[must_use]
     pub const fn id(&self) -> ClientId {

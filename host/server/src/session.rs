@@ -1,6 +1,7 @@
 //! A blocking client: the client of the core with a socket and a clock.
 
 mod admin;
+mod epochs;
 mod reading;
 mod refusals;
 mod token;
@@ -27,6 +28,7 @@ use crate::sealing::{Addressee, ClientSealing};
 use crate::socket::{Endpoint, allow_fragments};
 
 pub use admin::{MemberList, found_error};
+pub use epochs::InEpoch;
 pub use token::decode as decode_token;
 
 /// A session with a cluster: one operation after the other, each within a bounded time.
@@ -63,6 +65,10 @@ pub struct Session {
     /// The epoch of the last end of an operation, and the one in which the last query was answered.
     heard_in: Epoch,
     world: Option<Epoch>,
+    /// The epoch of the last applied command or answered query.
+    epoch: Option<Epoch>,
+    /// The operation under way is a command that must not be sent in another epoch.
+    bound_to: Option<Epoch>,
 }
 
 /// What seals the datagrams of a session, and the keys that it has them from.
@@ -111,6 +117,8 @@ impl Session {
             inherited: None,
             heard_in: Epoch(0),
             world: None,
+            epoch: None,
+            bound_to: None,
         })
     }
 
@@ -334,6 +342,10 @@ impl Session {
         let ClientCounters { sent, busy, .. } = *self.client.counters();
         loop {
             self.pass_time();
+            if self.is_in_another_epoch() {
+                let why = "the session belongs to another epoch".to_owned();
+                return Err(by_fate(self.client.cancel(), why));
+            }
             match self.client.poll(&mut self.outgoing) {
                 Some(ClientEvent::Send { to, datagram }) => {
                     self.asks = Some(to);
@@ -348,6 +360,9 @@ impl Session {
                 Some(ClientEvent::Finished { from, epoch, outcome }) => {
                     self.answered_by = Some(from);
                     self.heard_in = epoch;
+                    if matches!(outcome, Outcome::Applied { .. } | Outcome::Answered { .. }) {
+                        self.epoch = Some(epoch);
+                    }
                     return take(outcome);
                 }
                 None => {

@@ -78,7 +78,7 @@ impl Session {
                 Answered::SessionGone => continue,
                 Answered::WorldEnded => {
                     // The next one is of the new world, and need not be told.
-                    self.world = Some(self.heard_in);
+                    (self.world, self.epoch) = (Some(self.heard_in), Some(self.heard_in));
                     return Err(anew());
                 }
             };
