@@ -82,6 +82,15 @@ pub trait StateMachine {
         Some(1)
     }
 
+    /// Whether this node proposes a client's command while it leads. A command that it turns away does not enter
+    /// the log, and the client is told that it is not understood.
+    ///
+    /// The state may lack entries that are proposed and not yet applied. What this changes must stay outside of
+    /// the replicated state, as with [`renew`](Self::renew).
+    fn admits(&mut self, _command: &Self::Command<'_>) -> bool {
+        true
+    }
+
     /// The level that the cluster is to reach once this node leads and all members know it, although no client has
     /// asked for such a command; 1 for none. A machine says so if what it must propose needs that level.
     fn wanted_level(&self) -> u8 {

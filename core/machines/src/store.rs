@@ -60,7 +60,10 @@ pub const KEY_OVERHEAD: usize = 4;
 /// How long the pieces of a value are kept after the last of them, in milliseconds.
 pub const UPLOAD_SPAN: u64 = 60_000;
 
-/// A lease: the index of the entry that has begun it.
+/// The prefix of the keys that are places in line for locks.
+pub const LOCK_PREFIX: &[u8] = b"\0lock\0";
+
+/// A lease. In commands and queries it is the index of the entry that has begun it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -111,7 +114,8 @@ pub enum Command<'a> {
         /// The span.
         span: u64,
     },
-    /// Ends a lease and deletes its keys; answered by `Deleted`.
+    /// Ends a lease and deletes its keys; answered by `Deleted`. Leaders do not admit it for the lease of a
+    /// lock, whose holder counts on the lease until it expires.
     Release(LeaseId),
     /// Hands over a piece of a value that is too long for one datagram. [`Value::Pieces`] takes the whole;
     /// before that it has no effect. Answered by `Done`. A minute after its last piece it is forgotten.
@@ -150,6 +154,20 @@ impl Command<'_> {
             }
             Self::End { .. } | Self::Limit(_) => None,
         }
+    }
+
+    /// The leases under which this command creates places in line for locks.
+    pub fn lock_leases(&self) -> impl Iterator<Item = LeaseId> {
+        let operations =
+            if let Self::Change { operations, .. } = self { Some(operations) } else { None };
+        operations.into_iter().flat_map(List::iter).filter_map(|operation| match operation {
+            Operation::Set { key, life: Life::Lease(lease), .. }
+                if key.starts_with(LOCK_PREFIX) =>
+            {
+                Some(lease)
+            }
+            Operation::Set { .. } | Operation::Delete { .. } => None,
+        })
     }
 }
 

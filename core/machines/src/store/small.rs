@@ -261,6 +261,11 @@ where
         command.level().filter(|_| !matches!(command, Command::Piece { .. }))
     }
 
+    fn admits(&mut self, command: &Command<'_>) -> bool {
+        command.lock_leases().for_each(|lease| self.protect(lease));
+        !matches!(command, Command::Release(lease) if self.is_of_a_lock(*lease))
+    }
+
     fn wanted_level(&self) -> u8 {
         if self.capacity == self.wanted() { 1 } else { 2 }
     }

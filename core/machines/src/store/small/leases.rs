@@ -2,10 +2,10 @@
 
 use coracle::Time;
 
-use super::{Obstacle, SmallStore, wide};
+use super::{Obstacle, SmallStore, records::Life, wide};
 use crate::{
     machine::Refusal,
-    store::{LeaseId, List, MAX_LEASES, MIN_LEASE},
+    store::{LOCK_PREFIX, LeaseId, List, MAX_LEASES, MIN_LEASE},
 };
 
 /// A lease.
@@ -13,24 +13,21 @@ pub(super) struct Lease {
     pub(super) id: LeaseId,
     /// In milliseconds.
     pub(super) span: u64,
-    /// When it ends if its client is not heard before. Only leaders count on it.
-    ends: Ends,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Ends {
-    At(Time),
+    /// When it ends if its client is not heard before. Only leaders count on this and the fields below.
+    ends: Time,
     /// Its end is proposed: it is too late to renew it.
-    Now,
+    is_ending: bool,
+    /// A place in line for a lock is proposed under it, and may not be applied yet.
+    is_protected: bool,
 }
 
 impl Lease {
     pub(super) const fn new(id: LeaseId, span: u64, now: Time) -> Self {
-        Self { id, span, ends: Ends::At(now.plus(span)) }
+        Self { id, span, ends: now.plus(span), is_ending: false, is_protected: false }
     }
 
     fn is_silent(&self, now: Time) -> bool {
-        matches!(self.ends, Ends::At(time) if time <= now)
+        !self.is_ending && self.ends <= now
     }
 }
 
@@ -61,10 +58,25 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         self.leases.iter().any(|other| other.id == lease)
     }
 
+    /// Keeps clients from releasing a lease.
+    pub(super) fn protect(&mut self, lease: LeaseId) {
+        if let Some(lease) = self.leases.iter_mut().find(|other| other.id == lease) {
+            lease.is_protected = true;
+        }
+    }
+
+    /// Whether a place in line for a lock exists under this lease, or is proposed.
+    pub(super) fn is_of_a_lock(&self, lease: LeaseId) -> bool {
+        self.leases.iter().any(|other| other.id == lease && other.is_protected)
+            || self.records.iter().any(|(key, record, _)| {
+                record.life == Life::Lease(lease.0) && key.starts_with(LOCK_PREFIX)
+            })
+    }
+
     /// The span of a lease that goes on.
     pub(super) fn span(&self, lease: LeaseId) -> Option<u64> {
         let found = self.leases.iter().find(|other| other.id == lease);
-        found.filter(|lease| lease.ends != Ends::Now).map(|lease| lease.span)
+        found.filter(|lease| !lease.is_ending).map(|lease| lease.span)
     }
 
     /// A client has renewed its lease. False if that comes too late.
@@ -72,26 +84,23 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         let Some(lease) = self.leases.iter_mut().find(|other| other.id == lease) else {
             return true;
         };
-        if lease.ends == Ends::Now {
+        if lease.is_ending {
             return false;
         }
-        lease.ends = Ends::At(now.plus(lease.span));
+        lease.ends = now.plus(lease.span);
         true
     }
 
     /// A leader begins: it cannot know who was silent before.
     pub(super) fn hear_all(&mut self, now: Time) {
         for lease in &mut self.leases {
-            lease.ends = Ends::At(now.plus(lease.span));
+            (lease.ends, lease.is_ending) = (now.plus(lease.span), false);
         }
     }
 
     /// When the first lease, or the first key, ends.
     pub(super) fn first_end(&self) -> Option<Time> {
-        let leases = self.leases.iter().filter_map(|lease| match lease.ends {
-            Ends::At(time) => Some(time),
-            Ends::Now => None,
-        });
+        let leases = self.leases.iter().filter(|lease| !lease.is_ending).map(|lease| lease.ends);
         leases.chain(self.records.first_deadline().map(Time)).min()
     }
 
@@ -99,7 +108,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     pub(super) fn take_silent(&mut self, now: Time) -> Option<List<'_, LeaseId>> {
         let silent = self.leases.iter_mut().filter(|lease| lease.is_silent(now));
         let silent = silent.take(ENDED_AT_ONCE).map(|lease| {
-            lease.ends = Ends::Now;
+            lease.is_ending = true;
             lease.id
         });
         List::write(silent, &mut self.errand)
