@@ -169,8 +169,11 @@ fn tell(arguments: &ClientArguments, outcome: &Outcome, session: &mut Session) -
     let status = if arguments.raw {
         give_bytes(&outcome.bytes())
     } else {
-        let answer =
-            if arguments.json { outcome.json().to_string() } else { outcome.text(session) };
+        let answer = if arguments.json {
+            outcome.json(session.epoch()).to_string()
+        } else {
+            outcome.text(session)
+        };
         if outcome.is_done() { give_done(&answer) } else { give(&answer) }
     };
     let is_for_scripts = arguments.raw || arguments.json;

@@ -74,7 +74,8 @@ impl From<Trouble> for Problem {
 fn status(error: &StoreError) -> StatusCode {
     match error {
         error if error.is_unknown() => StatusCode::GATEWAY_TIMEOUT,
-        StoreError::Unmet { .. } => StatusCode::PRECONDITION_FAILED,
+        StoreError::Unmet { .. } | StoreError::OtherEpoch => StatusCode::PRECONDITION_FAILED,
+        StoreError::LeaseOfLock => StatusCode::CONFLICT,
         StoreError::TooLong { .. }
         | StoreError::TooMany
         | StoreError::Refused(Refusal::KeyTooLong | Refusal::ValueTooLong) => {

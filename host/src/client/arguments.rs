@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_machines::store::{LeaseId, Life};
-use coracle_store::Is;
+use coracle_store::{Is, Version};
 
 use crate::servers::ServersArguments;
 use crate::timing::Span;
@@ -63,9 +63,9 @@ pub struct ChangeArguments {
     /// Only if the key is not set
     #[arg(long, conflicts_with_all = ["if_version", "if_value"])]
     pub if_absent: bool,
-    /// Only if the key was changed last at this version. For del too
+    /// Only if the key was changed last at this version, or tag. For del too
     #[arg(long, value_name = "VERSION", conflicts_with = "if_value")]
-    pub if_version: Option<u64>,
+    pub if_version: Option<Version>,
     /// Only if the key has this value. For del too
     #[arg(long, value_name = "OLD", allow_hyphen_values = true)]
     pub if_value: Option<String>,
@@ -99,13 +99,13 @@ pub struct WatchArguments {
     /// Only the key itself, and not all keys that begin with it
     #[arg(long)]
     pub exact: bool,
-    /// Begin with the changes of this version [default: with those that are yet to come]
+    /// Begin with the changes of this version, or tag [default: with those that are yet to come]
     #[arg(long, value_name = "VERSION")]
-    pub from: Option<u64>,
+    pub from: Option<Version>,
     /// Run this command in a shell for each change, one after the other, and print nothing
     ///
     /// It has the value on standard input, and in its environment CORACLE_WATCH_EVENT (set, deleted or
-    /// expired), CORACLE_WATCH_KEY, CORACLE_WATCH_VERSION and, unless it is long or has a zero byte,
+    /// expired), CORACLE_WATCH_KEY, CORACLE_WATCH_VERSION, CORACLE_WATCH_TAG and, unless it is long or has a zero byte,
     /// CORACLE_WATCH_VALUE.
     #[arg(long, value_name = "COMMAND", conflicts_with = "json", allow_hyphen_values = true)]
     pub exec: Option<String>,
@@ -116,7 +116,7 @@ impl ChangeArguments {
     pub fn condition_of(&self, key: &[u8]) -> Option<(Vec<u8>, Is)> {
         let value = || self.if_value.as_ref().map(|value| Is::Value(value.as_bytes().to_vec()));
         let is_absent = self.if_absent.then_some(Is::Absent);
-        let is = is_absent.or(self.if_version.map(Is::Version)).or_else(value)?;
+        let is = is_absent.or(self.if_version.map(Is::from)).or_else(value)?;
         Some((key.to_vec(), is))
     }
 

@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use coracle::Epoch;
 use coracle_store::{Client, Content, Item, json};
 
 use super::arguments::ListArguments;
@@ -40,7 +41,7 @@ pub fn run(
     };
     bar.finish_and_clear();
     let mut output = io::BufWriter::new(io::stdout().lock());
-    let mut lines = items.iter().map(|item| line(item, *is_brief, is_json));
+    let mut lines = items.iter().map(|item| line(item, *is_brief, is_json, client.epoch()));
     let written = lines.try_for_each(|line| writeln!(output, "{line}"));
     if let Err(why) = delivered(written.and_then(|()| output.flush())) {
         return Ok(failed(why));
@@ -64,9 +65,9 @@ fn with_long_values(items: Vec<Item>, client: &mut Client) -> Result<Vec<Item>, 
     Ok(whole)
 }
 
-fn line(item: &Item, is_brief: bool, is_json: bool) -> String {
+fn line(item: &Item, is_brief: bool, is_json: bool, epoch: Option<Epoch>) -> String {
     if is_json {
-        return json::item(item, !is_brief).to_string();
+        return json::tagged(json::item(item, !is_brief), epoch).to_string();
     }
     let key = printable(&item.key);
     match &item.value {

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use coracle::{EntryId, NodeId};
+use coracle::{EntryId, Epoch, NodeId};
 use coracle_machines::store::{Command, Life, Response};
 use coracle_server::Session;
-use coracle_store::json::{Unmet, applied, found};
+use coracle_store::json::{Unmet, applied, found, tagged};
 use coracle_store::{Client, StoreError};
 use num_bigint::BigInt;
 use serde_json::{Value, json};
@@ -109,20 +109,23 @@ impl Outcome {
 
     /// For programs. Integers are strings, since they may be longer than what JSON's readers take, and a
     /// value that is not UTF-8 is in hexadecimal digits.
-    pub fn json(&self) -> Value {
+    pub fn json(&self, epoch: Option<Epoch>) -> Value {
         match self {
             Self::Integer(value) => json!({ "integer": value.to_string() }),
             Self::Value { key, value, details } => {
-                found(key.as_bytes(), value.as_deref(), *details)
+                tagged(found(key.as_bytes(), value.as_deref(), *details), epoch)
             }
-            Self::Changed { entry, was_set, .. } => applied(*entry, *was_set),
-            Self::Applied { entry, response, .. } => match response {
+            Self::Changed { entry, was_set, .. } => tagged(applied(*entry, *was_set), epoch),
+            Self::Applied { command, entry, response } => match response {
                 Response::Sum(sum) => {
                     let mut applied = applied(*entry, None);
                     applied["sum"] = json!(sum.to_string());
                     applied
                 }
-                Response::Deleted(was_set) => applied(*entry, Some(*was_set)),
+                Response::Deleted(was_set) => tagged(applied(*entry, Some(*was_set)), epoch),
+                _ if matches!(decode(command), Some(Command::Set { .. })) => {
+                    tagged(applied(*entry, None), epoch)
+                }
                 _ => applied(*entry, None),
             },
         }

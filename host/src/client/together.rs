@@ -4,7 +4,7 @@ use std::io::BufRead;
 
 use coracle_machines::store::{LeaseId, Life, MAX_OPERATIONS, MAX_PIECE_BYTES};
 use coracle_store::json::Unmet;
-use coracle_store::{Applied, Change, Client, Do, Is, StoreError};
+use coracle_store::{Applied, Change, Client, Do, Is, StoreError, Version};
 
 use super::arguments::{parse_life, span};
 use super::outcome::Outcome;
@@ -112,8 +112,8 @@ fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Is)>, LineError>
         "if-version" => {
             let form = "if-version KEY VERSION";
             let (key, version) = split_word(rest).map_err(LineError::OpenQuote)?;
-            let version = version.parse().map_err(|_| LineError::Usage(form))?;
-            (checked_key(&key, form)?, Is::Version(version))
+            let version: Version = version.parse().map_err(|_| LineError::Usage(form))?;
+            (checked_key(&key, form)?, version.into())
         }
         "if-value" => {
             let form = "if-value KEY VALUE";

@@ -24,6 +24,8 @@ pub enum Trouble {
         /// Those from this version on are not.
         from: u64,
     },
+    /// A watch cannot deliver a change that was asked for, and says why.
+    Gone(String),
     /// This lease has ended, or cannot be counted on.
     LeaseLost(u64),
     /// The store has refused it for a reason that earlier versions do not know.
@@ -37,8 +39,8 @@ impl Trouble {
     pub fn status(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::Failure(failure) => failure.status(),
-            Self::Unmet(_) => UNMET,
-            Self::Forgotten { .. } => FORGOTTEN,
+            Self::Unmet(_) | Self::Store(StoreError::OtherEpoch) => UNMET,
+            Self::Forgotten { .. } | Self::Gone(_) => FORGOTTEN,
             Self::LeaseLost(_) => NOT_SET,
             Self::Store(_) | Self::Said(_) => 1,
         })
@@ -65,6 +67,7 @@ impl fmt::Display for Trouble {
             }
             Self::Store(error @ StoreError::Refused(_)) => error.fmt(f),
             Self::Store(error) => write!(f, "refused: {error}; nothing happened"),
+            Self::Gone(why) => write!(f, "forgotten: {why}"),
             Self::Said(why) => f.write_str(why),
         }
     }

@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 
-use coracle_machines::store::Cursor;
-use coracle_store::{Client, Content, Event, StoreError, What, json};
+use coracle::Epoch;
+use coracle_store::{Client, Content, Event, StoreError, Version, What, json};
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::ClientArguments;
@@ -25,13 +25,18 @@ pub fn run(
 ) -> Result<ExitCode, Trouble> {
     let ClientArguments { watch, json, .. } = arguments;
     end_with_output()?;
-    let from = watch.from.map(|version| Cursor { version, skip: 0 });
-    let changes = client.watch(key, !watch.exact, from).map_err(|error| match (error, watch.from) {
+    let changes = match watch.from {
+        Some(from) => client.watch_from(key, !watch.exact, from),
+        None => client.watch(key, !watch.exact, None),
+    };
+    let changes = changes.map_err(|error| match (error, watch.from) {
+        (error @ StoreError::OtherEpoch, _) => Trouble::Gone(error.to_string()),
         (StoreError::FormedAnew, Some(from)) => Trouble::Said(format!(
             "error: there is no version {from} yet; without --from changes are watched from now on"
         )),
         (error, _) => error.into(),
     })?;
+    let epoch = changes.epoch();
     let mut is_silent = false;
     for event in changes {
         let event = match event {
@@ -48,10 +53,11 @@ pub fn run(
             complain("the cluster answers again");
         }
         match &watch.exec {
-            Some(command) => execute(command, &event).map_err(|error| {
-                Trouble::Said(format!("error: the command cannot be run: {error}"))
-            })?,
-            None => match print(&line(&event, *json)) {
+            Some(command) => execute(command, &event, value_of(&event.what, event.version)?, epoch)
+                .map_err(|error| {
+                    Trouble::Said(format!("error: the command cannot be run: {error}"))
+                })?,
+            None => match print(&line(&event, *json, epoch)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) => {
@@ -83,10 +89,10 @@ fn end_with_output() -> Result<(), Trouble> {
         .map_err(failed)
 }
 
-fn line(event: &Event, is_json: bool) -> String {
+fn line(event: &Event, is_json: bool, epoch: Epoch) -> String {
     let Event { version, key, what, .. } = event;
     if is_json {
-        return json::event(event).to_string();
+        return json::tagged(json::event(event), Some(epoch)).to_string();
     }
     let key = printable(key);
     match what {
@@ -98,13 +104,28 @@ fn line(event: &Event, is_json: bool) -> String {
     }
 }
 
+/// The value that a command gets for a change, if the change has one.
+///
+/// # Errors
+/// When the value is no longer known. A command could not tell that from an empty one.
+fn value_of(what: &What, version: u64) -> Result<Option<&[u8]>, Trouble> {
+    let What::Set(content) = what else { return Ok(None) };
+    let gone = || {
+        Trouble::Gone(format!(
+            "the value of version {version} was replaced before it could be read; `coracle client list` shows \
+             what there is now"
+        ))
+    };
+    content.whole().map(Some).ok_or_else(gone)
+}
+
 /// Runs the command for a change, and waits for its end. If it fails, the next change still comes.
-fn execute(command: &str, event: &Event) -> io::Result<()> {
+fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> io::Result<()> {
     let Event { version, key, what, .. } = event;
-    let value = if let What::Set(value) = what { value.whole() } else { None };
     let mut shell = Command::new("sh");
     shell.args(["-c", command]).stdin(Stdio::piped());
     shell.env("CORACLE_WATCH_EVENT", what.name()).env("CORACLE_WATCH_VERSION", version.to_string());
+    shell.env("CORACLE_WATCH_TAG", Version { number: *version, epoch: Some(epoch) }.to_string());
     for (name, bytes) in [("CORACLE_WATCH_KEY", Some(&key[..])), ("CORACLE_WATCH_VALUE", value)] {
         // What the environment cannot hold is on standard input alone.
         match bytes.filter(|bytes| bytes.len() <= LONGEST_VARIABLE && !bytes.contains(&0)) {
@@ -126,3 +147,16 @@ fn execute(command: &str, event: &Event) -> io::Result<()> {
 
 /// Linux takes no variable of more than 128 KiB.
 const LONGEST_VARIABLE: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forgotten_value_ends_the_watch_and_an_empty_one_does_not() {
+        let gone = value_of(&What::Set(Content::Long(20_000)), 7).unwrap_err();
+        assert_eq!(gone.status(), ExitCode::from(6), "{gone}");
+        assert_eq!(value_of(&What::Set(Content::Whole(Vec::new())), 7).unwrap(), Some(&[][..]));
+        assert_eq!(value_of(&What::Deleted, 7).unwrap(), None);
+    }
+}

@@ -10,12 +10,13 @@ pub(crate) mod watch;
 
 use std::fmt;
 
-use coracle::EntryId;
+use coracle::{EntryId, Epoch};
 use coracle_machines::Refusal;
 use coracle_machines::store::{Answer, Command, Cursor, List, Query, Response};
-use coracle_server::{Failure, Session};
+use coracle_server::{Failure, InEpoch, Session};
 use serde::Serialize;
 
+use crate::numbers::has_offset;
 use change::{Prepared, Upload};
 
 pub(crate) use change::milliseconds;
@@ -58,10 +59,17 @@ pub use watch::{Event, Watch, What};
 /// of every version and leave the cluster as it is. All else needs versions, which a cluster has from level 2
 /// on: the first such operation brings it there, for good, once all members know that level. Until then it
 /// fails with [`StoreError::OldMember`].
+///
+/// # Epochs
+///
+/// A cluster that forms again without its data reuses its indexes. Lease ids are unique all the same. A version
+/// is taken to be of the epoch in which this client has worked so far: in another one the operation fails with
+/// [`StoreError::FormedAnew`], once, and the program must drop the versions that it has kept. To keep a version
+/// longer, or to pass it to another client, keep its [`epoch`](Client::epoch) too: see [`Version`](crate::Version).
 pub struct Client {
     session: Session,
-    /// Whether the cluster is known to be at level 2.
-    has_versions: bool,
+    /// The epoch that is known to be at level 2.
+    has_versions: Option<Epoch>,
     /// Whether the last command is what was asked for, and no step on the way to it.
     is_asked_for: bool,
     /// Is told how many bytes of a long value have been sent or received, and how many there are.
@@ -92,12 +100,18 @@ impl Client {
     /// A client that asks in this session.
     #[must_use]
     pub fn new(session: Session) -> Self {
-        Self { session, has_versions: false, is_asked_for: false, progress: Box::new(|_, _| {}) }
+        Self { session, has_versions: None, is_asked_for: false, progress: Box::new(|_, _| {}) }
     }
 
     /// The session, for its time limits, for other commands and queries, and to ask which node has answered.
     pub const fn session(&mut self) -> &mut Session {
         &mut self.session
+    }
+
+    /// The epoch of the last result, to which its versions belong. `None` before the first result.
+    #[must_use]
+    pub const fn epoch(&self) -> Option<Epoch> {
+        self.session.epoch()
     }
 
     /// Has this function told how many bytes of a long value have been sent or received, and how many there
@@ -115,10 +129,19 @@ impl Client {
     /// [`StoreError::Unmet`] names the condition that did not hold. Only [`StoreError::is_unknown`] leaves open
     /// whether the change has taken effect: then [`retry`](Self::retry) finds out.
     pub fn change(&mut self, change: &Change) -> Result<Applied, StoreError> {
+        let named = change.epoch()?;
+        let epoch = match named {
+            Some(epoch) => Some(epoch),
+            None if change.leases().any(has_offset) => Some(self.working_epoch()?),
+            None => self.known_epoch().filter(|_| change.has_indexes()),
+        };
         let mut attempts = 1;
         loop {
-            let prepared = change.prepare(random)?;
-            match self.send(&prepared) {
+            let prepared = change.prepare(epoch, random)?;
+            match self.send(&prepared, epoch) {
+                Err(StoreError::FormedAnew) if named.is_some_and(|it| Some(it) != self.epoch()) => {
+                    return Err(StoreError::OtherEpoch);
+                }
                 // Other clients have handed over so many values meanwhile that ours was dropped.
                 Err(StoreError::Refused(Refusal::MissingPieces)) if attempts < MOST_ATTEMPTS => {
                     attempts += 1;
@@ -157,26 +180,47 @@ impl Client {
     /// # Errors
     /// [`StoreError::OldMember`] if not all members know that level.
     pub fn need_versions(&mut self) -> Result<(), StoreError> {
-        if self.has_versions {
+        if self.has_versions.is_some() && self.has_versions == self.epoch() {
             return Ok(());
         }
-        // No node remembers changes from before the first entry, and says from where on it does.
-        let all = Query::Changes { key: &[][..], is_prefix: true, from: Cursor::default() };
-        let is_there = self.ask(&all, |answer| match answer {
-            Answer::Forgotten { from } => Some(from > 0),
-            Answer::Changes { .. } => Some(true),
-            _ => None,
-        })?;
-        if !is_there {
+        if !self.probe()? {
             let nothing = Command::Change { conditions: List::EMPTY, operations: List::EMPTY };
             self.step(&encode(&nothing))?;
         }
-        self.has_versions = true;
+        self.has_versions = self.epoch();
         Ok(())
     }
 
+    /// Asks whether the cluster is at level 2. The answer also reveals its epoch.
+    fn probe(&mut self) -> Result<bool, StoreError> {
+        // No node remembers changes from before the first entry, and says from where on it does.
+        let all = Query::Changes { key: &[][..], is_prefix: true, from: Cursor::default() };
+        self.ask(&all, |answer| match answer {
+            Answer::Forgotten { from } => Some(from > 0),
+            Answer::Changes { .. } => Some(true),
+            _ => None,
+        })
+    }
+
+    /// The epoch that the caller's indexes belong to. It changes only with an error that says so.
+    fn known_epoch(&self) -> Option<Epoch> {
+        self.session.world().or(self.epoch())
+    }
+
+    /// The same, but asks the cluster if it is not known yet.
+    fn working_epoch(&mut self) -> Result<Epoch, StoreError> {
+        if self.known_epoch().is_none() {
+            self.probe()?;
+        }
+        self.known_epoch().ok_or_else(no_epoch)
+    }
+
     /// Hands over the long values of a change, and then has it done.
-    fn send(&mut self, prepared: &Prepared<'_>) -> Result<Applied, StoreError> {
+    fn send(
+        &mut self,
+        prepared: &Prepared<'_>,
+        epoch: Option<Epoch>,
+    ) -> Result<Applied, StoreError> {
         let all = prepared.uploads.iter().map(|upload| upload.value.len()).sum();
         let mut done = 0;
         for upload in &prepared.uploads {
@@ -186,8 +230,7 @@ impl Client {
         if !prepared.is_new {
             return applied(self.session.change(&prepared.command)?);
         }
-        let response = self.session.try_change(&prepared.command)?;
-        applied(response.ok_or(StoreError::OldMember)?)
+        self.command(&prepared.command, epoch)
     }
 
     fn hand_over(
@@ -213,11 +256,21 @@ impl Client {
         applied(response.ok_or(StoreError::OldMember)?).map(drop)
     }
 
-    /// Has a command of level 2 done.
-    fn command(&mut self, command: &Command<'_>) -> Result<Applied, StoreError> {
+    /// Commits a command of level 2, and only in `epoch` if there is one.
+    fn command(&mut self, command: &[u8], epoch: Option<Epoch>) -> Result<Applied, StoreError> {
         self.is_asked_for = true;
-        let response = self.session.try_change(encode(command))?;
-        applied(response.ok_or(StoreError::OldMember)?)
+        let Some(epoch) = epoch else {
+            return applied(self.session.try_change(command)?.ok_or(StoreError::OldMember)?);
+        };
+        match self.session.change_in(epoch, command)? {
+            InEpoch::Applied(entry, response) => applied((entry, response)),
+            InEpoch::NotUnderstood => Err(StoreError::OldMember),
+            InEpoch::OtherEpoch => {
+                // Moves this client to the present epoch, so that the error comes only once.
+                self.probe()?;
+                Err(StoreError::FormedAnew)
+            }
+        }
     }
 
     fn ask<T>(
@@ -225,11 +278,7 @@ impl Client {
         query: &Query<&[u8]>,
         take: impl Fn(Answer<'_>) -> Option<T>,
     ) -> Result<T, StoreError> {
-        let answer = ask(&mut self.session, query, take);
-        if matches!(answer, Err(StoreError::FormedAnew)) {
-            self.has_versions = false;
-        }
-        answer
+        ask(&mut self.session, query, take)
     }
 
     /// Another session with the same servers.
@@ -266,6 +315,10 @@ pub(crate) fn read_bytes<T>(
         Err(_) if session.world() != world => Err(StoreError::FormedAnew),
         Err(failure) => Err(failure.into()),
     }
+}
+
+fn no_epoch() -> StoreError {
+    Failure::Refused("the cluster has not named its epoch".to_owned()).into()
 }
 
 /// Another session, with these servers.

@@ -1,13 +1,13 @@
 //! Keys, changes and outcomes as JSON, in the one form that all programs around a store print. A key or value
 //! that is not UTF-8 is in hexadecimal digits, under its name with `_hex` behind it.
 
-use coracle::EntryId;
+use coracle::{EntryId, Epoch};
 use coracle_machines::store::{Answer, LeaseId, Life, Query};
 use coracle_server::Session;
 use serde_json::{Map, Value, json};
 
 use crate::client::ask;
-use crate::{Event, Item, What};
+use crate::{Content, Event, Item, Version, What};
 
 /// Puts bytes under a name, or under another one in hexadecimal digits if they are not UTF-8.
 pub fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
@@ -19,6 +19,16 @@ pub fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
             object.insert(format!("{name}_hex"), json!(digits))
         }
     };
+}
+
+/// Adds `tag` to an object that has a `version` or an `index`: the same number with its epoch, as a [`Version`].
+#[must_use]
+pub fn tagged(mut object: Value, epoch: Option<Epoch>) -> Value {
+    let number = object.get("version").or(object.get("index")).and_then(Value::as_u64);
+    if let Some(number) = number.filter(|number| *number > 0 && epoch.is_some()) {
+        object["tag"] = json!(Version { number, epoch }.to_string());
+    }
+    object
 }
 
 /// A change that has taken effect.
@@ -56,7 +66,7 @@ pub fn item(item: &Item, with_value: bool) -> Value {
     put(&mut object, "key", Some(key));
     object.insert("version".to_owned(), json!(version));
     if with_value {
-        put(&mut object, "value", value.whole());
+        put_content(&mut object, value);
     }
     Value::Object(object)
 }
@@ -70,9 +80,17 @@ pub fn event(event: &Event) -> Value {
     object.insert("event".to_owned(), json!(what.name()));
     put(&mut object, "key", Some(key));
     if let What::Set(value) = what {
-        put(&mut object, "value", value.whole());
+        put_content(&mut object, value);
     }
     Value::Object(object)
+}
+
+/// A value that is not known is `null`, with its `value_length` beside it.
+fn put_content(object: &mut Map<String, Value>, content: &Content) {
+    put(object, "value", content.whole());
+    if let Content::Long(length) = content {
+        object.insert("value_length".to_owned(), json!(length));
+    }
 }
 
 /// A condition that did not hold.
@@ -87,6 +105,8 @@ pub struct Unmet {
     pub version: u64,
     /// The value at that version, if it is short and not forgotten.
     pub value: Option<Vec<u8>>,
+    /// The epoch of the version.
+    pub epoch: Option<Epoch>,
 }
 
 impl Unmet {
@@ -100,8 +120,11 @@ impl Unmet {
             }
             _ => None,
         };
+        let epoch = session.epoch();
+        // The value is a courtesy: where it cannot be read it is left out, never shown as empty.
         let value = if version == 0 { None } else { ask(session, &query, take).ok().flatten() };
-        Self { line, key: key.to_vec(), version, value }
+        let value = value.filter(|_| epoch.is_none() || session.epoch() == epoch);
+        Self { line, key: key.to_vec(), version, value, epoch }
     }
 
     /// In its form.
@@ -116,6 +139,6 @@ impl Unmet {
         if self.version == 0 || self.value.is_some() {
             put(&mut unmet, "value", self.value.as_deref());
         }
-        json!({ "unmet": unmet })
+        json!({ "unmet": tagged(Value::Object(unmet), self.epoch) })
     }
 }

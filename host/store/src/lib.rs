@@ -8,6 +8,7 @@ pub mod integer;
 pub mod json;
 pub mod lock;
 mod machine;
+mod numbers;
 mod shared;
 mod watches;
 
@@ -18,6 +19,7 @@ pub use client::{
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
 pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store};
+pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 
 /// The same cases in every run, so that a failure is replayed by running the test again.

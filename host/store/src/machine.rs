@@ -16,7 +16,8 @@ use coracle::{BadSnapshot, Era, Full, Moment, Sink, Source, StateMachine, Ticks,
 use coracle_machines::{
     Affine, LIMIT_BYTES, Number, Refusal, TooLarge,
     store::{
-        Answer, Capacity, Command, LeaseId, List, MAX_LEASE_KEYS, MAX_OPERATIONS, Query, Response,
+        Answer, Capacity, Command, LOCK_PREFIX, LeaseId, List, MAX_LEASE_KEYS, MAX_OPERATIONS,
+        Query, Response,
     },
     sum,
 };
@@ -238,6 +239,13 @@ impl StateMachine for Store {
 
     fn level_of(command: &Command<'_>) -> Option<u8> {
         command.level()
+    }
+
+    fn admits(&mut self, command: &Command<'_>) -> bool {
+        command.lock_leases().for_each(|lease| self.renewals.protect(lease));
+        let Command::Release(id) = command else { return true };
+        let mut keys = self.records.leases().get(id).into_iter().flat_map(|lease| &lease.keys);
+        !self.renewals.is_protected(*id) && !keys.any(|key| key.starts_with(LOCK_PREFIX))
     }
 
     fn wanted_level(&self) -> u8 {

@@ -456,3 +456,26 @@ proptest! {
         assert_eq!(snapshot(&store), snapshot(&restored));
     }
 }
+
+#[test]
+fn neither_admits_the_release_of_a_locks_lease() {
+    let mut both = Both::new();
+    (0..3).for_each(|_| both.take(&Step::Lease(5000)));
+    let [proposed, applied, ordinary, _] = both.leases[..] else { panic!("three leases") };
+    let mut spaces = [[0; 64]; 3];
+    let [first, second, third] = spaces.each_mut();
+    let set = |key, lease, space| {
+        let set = Operation::Set { key, value: Value::Whole(b""), life: Life::Lease(lease) };
+        Command::Change { conditions: List::EMPTY, operations: List::write([set], space).unwrap() }
+    };
+    let join = set(b"\0lock\0a\0one", proposed, first);
+    assert!(both.host.admits(&join) && both.small.admits(&join));
+    both.apply(set(b"\0lock\0a\0two", applied, second));
+    let other = set(b"lock", ordinary, third);
+    assert!(both.host.admits(&other) && both.small.admits(&other));
+    both.apply(other);
+    for (lease, is_admitted) in [(proposed, false), (applied, false), (ordinary, true)] {
+        let release = Command::Release(lease);
+        assert_eq!([both.host.admits(&release), both.small.admits(&release)], [is_admitted; 2]);
+    }
+}

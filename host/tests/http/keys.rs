@@ -1,5 +1,6 @@
 //! The store over HTTP.
 
+mod epochs;
 mod faults;
 mod watching;
 
@@ -25,7 +26,8 @@ fn put(nodes: &Nodes, path: &str, value: &[u8]) -> Answer {
 fn version(answer: &Answer) -> u64 {
     assert_eq!(answer.status, 200, "{answer:?}");
     let version = answer.json()["index"].as_u64().unwrap();
-    assert_eq!(answer.header("etag"), Some(format!("\"{version}\"").as_str()));
+    assert!(answer.json()["tag"].as_str().unwrap().starts_with(&format!("{version}@")));
+    assert_eq!(answer.header("etag"), Some(answer.json()["tag"].to_string().as_str()));
     version
 }
 
@@ -42,16 +44,18 @@ fn every_node_says_that_a_key_is_not_set() {
 fn a_key_is_set_read_and_deleted() {
     let nodes = Nodes::start(1, &[]);
     let at = nodes.web[0];
-    let set = version(&put(&nodes, "/v1/kv/a/b?ttl=1h", b"<script>"));
+    let set = put(&nodes, "/v1/kv/a/b?ttl=1h", b"<script>");
+    version(&set);
+    let set = set.header("etag").unwrap();
     let read = get(at, "/v1/kv/a%2fb");
     assert_eq!((read.status, read.text()), (200, "<script>"));
     assert_eq!(read.header("content-type"), Some("application/octet-stream"));
     assert_eq!(read.header("x-content-type-options"), Some("nosniff"));
-    assert_eq!(read.header("etag"), Some(format!("\"{set}\"").as_str()));
+    assert_eq!(read.header("etag"), Some(set));
     let left: u64 = read.header("coracle-ttl-ms").unwrap().parse().unwrap();
     // It lasts for its time at least.
     assert!((3_000_000..3_700_000).contains(&left), "{left}");
-    let known = ask(at, "GET /v1/kv/a/b", &[&format!("if-none-match: \"{set}\"")], b"");
+    let known = ask(at, "GET /v1/kv/a/b", &[&format!("if-none-match: {set}")], b"");
     assert_eq!((known.status, known.body.len()), (304, 0));
     let head = ask(at, "HEAD /v1/kv/a/b", &[], b"");
     assert_eq!((head.status, head.header("content-length"), head.body.len()), (200, Some("8"), 0));
@@ -117,7 +121,8 @@ fn a_change_depends_on_what_is_there() {
     let first = version(&put(&nodes, "/v1/kv/owner?if-absent", b"ann"));
     let refused = put(&nodes, "/v1/kv/owner?if-absent", b"bob");
     assert_eq!(refused.status, 412);
-    let unmet = json!({ "key": "owner", "version": first, "value": "ann" });
+    let tag = &get(at, "/v1/kv/owner?json").json()["tag"];
+    let unmet = json!({ "key": "owner", "version": first, "tag": tag, "value": "ann" });
     assert_eq!(refused.json()["unmet"], unmet);
     assert_eq!(
         client(&nodes, &["--json", "set", "--if-absent", "owner", "bob"]),
@@ -181,7 +186,7 @@ fn several_changes_happen_at_once_or_not_at_all() {
     assert_eq!(refused.status, 412);
     assert_eq!(
         refused.json()["unmet"],
-        json!({ "line": 2, "key": "a", "version": version, "value": "1" })
+        json!({ "line": 2, "key": "a", "version": version, "tag": done.json()["tag"], "value": "1" })
     );
     assert_eq!(get(nodes.web[0], "/v1/kv/long").status, 200);
     let wrong = transact(&nodes, &json!([{ "op": "sett", "key": "a" }]));

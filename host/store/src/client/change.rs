@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coracle::Epoch;
 use coracle_machines::Refusal;
 use coracle_machines::store::{
     Command, Condition, Expected, LeaseId, Life, List, MAX_KEY_BYTES, MAX_OPERATIONS,
@@ -11,6 +12,7 @@ use postcard::experimental::serialized_size;
 use serde::Serialize;
 
 use super::{StoreError, encode};
+use crate::numbers::{Version, lease_index};
 
 /// Operations that are done in order if all conditions hold, or not at all.
 ///
@@ -44,6 +46,14 @@ pub enum Is {
     Version(u64),
     /// It has this value, which must fit a datagram with all else.
     Value(Vec<u8>),
+    /// Like `Version`, but the change fails with [`StoreError::OtherEpoch`] unless the cluster is in this epoch.
+    VersionIn(u64, Epoch),
+}
+
+impl From<Version> for Is {
+    fn from(Version { number, epoch }: Version) -> Self {
+        epoch.map_or(Self::Version(number), |epoch| Self::VersionIn(number, epoch))
+    }
 }
 
 /// An operation.
@@ -89,6 +99,12 @@ impl Change {
     #[must_use]
     pub fn if_version(self, key: impl Into<Vec<u8>>, version: u64) -> Self {
         self.if_is(key, Is::Version(version))
+    }
+
+    /// Only if the key was changed last at this version of this epoch.
+    #[must_use]
+    pub fn if_version_in(self, key: impl Into<Vec<u8>>, version: u64, epoch: Epoch) -> Self {
+        self.if_is(key, Is::VersionIn(version, epoch))
     }
 
     /// Only if the key has this value.
@@ -142,9 +158,37 @@ impl Change {
         self
     }
 
-    /// The command for this, and the values that have to be handed over before.
+    /// The epoch that its conditions name, if they do.
+    pub(super) fn epoch(&self) -> Result<Option<Epoch>, StoreError> {
+        let mut named = self.conditions.iter().filter_map(|(_, is)| match is {
+            Is::VersionIn(_, epoch) => Some(*epoch),
+            Is::Absent | Is::Present | Is::Version(_) | Is::Value(_) => None,
+        });
+        let first = named.next();
+        if named.all(|epoch| Some(epoch) == first) {
+            Ok(first)
+        } else {
+            Err(StoreError::OtherEpoch)
+        }
+    }
+
+    pub(super) fn leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.operations.iter().filter_map(|operation| match operation {
+            Do::Set { life: Life::Lease(lease), .. } => Some(*lease),
+            Do::Set { .. } | Do::Delete { .. } => None,
+        })
+    }
+
+    /// Whether it would mean something else in another epoch.
+    pub(super) fn has_indexes(&self) -> bool {
+        self.leases().next().is_some()
+            || self.conditions.iter().any(|(_, is)| matches!(is, Is::Version(_)))
+    }
+
+    /// The command for this in `epoch`, and the values that have to be handed over before.
     pub(super) fn prepare(
         &self,
+        epoch: Option<Epoch>,
         draw: impl Fn() -> Result<u64, StoreError>,
     ) -> Result<Prepared<'_>, StoreError> {
         self.check()?;
@@ -152,7 +196,8 @@ impl Change {
             return Ok(Prepared { command: encode(&command), uploads: Vec::new(), is_new: false });
         }
         let conditions: Vec<Condition<'_>> = self.conditions.iter().map(condition).collect();
-        let mut operations: Vec<Operation<'_>> = self.operations.iter().map(operation).collect();
+        let mut operations: Vec<Operation<'_>> =
+            self.operations.iter().map(|it| operation(it, epoch)).collect();
         let mut uploads = Vec::new();
         let mut bytes = LISTS_BYTES + total(&conditions) + total(&operations);
         while bytes > COMMAND_BYTES {
@@ -243,16 +288,20 @@ fn condition((key, is): &(Vec<u8>, Is)) -> Condition<'_> {
     let is = match is {
         Is::Absent => Expected::Absent,
         Is::Present => Expected::Present,
-        Is::Version(version) => Expected::Version(*version),
+        Is::Version(version) | Is::VersionIn(version, _) => Expected::Version(*version),
         Is::Value(value) => Expected::Value(value),
     };
     Condition { key, is }
 }
 
-fn operation(operation: &Do) -> Operation<'_> {
+fn operation(operation: &Do, epoch: Option<Epoch>) -> Operation<'_> {
     match operation {
         Do::Set { key, value, life } => {
-            Operation::Set { key, value: Value::Whole(value), life: *life }
+            let life = match (*life, epoch) {
+                (Life::Lease(id), Some(epoch)) => Life::Lease(lease_index(id, epoch)),
+                (life, _) => life,
+            };
+            Operation::Set { key, value: Value::Whole(value), life }
         }
         Do::Delete { key } => Operation::Delete { key },
     }

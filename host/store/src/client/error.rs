@@ -48,6 +48,10 @@ pub enum StoreError {
     FormedAnew,
     /// The keys change faster than they can be read.
     Restless,
+    /// A version names another epoch than the cluster's.
+    OtherEpoch,
+    /// The lease belongs to a lock. It ends when the holder stops renewing it.
+    LeaseOfLock,
 }
 
 impl StoreError {
@@ -91,6 +95,13 @@ impl fmt::Display for StoreError {
             Self::FormedAnew => f.write_str(
                 "the cluster was formed anew and has lost some or all of its data: versions and leases from \
                  before mean nothing to it; read again what you need",
+            ),
+            Self::OtherEpoch => f.write_str(
+                "the version is from another epoch: the cluster has been formed anew or recovered since; read \
+                 the keys again",
+            ),
+            Self::LeaseOfLock => f.write_str(
+                "the lease belongs to a lock and cannot be revoked: stop the lock's holder instead",
             ),
             Self::Restless => {
                 f.write_str("the keys change faster than they can be read: ask for fewer of them")

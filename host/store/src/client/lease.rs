@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle_machines::store::{Answer, Command, LeaseId, Query, Response};
-use coracle_server::{Failure, Session};
+use coracle_machines::store::{Answer, Command, LeaseId, Query};
+use coracle_server::Failure;
 
 use super::change::milliseconds;
-use super::{Client, StoreError, Until, ask, encode};
+use super::{Client, StoreError, Until, encode, no_epoch};
+use crate::numbers::{has_offset, lease_id, lease_index};
 use crate::shared::Shared;
 
 /// A lease that a thread of its own keeps alive, until this is dropped: then the lease is released, and its keys
@@ -56,28 +57,31 @@ impl Client {
     /// # Errors
     /// When no leader answers.
     pub fn keep(&mut self, id: LeaseId) -> Result<Option<Lease>, StoreError> {
-        let mut session = self.another()?;
-        let Some((until, span)) = renew(&mut session, id)? else { return Ok(None) };
+        let mut client = Self::new(self.another()?);
+        let Some((until, span)) = renew(&mut client, id)? else { return Ok(None) };
         let step = span / RENEWALS;
-        session.limit(step.clamp(SHORTEST_LIMIT, LONGEST_LIMIT));
+        client.session.limit(step.clamp(SHORTEST_LIMIT, LONGEST_LIMIT));
         let state = State { until, is_lost: false, is_dropped: false };
         let keeper = Arc::new(Shared::new(state));
         let shared = Arc::clone(&keeper);
         let failure = |error| Failure::Refused(format!("no thread for the lease: {error}"));
         let thread = thread::Builder::new()
             .name(format!("lease {}", id.0))
-            .spawn(move || keep(&shared, &mut session, id, step))
+            .spawn(move || keep(&shared, &mut client, id, step))
             .map_err(failure)?;
         Ok(Some(Lease { id, keeper, thread: Some(thread) }))
     }
 
     /// Begins a lease, which ends when it is not renewed for its span. [`hold`](Self::hold) renews it by itself.
     ///
+    /// Its id is unique across epochs. For a command that bypasses this client, convert it with
+    /// [`lease_index`](crate::lease_index).
+    ///
     /// # Errors
     /// When the cluster does not answer or refuses. A lease that nobody knows of ends soon.
     pub fn lease(&mut self, span: Duration) -> Result<LeaseId, StoreError> {
-        let applied = self.command(&Command::Lease { span: milliseconds(span) })?;
-        Ok(LeaseId(applied.version()))
+        let applied = self.command(&encode(&Command::Lease { span: milliseconds(span) }), None)?;
+        Ok(lease_id(applied.version(), self.epoch().ok_or_else(no_epoch)?))
     }
 
     /// Renews a lease, and says until when it can be counted on; `None` if it has ended.
@@ -85,16 +89,22 @@ impl Client {
     /// # Errors
     /// When no leader answers: ask again.
     pub fn renew(&mut self, lease: LeaseId) -> Result<Option<Until>, StoreError> {
-        Ok(renew(&mut self.session, lease)?.map(|(until, _)| until))
+        Ok(renew(self, lease)?.map(|(until, _)| until))
     }
 
     /// Ends a lease and deletes its keys. Says whether it was still there.
     ///
     /// # Errors
-    /// When the cluster does not answer.
+    /// When the cluster does not answer, and [`StoreError::LeaseOfLock`].
     pub fn release(&mut self, lease: LeaseId) -> Result<bool, StoreError> {
-        let applied = self.command(&Command::Release(lease))?;
-        Ok(applied.was_set == Some(true))
+        let epoch =
+            if has_offset(lease) { Some(self.working_epoch()?) } else { self.known_epoch() };
+        let index = epoch.map_or(lease, |epoch| lease_index(lease, epoch));
+        match self.command(&encode(&Command::Release(index)), epoch) {
+            // At level 2 all members understand the command, so the leader has not admitted it.
+            Err(StoreError::OldMember) if self.probe()? => Err(StoreError::LeaseOfLock),
+            applied => Ok(applied?.was_set == Some(true)),
+        }
     }
 }
 
@@ -155,10 +165,10 @@ impl fmt::Debug for Lease {
 }
 
 /// Renews the lease until it is lost, and releases it when it is dropped.
-fn keep(keeper: &Shared<State>, session: &mut Session, id: LeaseId, step: Duration) {
+fn keep(keeper: &Shared<State>, client: &mut Client, id: LeaseId, step: Duration) {
     let mut pause = step;
     while is_wanted_after(keeper, pause) {
-        match renew(session, id) {
+        match renew(client, id) {
             Ok(Some((until, _))) => {
                 keeper.change(|state| state.until = until);
                 pause = step;
@@ -178,9 +188,9 @@ fn keep(keeper: &Shared<State>, session: &mut Session, id: LeaseId, step: Durati
         state = keeper.wait(state, Duration::MAX);
     }
     drop(state);
-    // In another epoch, what has its number is somebody else's. If nobody answers, the lease ends by itself.
-    if let Ok(Some(_)) = renew(session, id) {
-        let _released = session.try_change::<Response>(encode(&Command::Release(id)));
+    // The client is bound to the lease's epoch. If the release fails, the lease expires.
+    if let Err(error) = client.release(id) {
+        log::debug!("lease {} is left to expire: {error}", id.0);
     }
 }
 
@@ -211,12 +221,16 @@ impl State {
 
 /// Renews a lease, and says until when it can be counted on, and its span. That begins when the question is first
 /// sent.
-fn renew(session: &mut Session, id: LeaseId) -> Result<Option<(Until, Duration)>, StoreError> {
+fn renew(client: &mut Client, id: LeaseId) -> Result<Option<(Until, Duration)>, StoreError> {
+    let epoch = client.working_epoch()?;
     let sent = Until::now();
-    let span = ask(session, &Query::Renew(id), |answer| match answer {
+    let span = client.ask(&Query::Renew(lease_index(id, epoch)), |answer| match answer {
         Answer::Lease(span) => Some(span),
         _ => None,
     })?;
+    if client.epoch() != Some(epoch) {
+        return Err(StoreError::FormedAnew);
+    }
     let until = |span: Duration| (sent.plus(counted_on(span)), span);
     Ok(span.map(Duration::from_millis).map(until))
 }

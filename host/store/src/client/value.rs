@@ -4,6 +4,7 @@ use coracle_machines::store::{Answer, Life, Query};
 use coracle_server::Session;
 
 use super::{Client, StoreError, ask};
+use crate::numbers::lease_id;
 
 /// A key's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +76,9 @@ pub(super) fn read(
             found.value.extend(more.value);
         }
         if found.value.len() == length {
+            if let (Life::Lease(lease), Some(epoch)) = (&mut found.life, session.epoch()) {
+                *lease = lease_id(lease.0, epoch);
+            }
             return Ok(Some(found));
         }
         // It was changed, and the cluster has forgotten what it was.
@@ -100,11 +104,12 @@ fn piece(
 ) -> Result<Option<(Found, usize)>, StoreError> {
     let offset = u32::try_from(offset).unwrap_or(u32::MAX);
     ask(session, &Query::Read { key, offset, version }, |answer| match answer {
-        Answer::Piece(piece) => Some(piece.and_then(|piece| {
+        Answer::Piece(None) => Some(None),
+        Answer::Piece(Some(piece)) => {
             let found =
                 Found { value: piece.bytes.to_vec(), version: piece.version, life: piece.life };
-            Some((found, usize::try_from(piece.length).ok()?))
-        })),
+            Some(Some((found, usize::try_from(piece.length).ok()?)))
+        }
         _ => None,
     })
 }

@@ -4,10 +4,12 @@ use std::collections::VecDeque;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Cursor, Query};
 use coracle_server::{Failure, Session};
 
-use super::{Client, Content, StoreError, another, ask, value};
+use super::{Client, Content, StoreError, another, ask, no_epoch, value};
+use crate::Version;
 
 /// A change of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,7 @@ pub struct Watch {
     session: Session,
     /// Reads values that are too long for an answer.
     reader: Session,
+    epoch: Epoch,
     key: Vec<u8>,
     is_prefix: bool,
     /// Where the changes at hand began, and where those behind them begin.
@@ -86,16 +89,43 @@ impl Client {
         is_prefix: bool,
         from: Option<Cursor>,
     ) -> Result<Watch, StoreError> {
-        let key = key.into();
+        self.begin_watch(key.into(), is_prefix, from, None)
+    }
+
+    /// The same from the first change of a version, which may come from another client or process.
+    ///
+    /// # Errors
+    /// As [`watch`](Self::watch), and [`StoreError::OtherEpoch`].
+    pub fn watch_from(
+        &mut self,
+        key: impl Into<Vec<u8>>,
+        is_prefix: bool,
+        from: Version,
+    ) -> Result<Watch, StoreError> {
+        let cursor = Cursor { version: from.number, skip: 0 };
+        self.begin_watch(key.into(), is_prefix, Some(cursor), from.epoch)
+    }
+
+    fn begin_watch(
+        &mut self,
+        key: Vec<u8>,
+        is_prefix: bool,
+        from: Option<Cursor>,
+        named: Option<Epoch>,
+    ) -> Result<Watch, StoreError> {
         self.need_versions()?;
         let present = Query::List { prefix: key.as_slice(), after: None };
         let at = self.ask(&present, |answer| match answer {
             Answer::Keys { at, .. } => Some(at),
             _ => None,
         })?;
+        let epoch = self.epoch().ok_or_else(no_epoch)?;
+        if named.is_some_and(|named| named != epoch) {
+            return Err(StoreError::OtherEpoch);
+        }
         let now = Cursor { version: at.saturating_add(1), skip: 0 };
         let from = from.unwrap_or(now);
-        if from > now && !self.has_got_to(from) {
+        if from > now && !self.has_got_to(from)? {
             return Err(StoreError::FormedAnew);
         }
         let mut session = self.another()?;
@@ -103,6 +133,7 @@ impl Client {
         Ok(Watch {
             session,
             reader: self.another()?,
+            epoch,
             key,
             is_prefix,
             asked: from,
@@ -115,15 +146,24 @@ impl Client {
 
     /// Whether the node that has answered last has applied everything before this place. Some entries change
     /// nothing, so that a list may be as of an earlier version.
-    fn has_got_to(&mut self, place: Cursor) -> bool {
+    fn has_got_to(&mut self, place: Cursor) -> Result<bool, StoreError> {
         let answered = self.session.answered_by();
         let server = self.session.servers().iter().position(|server| server.id == answered);
-        let status = server.and_then(|server| self.session.status(server).ok());
-        status.is_none_or(|status| status.applied.0.saturating_add(1) >= place.version)
+        let status = match server {
+            Some(server) => self.session.status(server)?,
+            None => self.session.status_of_any()?,
+        };
+        Ok(status.applied.0.saturating_add(1) >= place.version)
     }
 }
 
 impl Watch {
+    /// The epoch of all its changes.
+    #[must_use]
+    pub const fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
     /// The next change, or `None` if there is none for so long.
     ///
     /// # Errors
@@ -131,8 +171,9 @@ impl Watch {
     pub fn next_within(&mut self, longest: Duration) -> Result<Option<Event>, StoreError> {
         let started = Instant::now();
         loop {
+            self.complete_next()?;
             if let Some(event) = self.at_hand.pop_front() {
-                return Ok(Some(self.completed(event)));
+                return Ok(Some(event));
             }
             if let Some(error) = &self.ended {
                 return Err(error.clone());
@@ -237,15 +278,25 @@ impl Watch {
         error
     }
 
-    /// The same change with the whole value, if it is still remembered.
-    fn completed(&mut self, mut event: Event) -> Event {
-        if let What::Set(content @ Content::Long(_)) = &mut event.what
-            && let Ok(Some(found)) =
-                value::read(&mut self.reader, &event.key, event.version, &mut |_, _| {})
-        {
-            *content = Content::Whole(found.value);
+    /// Reads the value of the next change if it is long. If that fails, the change stays the next one.
+    fn complete_next(&mut self) -> Result<(), StoreError> {
+        let Some(Event { version, key, what: What::Set(content @ Content::Long(_)) }) =
+            self.at_hand.front_mut()
+        else {
+            return Ok(());
+        };
+        match value::read(&mut self.reader, key, *version, &mut |_, _| {}) {
+            Ok(Some(found)) => *content = Content::Whole(found.value),
+            // It was replaced and is forgotten: only its length is left.
+            Ok(None) => {}
+            Err(error @ StoreError::Failure(_)) => return Err(error),
+            Err(error) => {
+                self.next = self.next_cursor();
+                self.at_hand.clear();
+                return Err(self.end(error));
+            }
         }
-        event
+        Ok(())
     }
 }
 

@@ -74,6 +74,9 @@ impl Store {
             return Answer::Forgotten { from: remembered };
         }
         let history = &self.history;
+        if let Some(from) = history.after_gap(from.version) {
+            return Answer::Forgotten { from };
+        }
         let begin = history.number_at(from);
         let mut page = Page::default();
         for number in history.matching(key, is_prefix, begin, MAX_ITEMS + 1) {

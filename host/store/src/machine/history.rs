@@ -1,10 +1,12 @@
 //! The last changes that this node has applied.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 
 use coracle_machines::store::{Cursor, is_listed};
 
 use super::{map::Bytes, records::Record, steps::step};
+use crate::numbers::DISTANT;
 
 /// Remembers changes, outside of the replicated state: at most 65,536, and 16 MiB of keys and values.
 ///
@@ -22,6 +24,10 @@ pub(crate) struct History {
     /// From this one on, changes take half of the room.
     recent: u64,
     recent_bytes: usize,
+    /// The last entry that was applied; zero while that is not known.
+    last: u64,
+    /// The versions that recoveries have skipped. A cursor in there has seen changes that are lost.
+    gaps: Vec<Range<u64>>,
 }
 
 /// A change of a key.
@@ -47,10 +53,18 @@ impl History {
     }
 
     /// An entry is applied: if nothing is known yet, what comes is remembered from here on.
-    pub(crate) const fn begin(&mut self, version: u64) {
+    pub(crate) fn begin(&mut self, version: u64) {
         if self.from == 0 {
             self.from = version;
+        } else if version.saturating_sub(self.last) >= DISTANT {
+            self.gaps.push(self.last + 2..version);
         }
+        self.last = version;
+    }
+
+    /// The first version after the recovery that has skipped this one, if one has.
+    pub(crate) fn after_gap(&self, version: u64) -> Option<u64> {
+        self.gaps.iter().find(|gap| gap.contains(&version)).map(|gap| gap.end)
     }
 
     /// Changes happen that are not told here.

@@ -14,6 +14,8 @@ pub(super) struct Renewals {
     by_end: BTreeSet<(u64, LeaseId)>,
     /// Their end is proposed: until that is decided they are not renewed.
     ending: Vec<LeaseId>,
+    /// A place in line for a lock is proposed under them, and may not be applied yet.
+    protected: BTreeSet<LeaseId>,
     /// When this node took office. It does not know what was heard before, so all leases count as heard then.
     office: u64,
 }
@@ -42,6 +44,18 @@ impl Renewals {
             self.by_end.remove(&(end, lease));
         }
         self.ending.retain(|other| *other != lease);
+        self.protected.remove(&lease);
+    }
+
+    /// Keeps clients from releasing a lease, if it exists.
+    pub(super) fn protect(&mut self, lease: LeaseId) {
+        if self.ends.contains_key(&lease) {
+            self.protected.insert(lease);
+        }
+    }
+
+    pub(super) fn is_protected(&self, lease: LeaseId) -> bool {
+        self.protected.contains(&lease)
     }
 
     pub(super) fn is_ending(&self, lease: LeaseId) -> bool {

@@ -9,11 +9,11 @@ mod model;
 use coracle::{Full, Index, Moment, Sink, StateMachine, Time};
 use coracle_machines::{
     Number,
-    store::{Capacity, Response},
+    store::{Answer, Capacity, Command, Cursor, Query, Response},
 };
 use serde::Serialize;
 
-use super::{STANDARD_CAPACITY, Store};
+use super::{Key, STANDARD_CAPACITY, Store};
 
 /// A sink without an end.
 #[derive(Default)]
@@ -57,4 +57,23 @@ fn advance(store: &mut Store, index: u64, time: u64) {
 /// Applies a command as a log has it.
 fn apply(store: &mut Store, command: &model::Command) -> Response {
     store.apply(postcard::from_bytes(&change::encode(command)).unwrap())
+}
+
+/// A survivor without a disk keeps its process, and the changes that it remembers.
+#[test]
+fn a_watch_that_has_seen_lost_changes_does_not_resume_after_a_recovery() {
+    let (mut store, distant) = (roomy(), 1 << 41);
+    for index in [2, distant] {
+        advance(&mut store, index, 0);
+        store.apply(Command::Set { key: b"a", value: b"" });
+    }
+    let since = |version| {
+        let from = Cursor { version, skip: 0 };
+        match store.query(&Query::Changes { key: Key::default(), is_prefix: true, from }) {
+            Answer::Changes { changes, .. } => Ok(changes.len()),
+            Answer::Forgotten { from } => Err(from),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!([2, 3, 4, distant].map(since), [Ok(2), Ok(1), Err(distant), Ok(1)]);
 }

@@ -3,6 +3,7 @@
 #[path = "../../../server/tests/server/built.rs"]
 mod built;
 mod cluster;
+mod epochs;
 mod locks;
 mod old_members;
 
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use cluster::{Cluster, client};
 use coracle_server::Failure;
-use coracle_store::{Change, Content, Cursor, StoreError, Watch, What};
+use coracle_store::{Change, Content, Cursor, StoreError, Watch, What, lease_index};
 
 /// Tells another thread that this one is over, also if it has panicked.
 struct Over<'a>(&'a AtomicBool);
@@ -194,6 +195,21 @@ fn a_watcher_goes_on_from_a_list_or_learns_that_it_cannot() {
 }
 
 #[test]
+fn a_watcher_gets_a_long_value_whose_first_read_has_failed() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client();
+    let mut watch = client.watch("", true, None).unwrap();
+    let long = "x".repeat(20_000);
+    client.change(&Change::new().set("a", "short").set("b", long.clone())).unwrap();
+    assert_eq!(next(&mut watch), ("a".to_owned(), whole("short")));
+    cluster.is_mute.store(true, Ordering::SeqCst);
+    let failed = watch.next();
+    assert!(matches!(failed, Some(Err(StoreError::Failure(_)))), "{failed:?}");
+    cluster.is_mute.store(false, Ordering::SeqCst);
+    assert!(next(&mut watch) == ("b".to_owned(), whole(&long)));
+}
+
+#[test]
 fn what_is_refused_says_why() {
     let cluster = Cluster::start();
     let mut client = cluster.client();
@@ -276,15 +292,14 @@ fn the_keys_of_a_program_that_is_gone_end_after_the_span_of_its_lease() {
 #[test]
 fn a_lease_of_a_cluster_that_is_gone_does_not_release_that_of_somebody_else() {
     let mut cluster = Cluster::start();
+    let mut client = cluster.client();
+    epochs::write_up_to(&mut client, 20);
     // It is not renewed meanwhile.
-    let lease = cluster.client().hold(Duration::from_secs(60)).unwrap();
+    let lease = client.hold(Duration::from_secs(60)).unwrap();
+    let index = lease_index(lease.id(), client.epoch().unwrap());
     cluster.restart();
     let mut client = cluster.client();
-    let mut other = client.lease(Duration::from_secs(60)).unwrap();
-    while other < lease.id() {
-        other = client.lease(Duration::from_secs(60)).unwrap();
-    }
-    assert_eq!(other, lease.id());
+    let other = epochs::lease_at(&mut client, index);
     lease.release();
     assert!(client.renew(other).unwrap().is_some());
 }

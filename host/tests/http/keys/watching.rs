@@ -11,14 +11,14 @@ use crate::process::{PATIENCE, eventually};
 use crate::web::{Nodes, ask, get};
 
 /// A client that is told of changes.
-struct Watcher {
+pub struct Watcher {
     lines: BufReader<TcpStream>,
     /// The id of the last event, as a browser keeps it.
-    last: String,
+    pub last: String,
 }
 
 impl Watcher {
-    fn start(at: SocketAddr, query: &str, last: &str) -> Self {
+    pub fn start(at: SocketAddr, query: &str, last: &str) -> Self {
         let mut stream = TcpStream::connect(at).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         // In this version of HTTP the body is not in pieces.
@@ -39,7 +39,7 @@ impl Watcher {
     }
 
     /// The data of the next event that has some.
-    fn event(&mut self) -> Value {
+    pub fn event(&mut self) -> Value {
         loop {
             let line = self.line();
             if let Some(id) = line.strip_prefix("id: ") {
@@ -62,10 +62,11 @@ fn each_change_is_told_once_whatever_becomes_of_the_connection() {
         { "op": "set", "key": "a/2", "value_hex": "ff" },
     ]);
     let mut watcher = Watcher::start(at, "prefix=a/", "");
-    let version = ask(at, "POST /v1/txn", &[], both.to_string().as_bytes()).json()["index"].clone();
-    let first =
-        json!({ "version": version, "event": "set", "key": "a/1", "value": "x\n\ndata: y" });
-    let second = json!({ "version": version, "event": "set", "key": "a/2", "value_hex": "ff" });
+    let done = ask(at, "POST /v1/txn", &[], both.to_string().as_bytes()).json();
+    let (version, tag) = (&done["index"], &done["tag"]);
+    let first = json!({ "version": version, "tag": tag, "event": "set", "key": "a/1", "value": "x\n\ndata: y" });
+    let second =
+        json!({ "version": version, "tag": tag, "event": "set", "key": "a/2", "value_hex": "ff" });
     assert_eq!(watcher.event(), first);
 
     // Between two changes of one version.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use coracle_store::json::{Unmet, applied};
-use coracle_store::{Applied, Change, Client, StoreError};
+use coracle::Epoch;
+use coracle_store::json::{Unmet, applied, tagged};
+use coracle_store::{Applied, Change, Client, StoreError, Version};
 
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
@@ -13,8 +14,8 @@ use crate::reply::{Problem, object};
 /// A change that has taken effect.
 pub struct Done {
     applied: Applied,
-    /// Whether the cluster has versions, so that this one is that of the keys.
-    has_versions: bool,
+    /// Its epoch, if the cluster has versions, so that its index is the version of the keys.
+    epoch: Option<Epoch>,
 }
 
 /// Has a change done. `lines` are the places of its conditions in what the client has sent.
@@ -34,7 +35,9 @@ pub async fn commit(
                 let line = lines.get(condition).copied();
                 Ok(Err(Unmet::new(line, key, version, client.session())))
             }
-            applied => Ok(Ok(Done { applied: applied?, has_versions })),
+            applied => {
+                Ok(Ok(Done { applied: applied?, epoch: client.epoch().filter(|_| has_versions) }))
+            }
         }
     });
     Ok(done.await??)
@@ -54,15 +57,17 @@ impl Done {
     /// What is answered, with the version as an `ETag` if there is one key that has it now.
     pub fn answer(&self, is_set: bool) -> Response {
         let Applied { entry, was_set, .. } = self.applied;
-        let mut response = object(StatusCode::OK, &applied(entry, was_set));
-        if is_set && self.has_versions {
-            response.headers_mut().extend(tag(self.applied.version()));
+        let mut response = object(StatusCode::OK, &tagged(applied(entry, was_set), self.epoch));
+        if is_set && self.epoch.is_some() {
+            response
+                .headers_mut()
+                .extend(tag(Version { number: self.applied.version(), epoch: self.epoch }));
         }
         response
     }
 }
 
 /// A version as a header.
-pub fn tag(version: u64) -> Option<(header::HeaderName, HeaderValue)> {
+pub fn tag(version: Version) -> Option<(header::HeaderName, HeaderValue)> {
     Some((header::ETAG, HeaderValue::try_from(format!("\"{version}\"")).ok()?))
 }

@@ -9,7 +9,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
-use coracle_store::{Client, Content, Item, StoreError, json};
+use coracle::Epoch;
+use coracle_store::{Client, Content, Item, StoreError, Version, json};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 
@@ -29,6 +30,8 @@ struct Rest {
     is_last: bool,
     is_begun: bool,
     is_ended: bool,
+    /// That of the first keys. Later parts may be read by other clients.
+    epoch: Option<Epoch>,
 }
 
 pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
@@ -52,12 +55,14 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
         is_last: false,
         is_begun: false,
         is_ended: false,
+        epoch: None,
     };
     let first = clients.with(move |client| {
         let next = rest.begin(client, is_whole)?;
         Ok((next, rest.part(client)?, rest))
     });
     let (next, first, rest) = first.await?;
+    let tag = HeaderValue::try_from(Version { number: next, epoch: rest.epoch }.to_string());
     let body = if rest.is_ended {
         Body::from(first)
     } else {
@@ -79,7 +84,9 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
         (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
         (NEXT, next.into()),
     ];
-    Ok((headers, body).into_response())
+    let mut response = (headers, body).into_response();
+    response.headers_mut().extend(tag.map(|tag| (NEXT_TAG, tag)));
+    Ok(response)
 }
 
 impl Rest {
@@ -88,6 +95,7 @@ impl Rest {
     fn begin(&mut self, client: &mut Client, is_whole: bool) -> Result<u64, StoreError> {
         // The shortest list says at which version the cluster is.
         let now = client.outline(UNLIKELY, |_| ())?.next().version;
+        self.epoch = client.epoch();
         self.fetch(client)?;
         if !is_whole || !self.is_last {
             return Ok(now);
@@ -101,11 +109,16 @@ impl Rest {
     fn fetch(&mut self, client: &mut Client) -> Result<(), StoreError> {
         let most = self.most.min(PAGE);
         let page = client.page(&self.prefix, self.after.as_deref(), most)?;
+        self.check_epoch(client)?;
         self.most -= page.items.len();
         self.is_last = page.is_last || self.most == 0;
         self.after = page.items.last().map(|item| item.key.clone()).or(self.after.take());
         self.at_hand = page.items.into();
         Ok(())
+    }
+
+    fn check_epoch(&self, client: &Client) -> Result<(), StoreError> {
+        if client.epoch() == self.epoch { Ok(()) } else { Err(StoreError::FormedAnew) }
     }
 
     /// The next part of the text.
@@ -123,7 +136,11 @@ impl Rest {
             };
             let Some(item) = self.completed(item, client)? else { continue };
             text.extend(if self.is_begun { b",\n" } else { b"[\n" });
-            text.extend(json::item(&item, self.with_values).to_string().into_bytes());
+            text.extend(
+                json::tagged(json::item(&item, self.with_values), self.epoch)
+                    .to_string()
+                    .into_bytes(),
+            );
             self.is_begun = true;
         }
         Ok(text)
@@ -139,6 +156,7 @@ impl Rest {
         if found.is_none() {
             found = client.read_at(&item.key, 0)?;
         }
+        self.check_epoch(client)?;
         let Some(found) = found else { return Ok(None) };
         (item.version, item.value) = (found.version, Content::Whole(found.value));
         Ok(Some(item))
@@ -147,6 +165,8 @@ impl Rest {
 
 /// The version from which on changes are to be watched to miss none.
 const NEXT: HeaderName = HeaderName::from_static("coracle-next");
+/// The same with its epoch.
+const NEXT_TAG: HeaderName = HeaderName::from_static("coracle-next-tag");
 /// How many keys are asked for at a time.
 const PAGE: usize = 1000;
 /// How long a part of the text is, but for a longer value.

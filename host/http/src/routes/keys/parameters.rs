@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, Uri, header};
 use coracle_server::Span;
-use coracle_store::{LeaseId, Life};
+use coracle_store::{LeaseId, Life, Version};
 
 use crate::reply::Problem;
 
@@ -68,6 +68,11 @@ impl Parameters {
         self.take(name).map(|value| number(&value).ok_or_else(wrong)).transpose()
     }
 
+    pub fn version(&mut self, name: &str) -> Result<Option<Version>, Problem> {
+        let wrong = || Problem::bad(format!("the parameter {name} is a number or a tag"));
+        self.take(name).map(|value| version(&value).ok_or_else(wrong)).transpose()
+    }
+
     pub fn span(&mut self, name: &str) -> Result<Option<Duration>, Problem> {
         let value = self.take(name);
         value.map(|value| span(&String::from_utf8_lossy(&value))).transpose()
@@ -111,6 +116,11 @@ pub fn span(text: &str) -> Result<Duration, Problem> {
 pub fn number(text: &[u8]) -> Option<u64> {
     let is_number = text.iter().all(u8::is_ascii_digit);
     str::from_utf8(text).ok().filter(|_| is_number)?.parse().ok()
+}
+
+/// A version: decimal digits, or a tag.
+pub fn version(text: &[u8]) -> Option<Version> {
+    str::from_utf8(text).ok().filter(|text| !text.starts_with('+'))?.parse().ok()
 }
 
 /// The bytes of text in which some are `%` and two hexadecimal digits.

@@ -6,11 +6,11 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use coracle::EntryId;
+use coracle::{EntryId, Epoch};
 use coracle_machines::store::{Command, LeaseId, Response as Outcome};
 use coracle_server::decode_token;
-use coracle_store::StoreError;
-use coracle_store::json::{Unmet, applied};
+use coracle_store::json::{Unmet, applied, tagged};
+use coracle_store::{StoreError, lease_id};
 use serde_json::{Value, json};
 
 use super::parameters::Parameters;
@@ -32,7 +32,7 @@ pub async fn retry(
             let key = command.map_or(&[][..], |command| key_of(&command, usize::from(condition)));
             return Ok(Err(Unmet::new(None, key, version, client.session())));
         }
-        Ok(Ok(answer(command, entry, outcome)))
+        Ok(Ok(answer(command, (entry, client.epoch()), outcome)))
     });
     Ok(object(StatusCode::OK, &outcome.await???))
 }
@@ -40,16 +40,20 @@ pub async fn retry(
 /// What the first request would have been answered.
 fn answer(
     command: Option<Command<'_>>,
-    entry: EntryId,
+    (entry, epoch): (EntryId, Option<Epoch>),
     outcome: Outcome,
 ) -> Result<Value, StoreError> {
+    let id = |index| epoch.map_or(index, |epoch| lease_id(index, epoch).0);
     Ok(match (command, outcome) {
         (_, Outcome::Refused(why)) => return Err(StoreError::Refused(why)),
-        (Some(Command::Lease { .. }), _) => json!({ "lease": entry.index.0 }),
-        (Some(Command::Release(LeaseId(id))), Outcome::Deleted(was_there)) => {
-            json!({ "lease": id, "was_there": was_there })
+        (Some(Command::Lease { .. }), _) => json!({ "lease": id(entry.index.0) }),
+        (Some(Command::Release(LeaseId(index))), Outcome::Deleted(was_there)) => {
+            json!({ "lease": id(index), "was_there": was_there })
         }
-        (_, Outcome::Deleted(was_set)) => applied(entry, Some(was_set)),
+        (_, Outcome::Deleted(was_set)) => tagged(applied(entry, Some(was_set)), epoch),
+        (Some(Command::Set { .. } | Command::Change { .. }), _) => {
+            tagged(applied(entry, None), epoch)
+        }
         (_, Outcome::Sum(sum)) => {
             let mut answer = applied(entry, None);
             answer["sum"] = json!(sum.to_string());
@@ -75,14 +79,18 @@ mod tests {
     #[test]
     fn a_retry_is_answered_as_the_first_request() {
         let entry = EntryId { term: Term(2), index: Index(7) };
-        let answer = |command, outcome| answer(Some(command), entry, outcome);
+        let (epoch, tag) = (Epoch(0xabc), "7@0000000000000abc");
+        let answer = |command, outcome| answer(Some(command), (entry, Some(epoch)), outcome);
         let set = Command::Set { key: b"a", value: b"1" };
-        assert_eq!(answer(set, Outcome::Done), Ok(json!({ "term": 2, "index": 7 })));
+        assert_eq!(answer(set, Outcome::Done), Ok(json!({ "term": 2, "index": 7, "tag": tag })));
         let delete = Command::Delete { key: b"a" };
-        let deleted = json!({ "term": 2, "index": 7, "was_set": false });
+        let deleted = json!({ "term": 2, "index": 7, "tag": tag, "was_set": false });
         assert_eq!(answer(delete, Outcome::Deleted(false)), Ok(deleted));
-        assert_eq!(answer(Command::Lease { span: 3000 }, Outcome::Done), Ok(json!({ "lease": 7 })));
-        let released = json!({ "lease": 3, "was_there": true });
+        assert_eq!(
+            answer(Command::Lease { span: 3000 }, Outcome::Done),
+            Ok(json!({ "lease": lease_id(7, epoch).0 }))
+        );
+        let released = json!({ "lease": lease_id(3, epoch).0, "was_there": true });
         assert_eq!(answer(Command::Release(LeaseId(3)), Outcome::Deleted(true)), Ok(released));
         let refused = Outcome::Refused(Refusal::NoSuchLease);
         assert_eq!(answer(set, refused), Err(StoreError::Refused(Refusal::NoSuchLease)));

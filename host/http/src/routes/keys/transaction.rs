@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
-use coracle_store::{Change, Do, Is};
+use coracle_store::{Change, Do, Is, Version};
 use serde::Deserialize;
 
 use super::change;
@@ -30,7 +30,7 @@ enum Line {
     IfVersion {
         key: Option<String>,
         key_hex: Option<String>,
-        version: u64,
+        version: Stated,
     },
     IfValue {
         key: Option<String>,
@@ -50,6 +50,14 @@ enum Line {
         key: Option<String>,
         key_hex: Option<String>,
     },
+}
+
+/// A version.
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "a version is a number or a tag")]
+enum Stated {
+    Number(u64),
+    Tag(String),
 }
 
 pub async fn commit(
@@ -96,7 +104,13 @@ impl Line {
             Self::IfAbsent { key, key_hex } => Part::Condition(key_of(key, key_hex)?, Is::Absent),
             Self::IfPresent { key, key_hex } => Part::Condition(key_of(key, key_hex)?, Is::Present),
             Self::IfVersion { key, key_hex, version } => {
-                Part::Condition(key_of(key, key_hex)?, Is::Version(version))
+                let is = match version {
+                    Stated::Number(number) => Is::Version(number),
+                    Stated::Tag(tag) => {
+                        tag.parse::<Version>().map_err(|why| Problem::bad(why.to_string()))?.into()
+                    }
+                };
+                Part::Condition(key_of(key, key_hex)?, is)
             }
             Self::IfValue { key, key_hex, value, value_hex } => {
                 let value = bytes("value", value, value_hex)?;

@@ -7,11 +7,11 @@ use axum::extract::State;
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use coracle_store::json::found;
-use coracle_store::{Change, Client, Do, Is, LeaseId, Life, StoreError};
+use coracle_store::json::{found, tagged};
+use coracle_store::{Change, Client, Do, Is, LeaseId, Life, StoreError, Version};
 
 use super::change::{commit, tag};
-use super::parameters::{Parameters, key, number, wants_json};
+use super::parameters::{Parameters, key, version, wants_json};
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
 
@@ -28,17 +28,18 @@ pub async fn get(
     let is_json = parameters.flag("json")? || wants_json(&headers);
     parameters.end()?;
     let asked = key.clone();
-    let value = clients.with(move |client| read(client, &asked)).await?;
+    let (value, epoch) =
+        clients.with(move |client| Ok((read(client, &asked)?, client.epoch()))).await?;
     let none = || Problem::new(StatusCode::NOT_FOUND, "the key is not set");
     let (value, details) = value.ok_or_else(none)?;
-    let tag = details.and_then(|(version, _)| tag(version));
+    let tag = details.and_then(|(number, _)| tag(Version { number, epoch }));
     let is_known = tag.as_ref().is_some_and(|(_, tag)| {
         headers.get_all(header::IF_NONE_MATCH).iter().any(|known| known == tag)
     });
     let mut response = if is_known {
         StatusCode::NOT_MODIFIED.into_response()
     } else if is_json {
-        object(StatusCode::OK, &found(&key, Some(&value), details))
+        object(StatusCode::OK, &tagged(found(&key, Some(&value), details), epoch))
     } else {
         value.into_response()
     };
@@ -110,12 +111,12 @@ fn conditions(
     let mut all = Vec::new();
     all.extend(parameters.flag("if-absent")?.then_some(Is::Absent));
     all.extend(parameters.flag("if-present")?.then_some(Is::Present));
-    all.extend(parameters.number("if-version")?.map(Is::Version));
+    all.extend(parameters.version("if-version")?.map(Is::from));
     all.extend(parameters.take("if-value").map(Is::Value));
     for value in headers.get_all(header::IF_MATCH) {
-        let version = || number(value.as_bytes().strip_prefix(b"\"")?.strip_suffix(b"\"")?);
+        let quoted = || version(value.as_bytes().strip_prefix(b"\"")?.strip_suffix(b"\"")?);
         let wrong = || Problem::bad("If-Match is * or one version in quotes, as ETag has it");
-        let is = if value == "*" { Some(Is::Present) } else { version().map(Is::Version) };
+        let is = if value == "*" { Some(Is::Present) } else { quoted().map(Is::from) };
         all.push(is.ok_or_else(wrong)?);
     }
     for value in headers.get_all(header::IF_NONE_MATCH) {

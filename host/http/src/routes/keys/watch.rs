@@ -10,13 +10,14 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use coracle_store::{Cursor, Event, StoreError, Watch, json};
+use coracle::Epoch;
+use coracle_store::{Event, StoreError, Version, Watch, json};
 use futures_util::stream::unfold;
 use serde_json::json;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::parameters::{Parameters, checked, number};
+use super::parameters::{Parameters, checked, number, version};
 use crate::clients::{Clients, Trouble};
 use crate::reply::Problem;
 
@@ -46,7 +47,9 @@ pub async fn watch(
     let mut parameters = Parameters::of(&uri)?;
     let key = parameters.take("key").map(checked).transpose()?;
     let prefix = parameters.take("prefix").map(checked).transpose()?;
-    let from = parameters.number("from")?.map(|version| Place { version, known: 0 });
+    let from = parameters
+        .version("from")?
+        .map(|from| (Place { version: from.number, known: 0 }, from.epoch));
     parameters.end()?;
     if key.is_some() && prefix.is_some() {
         return Err(Problem::bad("watch a key or a prefix, not both"));
@@ -61,8 +64,13 @@ pub async fn watch(
     })?;
     let begun = clients.with(move |client| {
         let is_prefix = key.is_none();
-        let cursor = from.map(|place| Cursor { version: place.version, skip: 0 });
-        let mut watch = client.watch(key.or(prefix).unwrap_or_default(), is_prefix, cursor)?;
+        let key = key.or(prefix).unwrap_or_default();
+        let mut watch = match from {
+            Some((place, epoch)) => {
+                client.watch_from(key, is_prefix, Version { number: place.version, epoch })?
+            }
+            None => client.watch(key, is_prefix, None)?,
+        };
         // What is forgotten is better said before anything else.
         let first = if from.is_some() { watch.next_within(FIRST_LOOK) } else { Ok(None) };
         match first {
@@ -76,9 +84,13 @@ pub async fn watch(
             StatusCode::GONE,
             "the cluster has not got to that version, or was formed anew: list the keys, and watch from there",
         ),
+        Trouble::Store(error @ StoreError::OtherEpoch, _) => Problem::new(StatusCode::GONE, error.to_string()),
         other => other.into(),
     })?;
-    let place = from.unwrap_or_else(|| Place { version: watch.next_cursor().version, known: 0 });
+    let place = from.map_or_else(
+        || Place { version: watch.next_cursor().version, known: 0 },
+        |(place, _)| place,
+    );
     let (client, told) = channel(1);
     let skipped = place.known;
     let mut teller = Teller { watch, place, skipped, client, _permit: permit };
@@ -104,7 +116,7 @@ pub async fn watch(
 impl Teller {
     /// Tells of all changes, until the client has gone or some are forgotten.
     fn tell(&mut self, first: Option<Event>) {
-        if !self.send(format!("retry: {RETRY}\nid: {}\n\n", self.place.id())) {
+        if !self.send(format!("retry: {RETRY}\nid: {}\n\n", self.id())) {
             return;
         }
         let mut next = Ok(first);
@@ -139,7 +151,8 @@ impl Teller {
             return None;
         }
         self.place.known += 1;
-        Some(format!("id: {}\ndata: {}\n\n", self.place.id(), json::event(event)))
+        let data = json::tagged(json::event(event), Some(self.watch.epoch()));
+        Some(format!("id: {}\ndata: {data}\n\n", self.id()))
     }
 
     /// Shows that the connection is alive, and how far the changes have come that were not for this client: they
@@ -150,7 +163,11 @@ impl Teller {
             return ":\n\n".to_owned();
         }
         (self.place, self.skipped) = (Place { version: next.version, known: 0 }, 0);
-        format!("id: {}\n\n", self.place.id())
+        format!("id: {}\n\n", self.id())
+    }
+
+    fn id(&self) -> String {
+        self.place.id(self.watch.epoch())
     }
 
     /// Waits until there is room for it. False if the client has gone; one that takes nothing is closed.
@@ -160,16 +177,17 @@ impl Teller {
 }
 
 impl Place {
-    fn id(self) -> String {
-        let Self { version, known } = self;
+    fn id(self, epoch: Epoch) -> String {
+        let (version, known) = (Version { number: self.version, epoch: Some(epoch) }, self.known);
         if known == 0 { version.to_string() } else { format!("{version}.{known}") }
     }
 
-    fn read(id: &[u8]) -> Option<Self> {
+    /// The ids of earlier releases have no epoch.
+    fn read(id: &[u8]) -> Option<(Self, Option<Epoch>)> {
         let mut parts = id.splitn(2, |byte| *byte == b'.');
-        let version = number(parts.next()?)?;
+        let Version { number: version, epoch } = version(parts.next()?)?;
         let known = parts.next().map_or(Some(0), |known| u32::try_from(number(known)?).ok())?;
-        Some(Self { version, known })
+        Some((Self { version, known }, epoch))
     }
 }
 
@@ -191,8 +209,9 @@ mod tests {
     #[test]
     fn an_id_is_the_place_behind_its_event() {
         for place in [Place { version: 12, known: 0 }, Place { version: 12, known: 3 }] {
-            assert_eq!(Place::read(place.id().as_bytes()), Some(place));
+            assert_eq!(Place::read(place.id(Epoch(7)).as_bytes()), Some((place, Some(Epoch(7)))));
         }
+        assert_eq!(Place::read(b"12.3"), Some((Place { version: 12, known: 3 }, None)));
         for id in ["", ".", "1.", ".1", "1.2.3", "-1", "1.99999999999"] {
             assert_eq!(Place::read(id.as_bytes()), None, "{id}");
         }

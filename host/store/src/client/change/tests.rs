@@ -9,7 +9,7 @@ fn draw() -> Result<u64, StoreError> {
 }
 
 fn prepared(change: &Change) -> Prepared<'_> {
-    change.prepare(draw).unwrap()
+    change.prepare(None, draw).unwrap()
 }
 
 fn bytes(length: usize) -> Vec<u8> {
@@ -73,7 +73,7 @@ proptest! {
             let value = vec![byte; value];
             change = if is_set { change.set(key, value) } else { change.delete(key) };
         }
-        match change.prepare(draw) {
+        match change.prepare(None, draw) {
             Ok(prepared) => {
                 prop_assert!(prepared.command.len() <= COMMAND_BYTES, "{}", prepared.command.len());
                 prop_assert_eq!(understood(&prepared), (change.conditions, change.operations));
@@ -124,7 +124,7 @@ fn the_pieces_of_a_value_are_the_value() {
 
 #[test]
 fn what_is_too_long_is_named() {
-    let refused = |change: Change| change.prepare(draw).unwrap_err();
+    let refused = |change: Change| change.prepare(None, draw).unwrap_err();
     let long = refused(Change::new().if_present("a").if_value("b", bytes(2000)).set("b", "1"));
     let StoreError::TooLong { part, bytes: all, limit: COMMAND_BYTES } = &long else {
         panic!("{long}")
