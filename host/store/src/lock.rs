@@ -7,6 +7,7 @@
 //! A lock is a line of keys that begin with a zero byte, each with a lease of its own. The first one holds the lock.
 
 mod contender;
+mod date;
 mod driver;
 mod in_line;
 mod keys;
@@ -26,6 +27,7 @@ use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
 pub use contender::{Contender, Held, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, Stand, Why};
+pub use date::agreed_date;
 pub use lines::{Line, Standing};
 pub use question::{Ask, Question, Reply, Trouble};
 

@@ -8,6 +8,7 @@ mod forgotten;
 mod full;
 mod hung;
 mod ledger;
+mod numbers;
 mod recovery;
 mod removed;
 mod sizes;

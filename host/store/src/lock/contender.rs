@@ -4,6 +4,7 @@
 use std::mem;
 use std::time::Duration;
 
+use coracle::Status;
 use coracle_machines::Refusal;
 use coracle_machines::store::{Command, LeaseId, Response};
 
@@ -202,6 +203,12 @@ impl Contender {
             }
             _ => self.on_trouble(step, now),
         }
+    }
+
+    /// Whether this status makes it open the locks of a new epoch, for which it needs the members' clocks.
+    #[must_use]
+    pub fn needs_date(&self, status: &Status) -> bool {
+        matches!(&self.phase, Phase::InLine(place) if place.opens_epoch(status))
     }
 
     /// Gives the place up. Call it when all has ended that the lock protects.

@@ -4,10 +4,11 @@
 use std::mem;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use coracle::Status;
 use coracle_machines::store::{Cursor, Response};
-use coracle_server::Session;
+use coracle_server::{Failure, Session};
 
-use super::{Ask, Contender, Next, Question, Reply, Stand, Trouble, Why};
+use super::{Ask, Contender, Next, Question, Reply, Stand, Trouble, Why, agreed_date};
 use crate::StoreError;
 use crate::client::clock::now;
 use crate::client::read_bytes;
@@ -162,11 +163,32 @@ fn ask(session: &mut Session, contender: &mut Contender, question: Question) {
             contender.take(end, sent, now());
         }
         Ask::Status => {
-            let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            let status = session.status_of_any().map(|status| Reply::Status(status, date));
-            contender.take(status.map_err(|_| Trouble::Unanswered), sent, now());
+            let reply = session.status_of_any().and_then(|status| {
+                let date = if contender.needs_date(&status) {
+                    members_date(session, &status, question.longest / 2)?
+                } else {
+                    Duration::ZERO
+                };
+                Ok(Reply::Status(status, date))
+            });
+            contender.take(reply.map_err(|_| Trouble::Unanswered), sent, now());
         }
     }
+}
+
+/// Reads the clocks of the members that answer within `limit`. One of them has just sent `known`.
+fn members_date(
+    session: &mut Session,
+    known: &Status,
+    limit: Duration,
+) -> Result<Duration, Failure> {
+    let mut all = session.statuses(limit)?;
+    all.retain(|status| status.epoch == known.epoch && status.member.id != known.member.id);
+    let dates = all.iter().chain([known]).filter_map(|status| status.health?.date);
+    let dates: Vec<_> = dates.map(Duration::from_secs).collect();
+    // A clock before 1970 is merely the earliest one.
+    let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Ok(agreed_date(&dates, own))
 }
 
 /// Wakes the other thread when the place before is gone, until the program leaves.

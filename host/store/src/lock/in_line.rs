@@ -14,6 +14,7 @@ use super::keys::{MARKER, Marker};
 use super::question::{Ask, Reply};
 use crate::Key;
 use crate::client::{counted_on, encode};
+use crate::numbers::DISTANT;
 
 /// A place in line, which its lease keeps there.
 ///
@@ -281,6 +282,9 @@ impl InLine {
         let marker = marker.map(|piece| Marker::decode(piece.bytes)).unwrap_or_default();
         if self.epoch != Some(marker.epoch) || !self.is_epoch_old {
             self.goal = Goal::Open(marker, version);
+        } else if self.version > version.saturating_add(STEP / 2) {
+            // The marker's version is the stored bound on tokens: see `first_base`.
+            self.goal = Goal::Mark(marker, version);
         } else if self.renewed.is_some_and(|since| now < since.saturating_add(self.span / 5 * 2)) {
             self.goal = Goal::Hold(marker.base.saturating_add(self.version));
         } else {
@@ -295,27 +299,48 @@ impl InLine {
             self.ask_at = now.saturating_add(AGAIN);
             return;
         };
-        let age = status.upgrade.map_or(0, |upgrade| upgrade.epoch_milliseconds);
-        // A node's clock may be faster by 1 % than that of a holder from before.
-        let closed = self.span.max(MAX_HOLD) / 100 * 102;
-        let left = closed.saturating_sub(Duration::from_millis(age));
+        let left = self.closed_for(status);
         self.is_epoch_old |= left.is_zero();
         if left.is_zero() && old.epoch == epoch {
             self.goal = Goal::Enter;
         } else if left.is_zero() {
-            let base = (date.as_secs() << DATE_BITS).saturating_sub(self.version);
-            // Indexes that a recovery has skipped must not lift tokens above the date: the next
-            // cluster may start from the date alone.
-            let skipped = Some(self.version.saturating_sub(version)).filter(|it| *it >= JUMP);
-            let least = old.base.saturating_add(STEP).saturating_sub(skipped.unwrap_or(0));
-            let least = if version > 0 { least } else { 0 };
-            self.goal = Goal::Mark(Marker { epoch, base: base.max(least) }, version);
+            let base = self.first_base(old, version, date);
+            self.goal = Goal::Mark(Marker { epoch, base }, version);
         } else {
             // Another contender may open it meanwhile.
             self.goal = Goal::Enter;
             self.ask_at = now.saturating_add(left);
             self.closed_until = self.ask_at;
         }
+    }
+
+    pub(super) fn opens_epoch(&self, status: &Status) -> bool {
+        matches!(self.goal, Goal::Open(old, _) if old.epoch != status.epoch)
+            && self.closed_for(status).is_zero()
+    }
+
+    /// For how much longer a holder from an earlier epoch may count on the lock.
+    fn closed_for(&self, status: &Status) -> Duration {
+        let age = status.upgrade.map_or(0, |upgrade| upgrade.epoch_milliseconds);
+        // A node's clock may be faster by 1 % than that of a holder from before.
+        let closed = self.span.max(MAX_HOLD) / 100 * 102;
+        closed.saturating_sub(Duration::from_millis(age))
+    }
+
+    /// The base that puts the tokens of a new epoch above the date, and above all tokens under the `old` marker.
+    /// `version` is that of the marker, or zero if there is none.
+    fn first_base(&self, old: Marker, version: u64, date: Duration) -> u64 {
+        let stored = if version == 0 {
+            0
+        } else if self.version.saturating_sub(version) < DISTANT {
+            old.base.saturating_add(STEP)
+        } else {
+            // A recovery has jumped. Tokens must not follow: they would be years ahead of the clocks, and fall
+            // when the cluster next loses all its data.
+            old.base.saturating_add(version).saturating_add(2 * STEP).saturating_sub(self.version)
+        };
+        let date = date.as_secs().saturating_mul(1 << DATE_BITS);
+        date.saturating_sub(self.version).max(stored)
     }
 }
 
@@ -371,7 +396,6 @@ const REFUSED: Duration = Duration::from_secs(1);
 /// Tokens grow by 2^20 in a second at least, and entries by less.
 const DATE_BITS: u32 = 20;
 /// By how much tokens grow at least when a cluster was formed anew that has kept them. The date grows by more
-/// meanwhile, so that this matters only to clocks that are wrong.
+/// meanwhile, so that this matters only to clocks that are wrong. Holders rewrite the marker after half as many
+/// entries.
 const STEP: u64 = 1 << 23;
-/// A recovery skips at least this many indexes.
-const JUMP: u64 = 1 << 40;

@@ -1,12 +1,13 @@
 //! The keys of a lock: its places in line, and the marker that opens all locks.
 
 use coracle::Epoch;
+use coracle_machines::store::LOCK_PREFIX;
 
 /// The longest name of a lock, and the longest text of a place, in bytes.
 const MAX_BYTES: usize = 128;
 
 /// Of all places of all locks.
-pub(super) const LOCKS: &[u8] = b"\0lock\0";
+pub(super) const LOCKS: &[u8] = LOCK_PREFIX;
 
 /// Its value says in which epoch locks are granted: see [`Marker`].
 pub(super) const MARKER: &[u8] = b"\0lock";

@@ -35,7 +35,8 @@ pub enum Reply<'a> {
     Applied(u64, Response),
     /// A query was answered by a node in this epoch.
     Answered(Epoch, Answer<'a>),
-    /// The status of a node, and the time that has passed since 1970.
+    /// The status of a node, and the time since 1970. Where [`needs_date`](super::Contender::needs_date) says so,
+    /// that must be the [`agreed_date`](super::agreed_date) of the members; otherwise it is ignored.
     Status(Status, Duration),
 }
 

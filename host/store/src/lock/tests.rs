@@ -171,6 +171,46 @@ fn a_cluster_that_was_formed_anew_grants_nothing_while_a_holder_may_count_on_it(
     }
 }
 
+/// Takes a lock and gives it up. Returns the token.
+fn next_token(cluster: &mut Cluster) -> u64 {
+    let mut one = [contender("a lock", 1)];
+    until(cluster, &mut one, holds);
+    let token = token(&one[0], cluster.now);
+    leave(cluster, &mut one[0]);
+    token
+}
+
+const TODAY: Duration = Duration::from_secs(1_800_000_000);
+
+#[test]
+fn tokens_grow_when_a_recovered_cluster_loses_all_its_data() {
+    let mut cluster = Cluster::new(STANDARD_CAPACITY);
+    cluster.date = TODAY;
+    let first = next_token(&mut cluster);
+    cluster.form_anew(true);
+    cluster.skip(1 << 46);
+    let recovered = next_token(&mut cluster);
+    cluster.form_anew(false);
+    let blank = next_token(&mut cluster);
+    assert!(first < recovered && recovered < blank, "{first} {recovered} {blank}");
+}
+
+#[test]
+fn tokens_grow_across_a_recovery_though_all_clocks_were_reset() {
+    for (written, skipped) in [(0, 0), (0, 1 << 46), (1 << 30, 0), (1 << 30, 1 << 46)] {
+        let mut cluster = Cluster::new(STANDARD_CAPACITY);
+        cluster.date = TODAY;
+        let first = next_token(&mut cluster);
+        cluster.date = Duration::ZERO;
+        cluster.skip(written);
+        let last = next_token(&mut cluster);
+        cluster.form_anew(true);
+        cluster.skip(skipped);
+        let recovered = next_token(&mut cluster);
+        assert!(first < last && last < recovered, "{written} {skipped}");
+    }
+}
+
 /// A short lock opens all locks of an epoch, when somebody may still count on a long one from before.
 #[test]
 fn a_long_lock_stays_closed_for_its_span_though_short_ones_are_open() {

@@ -4,7 +4,9 @@ use std::array;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::mpsc::channel;
+use std::thread;
+use std::time::{Duration, SystemTime};
 
 use coracle::Ticks;
 use coracle_machines::Number;
@@ -17,13 +19,19 @@ pub struct Cluster {
     pub addresses: [SocketAddr; 3],
     /// Whether answers to clients are lost.
     pub is_mute: Arc<AtomicBool>,
+    /// The wall clocks of the members.
+    clocks: Option<[fn() -> SystemTime; 3]>,
 }
 
 impl Cluster {
     pub fn start() -> Self {
+        Self::with_clocks(None)
+    }
+
+    pub fn with_clocks(clocks: Option<[fn() -> SystemTime; 3]>) -> Self {
         let sockets: [UdpSocket; 3] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
         let addresses = sockets.map(|socket| socket.local_addr().unwrap());
-        let mut cluster = Self { members: Vec::new(), addresses, is_mute: Arc::default() };
+        let mut cluster = Self { members: Vec::new(), addresses, is_mute: Arc::default(), clocks };
         cluster.members = (0..3).map(|place| cluster.member(place)).collect();
         cluster
     }
@@ -40,7 +48,16 @@ impl Cluster {
             .waiting(Watches::default())
             .filter(Mute { members: self.addresses, is_mute: Arc::clone(&self.is_mute) });
         let others = (0..3).filter(|other| *other != place);
-        others.fold(member, |member, other| member.peer(id(other), address(other))).start().unwrap()
+        let member = others.fold(member, |member, other| member.peer(id(other), address(other)));
+        let Some(clocks) = self.clocks else { return member.start().unwrap() };
+        let (tell, told) = channel();
+        thread::spawn(move || {
+            let mut steps = member.open().unwrap();
+            steps.set_wall_clock(clocks[place]);
+            tell.send(steps.handle()).unwrap();
+            steps.run().unwrap();
+        });
+        told.recv().unwrap()
     }
 
     pub fn client(&self) -> Client {

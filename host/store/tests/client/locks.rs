@@ -2,10 +2,10 @@
 
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_store::lock::{Held, MAX_HOLD, Place, Stand, Why, Wish};
-use coracle_store::{Change, StoreError};
+use coracle_store::{Change, Life, StoreError};
 
 use crate::cluster::Cluster;
 
@@ -122,6 +122,37 @@ fn a_lock_is_lost_when_the_cluster_was_formed_anew() {
     let next = held(&bob);
     assert!(next.since > first.since + MAX_HOLD);
     assert!(next.token > first.token);
+}
+
+#[test]
+fn the_first_token_follows_most_members_clocks_and_not_the_clients() {
+    const DATE: u64 = 4_000_000_000;
+    let right = || UNIX_EPOCH + Duration::from_secs(DATE);
+    let clocks: [fn() -> SystemTime; 3] =
+        [|| UNIX_EPOCH + Duration::from_secs(2 * DATE), right, right];
+    let cluster = Cluster::with_clocks(Some(clocks));
+    // It knows only the member whose clock is wrong.
+    let mut client = crate::cluster::client(&cluster.addresses[..1]);
+    let place = client.stand_in_line("lamp", &Wish::new()).unwrap();
+    assert_eq!(held(&place).token >> 20, DATE);
+    (0..3).for_each(|member| cluster.kill(member));
+    place.abandon();
+}
+
+#[test]
+fn the_lease_of_a_lock_cannot_be_revoked() {
+    let cluster = Cluster::start();
+    let ann = stand(&cluster, "lamp", "ann");
+    assert!(matches!(ann.next(SOON), Some(Stand::Closed { .. } | Stand::Held(_))));
+    let mut client = cluster.client();
+    let key = client.list("\0lock\0", |_| {}).unwrap().items.remove(0).key;
+    let found = client.read(&key).unwrap().unwrap();
+    let Life::Lease(lease) = found.life else { panic!("{found:?}") };
+    assert_eq!(client.release(lease), Err(StoreError::LeaseOfLock));
+    // The next leader has not admitted the place itself.
+    cluster.kill(cluster.leader());
+    assert_eq!(client.release(lease), Err(StoreError::LeaseOfLock));
+    assert_eq!(client.read(&key), Ok(Some(found)));
 }
 
 /// The example `leader`, which ends with this.

@@ -25,6 +25,8 @@ pub struct Cluster {
     pub delay: Duration,
     /// How fast the clocks of its nodes are.
     pub rate: f64,
+    /// What their wall clocks are ahead of `now`.
+    pub date: Duration,
 }
 
 /// What becomes of a question.
@@ -47,6 +49,7 @@ impl Cluster {
             now: Duration::from_secs(1000),
             delay: Duration::from_millis(1),
             rate: 1.0,
+            date: Duration::ZERO,
         };
         cluster.limit(capacity);
         cluster
@@ -73,6 +76,11 @@ impl Cluster {
             self.index = 0;
             self.limit(self.store.capacity());
         }
+    }
+
+    /// Other clients write this many entries, or a recovery skips them.
+    pub const fn skip(&mut self, entries: u64) {
+        self.index += entries;
     }
 
     fn limit(&mut self, capacity: Capacity) {
@@ -119,7 +127,7 @@ impl Cluster {
                 }
                 Told::Answered(self.epoch, encoded(&self.store.query(query)))
             }
-            Ask::Status => Told::Status(self.status(), self.now),
+            Ask::Status => Told::Status(self.status(), self.date + self.now),
         }
     }
 
