@@ -72,9 +72,8 @@ impl Session {
     pub fn report(&mut self) -> Result<Report, Failure> {
         let status = self.status_of_any()?;
         let mut report = Report::new(status, self.peers()?);
-        if status.members > 0
-            && let Ok(list) = self.members()
-        {
+        if status.members > 0 {
+            let list = self.members()?;
             let witnesses = list.members.iter().filter(|member| member.is_witness());
             report.witnesses = witnesses.map(|member| member.member.id).collect();
         }

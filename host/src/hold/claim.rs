@@ -171,7 +171,10 @@ fn read(path: &Path) -> io::Result<String> {
 fn machine() -> io::Result<String> {
     let start = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     // A container may have a clock of its own. Kernels without such a thing have one clock.
-    let clock = fs::read_link("/proc/self/ns/time").unwrap_or_default();
+    let clock = match fs::read_link("/proc/self/ns/time") {
+        Err(error) if error.kind() == ErrorKind::NotFound => PathBuf::new(),
+        clock => clock?,
+    };
     Ok(format!("{} {}", start.trim(), clock.display()))
 }
 
