@@ -141,6 +141,7 @@ words! {
         Self::Install => "a snapshot would be installed that is not wanted",
         Self::MissingEntry => "the log lacks an entry",
         Self::Level => "the log has a command that this program does not know, or has no room for",
+        Self::Configuration => "the voters would change without a joint configuration",
     }
 }
 

@@ -8,6 +8,7 @@
 use heapless::Vec;
 use rand_core::Rng;
 
+use super::invariant::Violation;
 use super::role::Role;
 use super::{NOT_STATED, Raft};
 use crate::admin::{Change, ChangeError};
@@ -17,7 +18,7 @@ use crate::seal::Seal;
 use crate::sizes::MIN_STATED_DATAGRAM;
 use crate::sort::sort;
 use crate::status::count;
-use crate::types::{EntryId, Index, MemberId};
+use crate::types::{EntryId, Index, MemberId, NodeId};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Begins a change of the members, all at once, and returns its first entry, with which
@@ -134,7 +135,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             Change::Remove(id) => {
                 let before = members.len();
-                members.retain(|member| member.member.id != id || member.part == Part::Voter);
+                drop_non_voters(members, id);
                 let mut is_found = members.len() < before;
                 for member in members.iter_mut().filter(|member| member.member.id == id) {
                     member.part = Part::Outgoing;
@@ -161,7 +162,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 }
                 recruit.part = Part::Incoming;
                 for member in members.iter_mut().filter(|m| m.member.id == id) {
-                    if member.part == Part::Voter {
+                    if member.part.is_in_old_half() {
                         member.part = Part::Outgoing;
                     }
                 }
@@ -208,8 +209,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         // A third incarnation of one id: the second, which has no vote yet, is gone.
         let id = member.member.id;
-        members.retain(|named| named.member.id != id || named.part == Part::Voter);
-        if member.part == Part::Learner && members.iter().any(|named| named.member.id == id) {
+        drop_non_voters(members, id);
+        // Only a recruit can take the place of an incarnation that stays, and only of one that votes.
+        let mut others = members.iter().filter(|named| named.member.id == id);
+        if others.any(|named| match named.part {
+            Part::Outgoing => false,
+            Part::Voter => member.part == Part::Learner,
+            Part::Learner | Part::Recruit | Part::Incoming | Part::Demoted => true,
+        }) {
             return Err(ChangeError::AlreadyMember);
         }
         let capacity = u8::try_from(N).unwrap_or(u8::MAX);
@@ -236,6 +243,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Appends a configuration of these members, which counts from now on.
     fn append_configuration(&mut self, members: &[Member]) -> Result<EntryId, ChangeError> {
+        // Quorums of consecutive configurations overlap only if the old half is the present voters.
+        let present = self.configuration.members.iter().filter(|it| it.part.is_in_new_half());
+        let old_half = members.iter().filter(|it| it.part.is_in_old_half());
+        if !present.map(|it| it.member).eq(old_half.map(|it| it.member)) {
+            self.poison(Violation::Configuration);
+            return Err(ChangeError::Failed);
+        }
         let capacity = u8::try_from(N).unwrap_or(u8::MAX);
         let mut space = MembersBuffer::<N>::new();
         let bytes = space.encode(members).unwrap_or_default();
@@ -293,4 +307,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         // Without room for it, it is tried again when there is some.
         let _entry = self.append_configuration(&members);
     }
+}
+
+/// Drops the incarnations of this id that have no vote at present. One that has a vote stays in the old
+/// half, whatever an earlier change of the same call has made of it.
+fn drop_non_voters<const N: usize>(members: &mut Vec<Member, N>, id: NodeId) {
+    members.retain(|named| named.member.id != id || named.part.is_in_old_half());
 }

@@ -30,6 +30,8 @@ pub enum Violation {
     /// The next command is of a level that this program's state machine does not know. Nothing is wrong
     /// with what is stored: a later version of the program can go on from it.
     Level,
+    /// A configuration would be appended whose old half is not the present voters.
+    Configuration,
 }
 
 /// Whether an invariant broke, and whether that has been said.

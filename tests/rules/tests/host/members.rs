@@ -206,3 +206,40 @@ fn a_recruit_that_has_never_answered_gets_no_vote() {
         }
     }
 }
+
+/// Every sequence of up to four changes of two ids, in one call.
+#[test]
+fn the_old_half_is_the_present_voters_whatever_changes_are_combined() {
+    let of_id = |id: NodeId| {
+        let add = |step, is_voter| {
+            let incarnation = Incarnation(member(id).incarnation.0 + step);
+            let (sizes, address) = (sizes(DATAGRAM_BYTES), Address::EMPTY);
+            Change::Add { member: MemberId { id, incarnation }, sizes, address, is_voter }
+        };
+        [
+            Change::Remove(id),
+            Change::Demote(id),
+            Change::Promote(id),
+            add(100, true),
+            add(200, false),
+        ]
+    };
+    let choices = [of_id(ONE), of_id(THREE)].concat();
+    let leader = Bench::leader(&[1]);
+    let mut accepted = 0;
+    for length in 1..=4 {
+        for number in 0..choices.len().pow(length) {
+            let digit = |at| choices[number / choices.len().pow(at) % choices.len()];
+            let changes: Vec<Change> = (0..length).map(digit).collect();
+            let mut raft = leader.raft.clone();
+            accepted += usize::from(raft.change(&changes).is_ok());
+            assert_eq!(raft.violation(), None, "{changes:?}");
+            let old = raft.configuration().members.iter().filter(|it| it.part.is_in_old_half());
+            let old: Vec<MemberId> = old.map(|it| it.member).collect();
+            assert_eq!(old, [ONE, NodeId(2), THREE].map(member), "{changes:?}");
+        }
+    }
+    assert!(accepted > 100, "only {accepted} calls were accepted");
+    let [remove, _, _, add, _] = of_id(ONE);
+    assert!(leader.raft.clone().change(&[remove, add]).is_ok());
+}
