@@ -436,9 +436,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Whether a crash let the hard state of [`form`](Self::form) reach the medium, but not the entry
-    /// that was written with it. No other node votes for itself without a log.
+    /// that was written with it. Only the coordinator votes for itself in term 1. A candidate of a later
+    /// term can lose its first entries in the same way, but must remember its term.
     pub(super) fn was_cut_off_forming(&self) -> bool {
-        self.hard.vote == Some(self.member()) && self.log.last() == EntryId::default()
+        self.hard.term == Term(1)
+            && self.hard.vote == Some(self.member())
+            && self.log.last() == EntryId::default()
     }
 
     /// Says in a new incarnation whether its node stores its state. No other node has heard of it yet.

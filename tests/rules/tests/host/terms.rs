@@ -114,3 +114,14 @@ fn changes_of_the_members_do_not_make_a_node_forget_what_became_of_proposals() {
     bench.compact();
     assert_eq!(bench.raft.fate(at(1, 2)), ProposalFate::Applied);
 }
+
+/// A crash can keep a new member's vote for itself and lose the entries that let it campaign.
+#[test]
+fn only_an_interrupted_coordinator_forgets_its_term() {
+    use coracle_rules::harness::{ELECTION_MAX, TWO};
+    for (stored, kept) in [(1, 0), (2, 2), (7, 7)] {
+        let mut bench = Bench::of(3, stored, Some(TWO), &[]);
+        bench.pass_unseen(ELECTION_MAX.times(2));
+        assert_eq!(bench.raft.term().0, kept, "it had voted for itself in term {stored}");
+    }
+}
