@@ -65,8 +65,8 @@ pub trait StateMachine {
     /// Time and level, which the node keeps here.
     ///
     /// Every command has a level, and a node proposes it only when all members know that level. So
-    /// new commands can be added to a machine whose cluster is upgraded node by node: a node of an earlier
-    /// version would skip them, and its state would differ without a word.
+    /// new commands can be added to a machine whose cluster is upgraded node by node: without levels, a node
+    /// of an earlier version stops at the first of them until it is upgraded.
     fn era(&self) -> Option<&Era> {
         None
     }

@@ -213,6 +213,10 @@ impl<E: core::fmt::Display> core::fmt::Display for NodeError<E> {
             Self::Violation(Violation::Level) => f.write_str(
                 "the log has commands that a later version of this program has brought: start that version",
             ),
+            Self::Violation(Violation::Undecodable) => f.write_str(
+                "the log has a committed command that this program cannot decode: upgrade it to the \
+                 version of the other members, and it continues",
+            ),
             Self::Violation(violation) => write!(f, "an invariant was broken: {violation:?}"),
             Self::Dead => f.write_str("the node had stopped before"),
         }
@@ -368,7 +372,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ) -> Result<EntryId, ProposeError> {
         self.raft.set_room(self.storage.room());
         let Ok(level) = self.admit_level(command) else { return Err(ProposeError::NotReady) };
-        self.propose_content(level, |space| command::write_plain(command, space))
+        // An entry that cannot be decoded would stop every member.
+        let mut is_decodable = true;
+        let proposed = self.propose_content(level, |space| {
+            let length = command::write_plain(command, space)?;
+            is_decodable = command::is_decodable::<P::Machine>(space.get(..length)?);
+            is_decodable.then_some(length)
+        });
+        if is_decodable { proposed } else { Err(ProposeError::Undecodable) }
     }
 
     /// What has become of an entry that [`propose`](Self::propose) has returned: see [`Raft::fate`].

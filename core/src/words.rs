@@ -87,6 +87,7 @@ words! {
         Self::TooLarge { limit } => ("the command has more than {limit} bytes"),
         Self::Failed => "the node has failed",
         Self::TooFewCopies => "too few servers are there to hold the command",
+        Self::Undecodable => "the command cannot be decoded from its own encoding",
     }
     ReadError {
         Self::NoLeader => "no leader is known: try again",
@@ -142,6 +143,7 @@ words! {
         Self::MissingEntry => "the log lacks an entry",
         Self::Level => "the log has a command that this program does not know, or has no room for",
         Self::Configuration => "the voters would change without a joint configuration",
+        Self::Undecodable => "the next committed command cannot be decoded",
     }
 }
 

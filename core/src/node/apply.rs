@@ -34,7 +34,7 @@ pub(super) enum Effect<R> {
     Expired,
     /// A later command of the session has taken effect, so that nobody waits for this one.
     Superseded,
-    /// Not a command of this state machine.
+    /// The entry holds no command for any version: it only lets time pass, or no node wrote it.
     None,
 }
 
@@ -44,6 +44,8 @@ pub(super) enum CannotApply {
     Sessions(TooFewSessions),
     /// The command is of a level that this program does not know.
     Level,
+    /// The command cannot be decoded. Leaders propose only what they can decode, so other members apply it.
+    Undecodable,
 }
 
 /// The table of sessions has not the room that the log says it has.
@@ -62,6 +64,7 @@ impl<E> From<CannotApply> for NodeError<E> {
         match why {
             CannotApply::Sessions(TooFewSessions { needed }) => Self::Sessions { needed },
             CannotApply::Level => Self::Violation(Violation::Level),
+            CannotApply::Undecodable => Self::Violation(Violation::Undecodable),
         }
     }
 }
@@ -87,10 +90,9 @@ where
     let data = advance(machine, &entry, apply.clock()).ok_or(CannotApply::Level)?;
     let mut asked_by = None;
     let effect = match Content::read(data) {
-        Some(Content::Plain(command)) => match read_whole(command) {
-            Some(command) => Effect::Done(machine.apply(command)),
-            None => Effect::None,
-        },
+        Some(Content::Plain(command)) => {
+            Effect::Done(machine.apply(read_whole(command).ok_or(CannotApply::Undecodable)?))
+        }
         Some(Content::Open(client, most)) => {
             let (session, evicted) = sessions.open(id.index, client, most)?;
             asked_by = Some(session);
@@ -99,14 +101,12 @@ where
         Some(Content::Session { session, sequence, command }) => {
             asked_by = Some(session);
             match sessions.begin(session, sequence, id.index) {
-                Fate::New(session) => match read_whole(command) {
-                    Some(command) => {
-                        let response = machine.apply(command);
-                        session.finish(sequence, id, response.clone());
-                        Effect::Done(response)
-                    }
-                    None => Effect::None,
-                },
+                Fate::New(session) => {
+                    let command = read_whole(command).ok_or(CannotApply::Undecodable)?;
+                    let response = machine.apply(command);
+                    session.finish(sequence, id, response.clone());
+                    Effect::Done(response)
+                }
                 Fate::Before(entry, response) => Effect::Before(entry, response),
                 Fate::Superseded => Effect::Superseded,
                 Fate::Unknown => Effect::Expired,

@@ -3,7 +3,8 @@
 
 use serde::Serialize;
 
-use crate::encode::encode_fast;
+use crate::encode::{encode_fast, read_whole};
+use crate::machine::StateMachine;
 use crate::types::{ClientId, SessionId};
 use crate::varint;
 use crate::wire::writer::Writer;
@@ -79,4 +80,10 @@ pub(super) fn write_plain<T: Serialize>(command: &T, space: &mut [u8]) -> Option
     writer.byte(PLAIN)?;
     writer.with(|rest| encode_fast(command, rest))?;
     Some(writer.written())
+}
+
+/// Whether the state machine can decode what [`write_plain`] has written.
+#[cfg_attr(target_pointer_width = "64", inline)]
+pub(super) fn is_decodable<F: StateMachine>(data: &[u8]) -> bool {
+    data.get(1..).and_then(read_whole::<F::Command<'_>>).is_some()
 }

@@ -156,6 +156,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 Work::Refused(Refusal::TooLarge(u32::try_from(limit).unwrap_or(u32::MAX)))
             }
             Err(ProposeError::Failed) => Work::NotLeader(None),
+            Err(ProposeError::Undecodable) => Work::Refused(Refusal::Malformed),
         }
     }
 }

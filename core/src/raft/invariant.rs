@@ -32,6 +32,9 @@ pub enum Violation {
     Level,
     /// A configuration would be appended whose old half is not the present voters.
     Configuration,
+    /// The state machine cannot decode the next committed command, which its leader could. Nothing is
+    /// wrong with what is stored: a program that knows the command can go on from it.
+    Undecodable,
 }
 
 /// Whether an invariant broke, and whether that has been said.

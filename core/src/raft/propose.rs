@@ -30,6 +30,8 @@ pub enum ProposeError {
     Failed,
     /// Fewer servers are there than [`Raft::need_copies`] wants.
     TooFewCopies,
+    /// The state machine cannot decode the command from its own encoding, so no member could apply it.
+    Undecodable,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {

@@ -24,5 +24,6 @@ mod starts;
 mod support;
 mod time;
 mod trio;
+mod undecodable;
 mod wire_md;
 mod words;
