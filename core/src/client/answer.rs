@@ -8,7 +8,7 @@ use crate::configuration::Members;
 use crate::message::{AdminAnswer, Answer, Message, Refusal, Reply};
 use crate::seal::Seal;
 use crate::status::{PeerPage, Status, count};
-use crate::types::{Epoch, NodeId, SessionId};
+use crate::types::{ClientId, Epoch, NodeId, SessionId};
 use crate::wire::{self, Route};
 
 /// What an answer means for the operation.
@@ -242,12 +242,19 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     /// A command that has ended has spent its sequence number, even if it was refused: a late copy
     /// of it must not be taken for another one.
-    const fn end(&mut self, kind: Kind, ending: Ending) {
+    fn end(&mut self, kind: Kind, ending: Ending) {
         match (kind, ending) {
-            (_, Ending::SessionExpired | Ending::EpochEnded) => self.session = None,
+            (_, Ending::SessionExpired | Ending::EpochEnded) => self.drop_session(),
             (Kind::Command, _) => self.spend_sequence(),
             (Kind::Query | Kind::Status(_) | Kind::Peers(..) | Kind::Admin(..), _) => {}
         }
+    }
+
+    /// Under the same id the cluster could reopen the session, and answer a new command with the response
+    /// to a delayed copy of the old one.
+    fn drop_session(&mut self) {
+        self.session = None;
+        self.id = ClientId(self.random.next_u64().max(1));
     }
 
     /// Asks the leader that was named, or the next server of the tour, at once; but when servers

@@ -69,6 +69,8 @@ pub(super) enum Work<P: Platform> {
     Entry(EntryId, Option<(SessionId, u64)>),
     /// This read must be ready.
     Query(ReadId, QueryOf<P>),
+    /// The client's session belongs to another epoch. It is over if this read succeeds.
+    OtherEpoch(ReadId),
     /// The query can be answered from the state as it is.
     Ready(QueryOf<P>),
     Applied(EntryId, ResponseOf<P>),
@@ -92,7 +94,7 @@ pub(super) enum Work<P: Platform> {
 
 impl<P: Platform> Work<P> {
     const fn is_waiting(&self) -> bool {
-        matches!(self, Self::Entry(..) | Self::Query(..) | Self::Change(..))
+        matches!(self, Self::Entry(..) | Self::Query(..) | Self::OtherEpoch(_) | Self::Change(..))
     }
 }
 
@@ -101,7 +103,7 @@ impl Tally {
     fn of<P: Platform>(&mut self, work: &Work<P>) -> Option<&mut usize> {
         match work {
             Work::Entry(..) => Some(&mut self.entries),
-            Work::Query(..) => Some(&mut self.reads),
+            Work::Query(..) | Work::OtherEpoch(_) => Some(&mut self.reads),
             Work::Change(..) => Some(&mut self.changes),
             _ => None,
         }
@@ -278,12 +280,20 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
     /// whose read is too old for the new one. So the answer keeps the number under which it was
     /// asked, and a client that asks something else by now takes no notice of it.
     pub(super) fn is_reading(&mut self, asker: &Asker<P::Address>) -> bool {
-        let Some(pending) = self.of(asker.client) else { return false };
-        let is_reading = matches!(pending.work, Work::Query(..));
-        if is_reading {
-            pending.asker = Asker { number: pending.asker.number, ..*asker };
-        }
-        is_reading
+        self.keeps_number(asker, |work| matches!(work, Work::Query(..) | Work::OtherEpoch(_)))
+    }
+
+    /// As [`is_reading`](Self::is_reading), for a command whose epoch is being checked.
+    pub(super) fn is_checking_epoch(&mut self, asker: &Asker<P::Address>) -> bool {
+        self.keeps_number(asker, |work| matches!(work, Work::OtherEpoch(_)))
+    }
+
+    fn keeps_number(&mut self, asker: &Asker<P::Address>, is_it: fn(&Work<P>) -> bool) -> bool {
+        let Some(pending) = self.of(asker.client).filter(|it| is_it(&it.work)) else {
+            return false;
+        };
+        pending.asker = Asker { number: pending.asker.number, ..*asker };
+        true
     }
 
     fn of(&mut self, client: ClientId) -> Option<&mut Pending<P>> {
@@ -376,6 +386,9 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
             } else {
                 Work::NotLeader(None)
             }),
+            Work::OtherEpoch(read) if *read <= reads.upto => {
+                Some(if reads.is_ready { Work::Expired } else { Work::NotLeader(None) })
+            }
             _ => None,
         });
     }

@@ -89,7 +89,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             Work::Opened(session) => Answer::Opened(*session),
             Work::NotLeader(leader) => Answer::NotLeader(*leader),
             Work::Busy => Answer::Busy,
-            Work::Unknown | Work::Entry(..) | Work::Query(..) | Work::Change(..) => Answer::Unknown,
+            Work::Unknown
+            | Work::Entry(..)
+            | Work::Query(..)
+            | Work::OtherEpoch(_)
+            | Work::Change(..) => Answer::Unknown,
             Work::Expired => Answer::SessionExpired,
             Work::Refused(refusal) => Answer::Refused(*refusal),
         };

@@ -8,7 +8,7 @@ use crate::machine::StateMachine;
 use crate::message::{Admin, Refusal, Want};
 use crate::raft::{ClientRequest, ProposeError, ReadError};
 use crate::status::{RoleName, count};
-use crate::types::{EntryId, Epoch, Index, SessionId};
+use crate::types::{EntryId, Epoch, SessionId};
 use crate::wire::PaddingHint;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
@@ -25,6 +25,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let is_alive = |entry: EntryId| raft.term_at(entry.index) == Some(entry.term);
         let is_repeated = match request.request.want {
             Want::Open => self.pending.is_proposed(&asker, None, is_alive),
+            Want::Command { .. } if request.route.epoch != raft.hard_state().epoch => {
+                self.pending.is_checking_epoch(&asker)
+            }
             Want::Command { session, sequence, .. } => {
                 self.pending.is_proposed(&asker, Some((session, sequence)), is_alive)
             }
@@ -88,21 +91,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         sequence: u64,
         command: &[u8],
     ) -> Work<P> {
-        let is_other_world = epoch != self.raft.hard_state().epoch;
-        match self.sessions.peek(session, sequence) {
-            // Of two epochs only one commits anything: the client's is over.
-            _ if is_other_world && self.raft.commit() > Index::ZERO => {
-                count(&mut self.raft.counters_mut().sessions_expired);
-                return Work::Expired;
-            }
-            // Ours may be the one that never was.
-            _ if is_other_world => return Work::NotLeader(None),
-            Some(Some((entry, response))) => {
-                count(&mut self.raft.counters_mut().duplicates);
-                return Work::Applied(entry, response);
-            }
-            // Whether the session is open is decided where the command stands in the log.
-            Some(None) | None => {}
+        if epoch != self.raft.hard_state().epoch {
+            return self.on_other_epoch();
+        }
+        // Whether the session is open is decided where the command stands in the log.
+        if let Some(Some((entry, response))) = self.sessions.peek(session, sequence) {
+            count(&mut self.raft.counters_mut().duplicates);
+            return Work::Applied(entry, response);
         }
         let known = read_whole::<<P::Machine as StateMachine>::Command<'_>>(command);
         let Some(known) = known else { return Work::Refused(Refusal::Malformed) };
@@ -126,18 +121,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         };
         if P::Machine::is_renewal(&query) {
             // What was begun in another epoch may have the number of something else here.
-            let is_other_world = epoch != Epoch(0) && epoch != self.raft.hard_state().epoch;
-            // Ours may be the one that never was, as for commands.
-            return match is_other_world {
-                true if self.raft.commit() > Index::ZERO => Work::Expired,
-                true => Work::NotLeader(None),
-                false => self.on_renewal(query),
-            };
+            let is_other = epoch != Epoch(0) && epoch != self.raft.hard_state().epoch;
+            return if is_other { self.on_other_epoch() } else { self.on_renewal(query) };
         }
         match self.raft.read() {
             Ok(read) => Work::Query(read, query),
             Err(ReadError::NoLeader | ReadError::Failed) => Work::NotLeader(self.raft.leader()),
         }
+    }
+
+    /// A session of another epoch is over only if ours is the living one. This node may have been left
+    /// behind, even while it still believes in its leader, so a read must prove that first.
+    #[cold]
+    fn on_other_epoch(&mut self) -> Work<P> {
+        let Ok(read) = self.raft.read() else { return Work::NotLeader(None) };
+        count(&mut self.raft.counters_mut().sessions_expired);
+        Work::OtherEpoch(read)
     }
 
     fn proposed(

@@ -97,6 +97,7 @@ fn an_expired_session_is_reported_and_the_next_command_opens_another() {
     client.command(b"two").unwrap();
     let open = asked(&mut client);
     assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wish::Open));
+    assert_ne!(open.route.client, sent.route.client, "the same id could get the same session");
     assert_eq!(drops(&mut client, &open, Answer::SessionExpired), ClientDropped::Unexpected);
     client.receive(1, &reply_in(Epoch(2), &open, Answer::Opened(SessionId(3)))).unwrap();
     let sent = asked(&mut client);
@@ -114,6 +115,7 @@ fn a_session_whose_epoch_is_over_is_told_so_and_the_next_command_opens_another()
     client.command(b"two").unwrap();
     let open = asked(&mut client);
     assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wish::Open));
+    assert_ne!(open.route.client, sent.route.client);
 }
 
 #[test]
