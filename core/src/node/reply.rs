@@ -64,6 +64,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         buffer: &mut [u8],
     ) -> Option<usize> {
         let answer = match work {
+            // The client asks again, and is answered from its session once the copies exist.
+            Work::Applied(entry, _) if !self.raft.has_copies(entry.index) => Answer::Unknown,
             Work::Applied(entry, response) => {
                 let place = [entry.term.0, entry.index.0];
                 return self.write_payload(asker, APPLIED, &place, response, buffer);

@@ -8,7 +8,7 @@ use crate::machine::StateMachine;
 use crate::message::{Admin, Refusal, Want};
 use crate::raft::{ClientRequest, ProposeError, ReadError};
 use crate::status::{RoleName, count};
-use crate::types::{EntryId, Epoch, SessionId};
+use crate::types::{EntryId, Epoch, Index, SessionId};
 use crate::wire::PaddingHint;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
@@ -97,7 +97,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         // Whether the session is open is decided where the command stands in the log.
         if let Some(Some((entry, response))) = self.sessions.peek(session, sequence) {
             count(&mut self.raft.counters_mut().duplicates);
-            return Work::Applied(entry, response);
+            let may_answer =
+                self.raft.role() == RoleName::Leader || self.raft.has_copies(entry.index);
+            return match may_answer {
+                true => Work::Applied(entry, response),
+                false => Work::NotLeader(self.raft.leader()),
+            };
         }
         let known = read_whole::<<P::Machine as StateMachine>::Command<'_>>(command);
         let Some(known) = known else { return Work::Refused(Refusal::Malformed) };
@@ -134,6 +139,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// behind, even while it still believes in its leader, so a read must prove that first.
     #[cold]
     fn on_other_epoch(&mut self) -> Work<P> {
+        // Ours may be the one of two first starts that never commits anything.
+        if self.raft.commit() == Index::ZERO {
+            return Work::NotLeader(None);
+        }
         let Ok(read) = self.raft.read() else { return Work::NotLeader(None) };
         count(&mut self.raft.counters_mut().sessions_expired);
         Work::OtherEpoch(read)

@@ -174,8 +174,30 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// From now on a leader takes no commands while fewer servers than these would hold them. It makes a
     /// difference only in a cluster with witnesses.
+    ///
+    /// A command that is under way when a server fails still commits with fewer copies. A [`Node`](crate::Node)
+    /// tells its client only once they exist; for your own proposals, ask [`has_copies`](Self::has_copies).
     pub const fn need_copies(&mut self, copies: u8) {
         self.least_copies = copies;
+    }
+
+    /// Whether as many servers as [`need_copies`](Self::need_copies) wants are known to store this committed
+    /// entry. Where copies are counted at all, only the leader knows.
+    #[inline]
+    #[must_use]
+    pub fn has_copies(&self, index: Index) -> bool {
+        self.least_copies <= 1
+            || self.witnesses == PeerSet::EMPTY
+            || self.copies_of(index) >= usize::from(self.least_copies)
+    }
+
+    #[cold]
+    fn copies_of(&self, index: Index) -> usize {
+        let Role::Leader(leader) = &self.role else { return 0 };
+        let servers = self.quorums.peers().without(self.witnesses);
+        let peers = leader.progress.iter().enumerate();
+        let holders = peers.filter(|(peer, it)| servers.contains(*peer) && it.matched >= index);
+        holders.count() + usize::from(self.durability.durable_last() >= index)
     }
 
     pub(super) fn has_enough_copies(&self) -> bool {

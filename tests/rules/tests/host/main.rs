@@ -1,5 +1,6 @@
 //! The rules, on the host: the portable ones that microcontrollers also run, and those that need `std`.
 
+mod acknowledgements;
 mod epochs;
 mod failed;
 mod fingerprint;
