@@ -277,6 +277,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.never_lead();
     }
 
+    /// See [`Raft::set_millisecond`].
+    pub fn set_millisecond(&mut self, millisecond: Ticks) {
+        self.raft.set_millisecond(millisecond);
+    }
+
+    /// See [`Raft::was_down_for`].
+    pub const fn was_down_for(&mut self, downtime: Ticks) {
+        self.raft.was_down_for(downtime);
+    }
+
     /// See [`Raft::need_copies`].
     pub const fn need_copies(&mut self, copies: u8) {
         self.raft.need_copies(copies);

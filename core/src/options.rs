@@ -61,8 +61,7 @@ impl Timing {
         }
     }
 
-    /// How long a member with leases is loyal at least to a leader that it has heard: what a lease is
-    /// made of.
+    /// How long a voter's promise for a lease lasts.
     #[inline]
     pub(crate) const fn loyalty(&self) -> Ticks {
         self.heartbeat.times(3)
@@ -82,13 +81,16 @@ const fn millisecond(second: Ticks) -> Ticks {
 }
 
 /// Lets a leader answer reads without asking the others, for as long as no other node can have been
-/// elected (thesis 6.4.1). This depends on clocks, so it is an option, and **every** member must
-/// have the same.
+/// elected (thesis 6.4.1). This depends on clocks, so it is an option. It matters on the members that
+/// may lead.
 ///
-/// A lease lasts three heartbeats, less the drift of the clocks. A member with leases grants no
-/// vote for at least as long after it has heard a leader, whatever its election timeouts are. So
-/// election timeouts may differ, and may be changed on one member after the other. The
-/// **heartbeat** must be the same on all members: to change it, run without leases meanwhile.
+/// A lease lasts three heartbeats, less the drift of the clocks. It counts only on voters that have
+/// promised to elect no other node for as long, which they do whatever their own options are. Without
+/// a quorum of promises, reads take a round as usual.
+///
+/// A promise lasts three of the voter's own heartbeats. Call
+/// [`Raft::set_millisecond`](crate::Raft::set_millisecond) on every member, and the leader ignores voters
+/// with a shorter heartbeat. Otherwise the **heartbeat** must be the same on all members.
 ///
 /// The drift must cover everything that changes the rate of a clock, not only the error of its
 /// crystal. A time service that slews the clock matters most: chrony does so by up to 8.3 % unless its
@@ -180,7 +182,8 @@ impl Options {
         }
     }
 
-    /// For how long a voter votes for no other node after it has heard a leader (thesis 4.2.3).
+    /// For how long a voter votes for no other node after it has heard a leader (thesis 4.2.3). A leader of
+    /// release 78343af asks for no promise, and relies on the longer time.
     #[inline]
     pub(crate) fn loyalty(&self) -> Ticks {
         match self.lease {

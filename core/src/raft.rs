@@ -78,6 +78,7 @@ pub use recover::{RecoverError, Saved};
 
 pub(crate) use election::Granted;
 pub(crate) use image::Retained;
+pub(crate) use lease::{Promise, promise_microseconds};
 pub(crate) use lend::{Ask, Lend};
 pub(crate) use levels::{LevelMessage, is_level_message};
 pub(crate) use link::{PeerSet, ids_hash};
@@ -223,6 +224,8 @@ pub struct Raft<M, R, S, const N: usize> {
     timeout: Ticks,
     /// Until then a leader that we have heard may be alive, so we vote for no other node (thesis 4.2.3).
     loyal_until: Ticks,
+    /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
+    promise_microseconds: u64,
     /// The latest term that pre-votes were asked for.
     surveyed: Term,
     /// How long a question to the voters and their answers take (section 5.6), as the last election or
@@ -339,6 +342,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             wake: Ticks(0),
             timeout: Ticks(0),
             loyal_until: Ticks(0),
+            promise_microseconds: 0,
             surveyed: Term(0),
             broadcast: Ticks(0),
             others: ids,

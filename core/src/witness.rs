@@ -15,7 +15,7 @@ use rand_core::Rng;
 
 use crate::node::Destination;
 use crate::options::{Options, SetupError};
-use crate::raft::{BufferTooSmall, Dropped, ids_hash};
+use crate::raft::{BufferTooSmall, Dropped, Promise, ids_hash, promise_microseconds};
 use crate::seal::Seal;
 use crate::sort::sort;
 use crate::types::{EntryId, Epoch, HardState, Incarnation, MemberId, NodeId, Nonce, Ticks, Told};
@@ -84,6 +84,10 @@ pub struct Witness<A, R, S, const N: usize> {
     told: Told,
     /// Until then a leader that it has heard may be alive, so it votes for no other node.
     loyal_until: Ticks,
+    /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
+    promise_microseconds: u64,
+    /// The promise that is granted to the leader and not sent yet.
+    promise: Option<Promise>,
     /// When it has taken the last entry that a leader has shown it, and how long it waits at least for the next.
     taken_at: Ticks,
     pause: Ticks,
@@ -155,7 +159,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         if let Some(record) = record {
             (witness.hard, witness.seen) = record::read(record).ok_or(SetupError::Stored)?;
             witness.record = Progress::Durable;
-            // The leader that it heard before may still be there.
+            // The leader that it heard before may still be there, and hold a lease.
+            witness.loyal_until = options.timing.loyalty();
             witness.hear();
         }
         Ok(witness)
@@ -188,6 +193,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             now: Ticks(0),
             told: Told::default(),
             loyal_until: Ticks(0),
+            promise_microseconds: 0,
+            promise: None,
             taken_at: Ticks(0),
             pause: Ticks(0),
             ask_at: Ticks(0),
@@ -206,6 +213,11 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// heartbeat longer. All else is as without: votes, and commands while both servers are there.
     pub const fn spare_storage(&mut self, pause: Ticks) {
         self.pause = pause;
+    }
+
+    /// See [`Raft::set_millisecond`](crate::Raft::set_millisecond).
+    pub fn set_millisecond(&mut self, millisecond: Ticks) {
+        self.promise_microseconds = promise_microseconds(&self.options.timing, millisecond);
     }
 
     /// Lets `elapsed` ticks pass.

@@ -86,7 +86,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 hash.add(follower.verified.0);
                 hash.add(follower.newest);
                 hash.add(follower.told.0);
-                self.add_time(hash, follower.since.plus(self.timeout));
+                hash.add(follower.promise.is_some().into());
+                self.add_time(hash, self.election_at(follower));
             }
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => {
                 hash.add(if matches!(self.role, Role::Candidate(_)) { 4 } else { 3 });
@@ -106,7 +107,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 hash.add(u64::from(leader.gone.bits()));
                 hash.add(u64::from(leader.chunks_left));
                 hash.add(u64::from(leader.may_lease));
-                self.add_time(hash, leader.lease_until);
+                hash.add(leader.asks_promise.bits().into());
                 if let Some(question) = leader.question {
                     question.words().into_iter().for_each(|word| hash.add(word));
                     self.add_time(hash, question.again_at);
@@ -120,7 +121,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 let round = leader.round.unwrap_or_default();
                 hash.add(round.confirmed.bits().into());
                 hash.add(round.index.0);
-                hash.add(self.now.since(round.began).0);
                 leader.progress.iter().for_each(|progress| self.add_progress(hash, progress));
             }
         }
@@ -167,7 +167,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         hash.add(u64::from(progress.is_wait_owed));
         hash.add(progress.doubted);
         let Wait { until, again_from } = progress.wait;
-        for time in [progress.timer.at(), progress.lossy_until, until, again_from] {
+        for time in
+            [progress.timer.at(), progress.lossy_until, progress.promised_until, until, again_from]
+        {
             self.add_time(hash, time);
         }
         hash.add(self.now.since(progress.heard_at).0);

@@ -84,7 +84,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn hear_leader(&mut self, peer: usize) -> bool {
         let is_leader = self.is_our_leader(peer);
         if is_leader {
-            self.loyal_until = self.now.plus(self.loyalty());
+            self.loyal_until = self.loyal_until.max(self.now.plus(self.loyalty()));
         }
         is_leader
     }

@@ -34,8 +34,8 @@ pub(crate) struct Leader<const N: usize> {
     pub(crate) round: Option<Round>,
     /// How many chunks of snapshots may still leave before the next heartbeat.
     pub(crate) chunks_left: u16,
-    /// Reads need no round until then.
-    pub(crate) lease_until: Ticks,
+    /// The voters that are to be asked for a promise.
+    pub(crate) asks_promise: PeerSet,
     /// Whether this leadership was never handed over.
     pub(crate) may_lease: bool,
     /// The transfer of leadership under way.
@@ -60,7 +60,7 @@ impl<const N: usize> Leader<N> {
             transfer: None,
             question: None,
             gone: PeerSet::EMPTY,
-            lease_until: Ticks(0),
+            asks_promise: PeerSet::EMPTY,
             may_lease: true,
         }
     }
@@ -391,9 +391,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.send_smaller(peer);
         }
         if is_beat {
-            if self.options.lease.is_some() {
-                self.start_round();
-            }
+            self.ask_for_promises();
             self.let_go();
             self.repeat_timeout_now();
             self.look_for_gone_servers();

@@ -1,10 +1,11 @@
 //! Reads under a lease (thesis 6.4.1), for clusters whose operators state how far clocks may drift
 //! apart.
 //!
-//! When a quorum has answered a round, no other node is elected for three heartbeats after the
-//! round began: a member that has answered grants no vote for as long, whatever its own election
-//! timeouts are. Within that time, less the drift of the clocks, the leader answers reads at once.
-//! Each heartbeat begins a round, so the lease is renewed while a quorum answers.
+//! With each heartbeat the leader asks the voters to promise that they elect no other node for three
+//! heartbeats. While the promises of a quorum last, less the drift of the clocks, it answers reads at
+//! once. A voter keeps its promise whatever its own options are, and across a restart. One that cannot
+//! make it does not answer and is not counted: its heartbeat is shorter than the leader's, or it runs
+//! release 78343af.
 //!
 //! A lease ends with the leadership, and with the first transfer: voters do not refuse a successor
 //! that was told to campaign, however late its requests arrive.
@@ -12,28 +13,150 @@
 use rand_core::Rng;
 
 use super::Raft;
+use super::link::PeerSet;
 use super::role::Role;
 use crate::log::Memory;
-use crate::options::Lease;
+use crate::options::{Lease, Timing};
 use crate::seal::Seal;
-use crate::types::Ticks;
+use crate::status::count;
+use crate::types::{Term, Ticks};
+use crate::wire::body::{self, Kind};
+
+/// A leader's request for a promise, or a voter's grant, which repeats the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Promise {
+    pub(crate) is_grant: bool,
+    pub(crate) term: Term,
+    /// The leader's clock when it asked.
+    pub(crate) asked_at: Ticks,
+    /// How long the promise must last; zero if the leader does not know the length of its ticks.
+    pub(crate) microseconds: u64,
+}
+
+impl Promise {
+    /// The grant of a voter whose promises last this long, if that is long enough.
+    pub(crate) fn grant(self, microseconds: u64) -> Option<Self> {
+        (microseconds >= self.microseconds).then_some(Self { is_grant: true, ..self })
+    }
+}
+
+/// How many microseconds a promise lasts; zero if `millisecond` is.
+pub(crate) fn promise_microseconds(timing: &Timing, millisecond: Ticks) -> u64 {
+    timing.loyalty().times(1000).0.checked_div(millisecond.0).unwrap_or(0)
+}
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
+    /// States how many ticks are a millisecond, so that members can compare their heartbeats.
+    ///
+    /// A leader that knows this bases its [`Lease`] only on voters that know it too and whose heartbeat is
+    /// at least as long as its own. `coracle-server` always states it.
+    pub fn set_millisecond(&mut self, millisecond: Ticks) {
+        self.promise_microseconds = promise_microseconds(&self.options.timing, millisecond);
+    }
+
+    /// States that a recovered node was down for at least this long. Call it before the first tick.
+    ///
+    /// A restarted voter elects nobody for three heartbeats, because a leader's [`Lease`] may rely on a
+    /// promise that it made before. The downtime counts towards that wait.
+    pub const fn was_down_for(&mut self, downtime: Ticks) {
+        if self.now.0 == 0 {
+            self.loyal_until = self.loyal_until.since(downtime);
+        }
+    }
+
     /// Whether reads may be answered without a round now.
     #[inline]
     pub(super) fn has_lease(&self) -> bool {
-        matches!(&self.role, Role::Leader(leader) if self.now < leader.lease_until)
+        self.options.lease.is_some() && self.has_promises()
     }
 
-    /// A round that began then is confirmed by a quorum.
-    pub(super) fn renew_lease(&mut self, began: Ticks) {
-        let Some(lease) = self.options.lease else { return };
-        let until = began.plus(lease.span(self.options.timing.loyalty()));
+    /// Promises are counted against the current voters, so a lease follows every change of the members.
+    fn has_promises(&self) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let mut promised = PeerSet::EMPTY;
+        for (peer, progress) in leader.progress.iter().enumerate() {
+            if self.now < progress.promised_until {
+                promised.insert(peer);
+            }
+        }
+        leader.may_lease && self.quorums.has_quorum(promised)
+    }
+
+    /// Asks every voter for a promise, along with the heartbeat that is due.
+    pub(super) fn ask_for_promises(&mut self) {
         if let Role::Leader(leader) = &mut self.role
             && leader.may_lease
+            && self.options.lease.is_some()
         {
-            leader.lease_until = leader.lease_until.max(until);
+            leader.asks_promise = self.quorums.peers();
+            self.sends = self.sends.with(leader.asks_promise);
         }
+    }
+
+    /// Writes the request. The heartbeat stays due.
+    #[cold]
+    pub(super) fn write_promise_request(
+        &mut self,
+        peer: usize,
+        buffer: &mut [u8],
+    ) -> Option<usize> {
+        let Role::Leader(leader) = &mut self.role else { return None };
+        leader.asks_promise.remove(peer);
+        self.links.get(peer).filter(|link| link.inside)?;
+        let (term, microseconds) = (self.hard.term, self.promise_microseconds);
+        let request = Promise { is_grant: false, term, asked_at: self.now, microseconds };
+        self.seal_body(peer, Kind::Promise, buffer, |writer| body::write_promise(&request, writer))
+    }
+
+    /// Writes the grant that a follower owes its leader.
+    #[cold]
+    pub(super) fn write_promise_grant(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
+        let Role::Follower(follower) = &mut self.role else { return None };
+        let grant = follower.promise.take()?;
+        // A read request may be due as well.
+        if self.reads.resend_at() == Ticks::NEVER {
+            self.sends.remove(peer);
+        }
+        self.seal_body(peer, Kind::Promise, buffer, |writer| body::write_promise(&grant, writer))
+    }
+
+    /// Takes a request or a grant. Neither raises the term: the heartbeat beside it does.
+    #[cold]
+    pub(super) fn on_promise(&mut self, peer: usize, number: u64, promise: Promise) {
+        if promise.term != self.hard.term {
+            self.count_stale();
+        } else if promise.is_grant {
+            self.on_promise_grant(peer, promise.asked_at);
+        } else {
+            self.on_promise_request(peer, number, promise);
+        }
+    }
+
+    fn on_promise_request(&mut self, peer: usize, number: u64, request: Promise) {
+        if !self.hear_leader(peer) {
+            return count(&mut self.counters.impossible);
+        }
+        let Role::Follower(follower) = &mut self.role else { return };
+        // The request is no gap between two consecutive appends.
+        if follower.newest > 0 && follower.newest + 1 == number {
+            follower.newest = number;
+        }
+        if let Some(grant) = request.grant(self.promise_microseconds) {
+            follower.promise = Some(grant);
+            self.loyal_until = self.loyal_until.max(self.now.plus(self.options.timing.loyalty()));
+            self.sends.insert(peer);
+        }
+    }
+
+    fn on_promise_grant(&mut self, peer: usize, asked_at: Ticks) {
+        let (Role::Leader(leader), Some(lease)) = (&mut self.role, self.options.lease) else {
+            return self.count_stale();
+        };
+        let Some(progress) = leader.progress.get_mut(peer).filter(|_| asked_at <= self.now) else {
+            return count(&mut self.counters.impossible);
+        };
+        let until = asked_at.plus(lease.span(self.options.timing.loyalty()));
+        progress.promised_until = progress.promised_until.max(until);
     }
 
     /// For how long we vote for no other node after a leader was heard (thesis 4.2.3).
@@ -46,7 +169,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn end_lease(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             leader.may_lease = false;
-            leader.lease_until = Ticks(0);
+            leader.asks_promise = PeerSet::EMPTY;
         }
     }
 }

@@ -41,6 +41,8 @@ pub(crate) struct Progress {
     pub(crate) heard_at: Ticks,
     /// When it last took entries.
     pub(crate) taken_at: Ticks,
+    /// Until when it has promised to elect no other node, by our clock and less the drift.
+    pub(crate) promised_until: Ticks,
     /// An answer to a datagram from this number on confirms the read round.
     pub(crate) round_number: u64,
     /// Whether the log is enough for it.
@@ -90,6 +92,7 @@ impl Progress {
             doubted: 0,
             heard_at: now,
             taken_at: now,
+            promised_until: Ticks(0),
             round_number: 0,
             catch_up: CatchUp::Log,
             wait: Wait::NONE,
@@ -316,6 +319,4 @@ pub(crate) struct Round {
     pub(crate) confirmed: PeerSet,
     /// What was committed when it began.
     pub(crate) index: Index,
-    /// When it began.
-    pub(crate) began: Ticks,
 }

@@ -217,14 +217,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Begins a round for every read that waits, unless one is under way.
-    pub(super) fn start_round(&mut self) {
+    fn start_round(&mut self) {
         let has_own = self.reads.has_waiting();
         let Role::Leader(leader) = &mut self.role else { return };
         if leader.round.is_some() || self.commit < leader.first {
             return;
         }
-        let (index, began) = (self.commit, self.now);
-        leader.round = Some(Round { index, began, ..Round::default() });
+        leader.round = Some(Round { index: self.commit, ..Round::default() });
         count(&mut self.counters.read_rounds);
         for (peer, (progress, link)) in leader.progress.iter_mut().zip(&self.links).enumerate() {
             progress.asked = progress.asks.take();
@@ -261,10 +260,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !self.quorums.has_quorum(round.confirmed) {
             return;
         }
-        let Role::Leader(leader) = &mut self.role else { return };
         leader.round = None;
-        self.renew_lease(round.began);
-        let Role::Leader(leader) = &mut self.role else { return };
         for (peer, (progress, link)) in leader.progress.iter_mut().zip(&mut self.links).enumerate()
         {
             if let Some(Asked { number, nonce }) = progress.asked.take() {

@@ -176,6 +176,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if matches!(kind, Kind::Ask | Kind::Lend) {
             return self.step_lending(peer, kind, body);
         }
+        if kind == Kind::Promise {
+            self.on_promise(peer, number, body::read_promise(body).ok_or(DecodeError::Body)?);
+            return Ok(());
+        }
         let message = body::read(kind, body)?;
         self.mark_inside(peer);
         self.step(peer, number, &message)

@@ -121,10 +121,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn follow_again(&mut self) {
         self.sends = PeerSet::EMPTY;
         self.is_restarted = true;
-        // Whom it heard before it was stopped may lead under a lease.
-        if self.options.lease.is_some() {
-            self.loyal_until = self.now.plus(self.loyalty());
-        }
+        // A leader's lease may rely on a promise of the previous process.
+        self.loyal_until = self.now.plus(self.options.timing.loyalty());
         self.role = Role::Follower(Follower::new(None, self.now, self.commit));
     }
 

@@ -6,6 +6,7 @@ use super::Raft;
 use super::election::PreVoteRound;
 use super::formation::Formation;
 use super::leader::{Leader, NO_ENTRY};
+use super::lease::Promise;
 use super::link::PeerSet;
 use crate::configuration::Address;
 use crate::log::{EntryKind, Memory};
@@ -40,12 +41,14 @@ pub(crate) struct Follower {
     pub(crate) newest: u64,
     /// How far the leader knows the log to be committed.
     pub(crate) told: Index,
+    /// The promise that is granted and not sent yet.
+    pub(crate) promise: Option<Promise>,
 }
 
 impl Follower {
     /// Follows from now on; the log agrees with the leader's up to `verified`.
     pub(crate) const fn new(leader: Option<usize>, since: Ticks, verified: Index) -> Self {
-        Self { leader, since, verified, newest: 0, told: Index::ZERO }
+        Self { leader, since, verified, newest: 0, told: Index::ZERO, promise: None }
     }
 }
 

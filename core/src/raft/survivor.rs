@@ -67,7 +67,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return Err(FoundAloneError::OtherEpoch(self.hard.epoch));
         }
         if self.hears_leader() {
-            return Err(FoundAloneError::HasLeader(self.leader()));
+            // A node that was just restarted only assumes that there is one.
+            let is_assumed = self.leader().is_none() && self.now < self.options.timing.loyalty();
+            return Err(match is_assumed {
+                true => FoundAloneError::TooEarly,
+                false => FoundAloneError::HasLeader(self.leader()),
+            });
         }
         let heartbeat = self.options.timing.heartbeat;
         match &self.role {

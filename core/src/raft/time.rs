@@ -3,7 +3,7 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::role::Role;
+use super::role::{Follower, Role};
 use crate::log::Memory;
 use crate::seal::Seal;
 use crate::status::count;
@@ -65,15 +65,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     fn deadline(&self) -> Ticks {
         match &self.role {
             Role::Blank(formation) => formation.resend_at,
-            Role::Follower(follower) => {
-                let election = follower.since.plus(self.timeout);
-                election.min(self.reads.resend_at())
-            }
+            Role::Follower(follower) => self.election_at(follower).min(self.reads.resend_at()),
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => {
                 campaign.resend_at.min(campaign.ends_at(self.timeout))
             }
             Role::Leader(leader) => leader.deadline(),
         }
+    }
+
+    /// When a follower campaigns. Its own vote counts too, so a promise that outlasts its usual loyalty
+    /// delays the timeout by the difference.
+    pub(super) fn election_at(&self, follower: &Follower) -> Ticks {
+        follower.since.max(self.loyal_until.since(self.loyalty())).plus(self.timeout)
     }
 
     #[cold]
@@ -85,8 +88,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         match &self.role {
             Role::Blank(formation) if self.now >= formation.resend_at => self.on_hello_time(),
             Role::Follower(follower) => {
-                let is_election = self.now >= follower.since.plus(self.timeout);
-                if is_election {
+                if self.now >= self.election_at(follower) {
                     self.on_election_time();
                 } else {
                     self.on_read_time();

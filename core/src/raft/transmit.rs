@@ -40,9 +40,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::Leader(leader) if leader.transfer.is_some() && self.owes_timeout_now(peer) => {
                 self.write_timeout_now(peer, buffer)
             }
+            Role::Leader(leader) if leader.asks_promise.contains(peer) => {
+                self.write_promise_request(peer, buffer)
+            }
             Role::Leader(_) => self.write_append(peer, buffer),
             Role::PreCandidate(_) | Role::Candidate(_) => self.write_vote_request(peer, buffer),
             Role::Blank(_) => self.write_hello(peer, buffer),
+            Role::Follower(follower) if follower.promise.is_some() => {
+                self.write_promise_grant(peer, buffer)
+            }
             Role::Follower(_) => self.write_read_request(peer, buffer),
         }
     }

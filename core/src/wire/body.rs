@@ -9,9 +9,9 @@ use crate::message::{
     Append, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, ReadReply,
     ReadRequest, TimeoutNow, VoteReply, VoteRequest,
 };
-use crate::raft::{Ask, Lend};
+use crate::raft::{Ask, Lend, Promise};
 use crate::snapshot::SnapshotName;
-use crate::types::{EntryId, Index, Nonce, Term};
+use crate::types::{EntryId, Index, Nonce, Term, Ticks};
 use crate::varint;
 
 macro_rules! kinds {
@@ -63,10 +63,11 @@ kinds! {
     Chunk = 15,
     ChunkReply = 16,
     TimeoutNow = 17;
-    // These are no `Message`, of which there are no more: see `raft/levels.rs` and `raft/lend.rs`.
+    // `Message` is exhaustive, so later kinds are decoded by the module of `raft/` that handles them.
     Level = 18,
     Ask = 19,
     Lend = 20,
+    Promise = 21,
 }
 
 pub(crate) fn write(message: &Message<'_>, writer: &mut Writer<'_>) -> Option<()> {
@@ -184,6 +185,13 @@ pub(crate) fn write_lend(lend: &Lend<'_>, writer: &mut Writer<'_>) -> Option<()>
     }
 }
 
+pub(crate) fn write_promise(promise: &Promise, writer: &mut Writer<'_>) -> Option<()> {
+    writer.byte(u8::from(promise.is_grant))?;
+    writer.varint(promise.term.0)?;
+    writer.varint(promise.asked_at.0)?;
+    writer.varint(promise.microseconds)
+}
+
 #[cfg_attr(target_pointer_width = "64", inline)]
 fn write_entry_id(id: EntryId, writer: &mut Writer<'_>) -> Option<()> {
     writer.varint(id.term.0)?;
@@ -209,7 +217,7 @@ pub(crate) fn read(kind: Kind, body: &[u8]) -> Result<Message<'_>, DecodeError> 
         Kind::TimeoutNow => read_timeout_now(body).map(Message::TimeoutNow),
         Kind::Request => derived(body).map(Message::Request),
         Kind::Reply => derived(body).map(Message::Reply),
-        Kind::Level | Kind::Ask | Kind::Lend => None,
+        Kind::Level | Kind::Ask | Kind::Lend | Kind::Promise => None,
     };
     message.ok_or(DecodeError::Body)
 }
@@ -312,6 +320,15 @@ pub(crate) fn read_lend(body: &[u8]) -> Option<Lend<'_>> {
         return Some(Lend { term, last, prev, run: reader.0 });
     }
     reader.end(Lend { term, last, prev: None, run: &[] })
+}
+
+pub(crate) fn read_promise(body: &[u8]) -> Option<Promise> {
+    let mut reader = Reader(body);
+    let is_grant = reader.flag()?;
+    let term = Term(reader.varint()?);
+    let asked_at = Ticks(reader.varint()?);
+    let microseconds = reader.varint()?;
+    reader.end(Promise { is_grant, term, asked_at, microseconds })
 }
 
 pub(crate) fn read_vote_request(body: &[u8]) -> Option<VoteRequest> {

@@ -6,7 +6,7 @@ use super::Witness;
 use super::record::Progress;
 use super::servers::Owed;
 use crate::message::{Append, VoteRequest};
-use crate::raft::{Ask, Dropped, Granted, is_leap};
+use crate::raft::{Ask, Dropped, Granted, Promise, is_leap};
 use crate::seal::Seal;
 use crate::types::{Index, MemberId, Term};
 use crate::wire::DecodeError;
@@ -41,6 +41,10 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             }
             Kind::Ask => {
                 self.on_ask(place, body::read_ask(body).ok_or(malformed)?);
+                Ok(())
+            }
+            Kind::Promise => {
+                self.on_promise(place, body::read_promise(body).ok_or(malformed)?);
                 Ok(())
             }
             // What only servers are told, and answers to questions that a witness never asks.
@@ -80,10 +84,18 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(())
     }
 
+    /// Promises the leader to elect no other node for three heartbeats.
+    fn on_promise(&mut self, place: usize, request: Promise) {
+        if !request.is_grant && request.term == self.hard.term && self.leader == Some(place) {
+            self.promise = request.grant(self.promise_microseconds);
+            self.loyal_until = self.loyal_until.max(self.now.plus(self.options.timing.loyalty()));
+        }
+    }
+
     /// A leader is there, or may be: no other node gets our vote for as long as an election takes at least.
     pub(super) fn hear(&mut self) {
         let timing = &self.options.timing;
-        self.loyal_until = self.now.plus(self.options.loyalty());
+        self.loyal_until = self.loyal_until.max(self.now.plus(self.options.loyalty()));
         self.ask_at = self.loyal_until.max(self.now.plus(timing.election_max));
         self.forget_round();
     }
@@ -139,7 +151,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             self.hard.term = term;
             self.hard.vote = None;
             self.record = Progress::Changed;
-            self.leader = None;
+            (self.leader, self.promise) = (None, None);
             self.servers.iter_mut().for_each(|server| server.owed = None);
         }
     }

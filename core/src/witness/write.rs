@@ -35,6 +35,13 @@ const IS_WITNESS: usize = 75;
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Writes the next datagram, if there is one.
     pub(super) fn write_next(&mut self, buffer: &mut [u8]) -> Option<(Destination<A>, usize)> {
+        if let Some(grant) = self.promise.take()
+            && let Some(leader) = self.leader.and_then(|place| self.servers.get(place))
+        {
+            let (to, route) = (Destination::Peer(leader.id, Address::EMPTY), self.route(leader));
+            let write = |writer: &mut Writer<'_>| body::write_promise(&grant, writer);
+            return Some((to, self.seal(route, Kind::Promise, buffer, write)?));
+        }
         for place in 0..self.servers.len() {
             let server = self.servers.get_mut(place)?;
             let (id, owed) = (server.id, server.owed.take());

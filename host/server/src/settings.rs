@@ -142,6 +142,7 @@ impl Settings {
         self.tell(roster.id, recovered.hard.as_ref());
         let raft = raft(&options, &others, memory, random, &recovered)?;
         let mut node = Box::new(Node::new(raft, storage, machine));
+        node.set_millisecond(MILLISECOND);
         node.limit(self.tables);
         node.need_copies(self.least_copies);
         if self.never_leads {
@@ -180,6 +181,7 @@ impl Settings {
         let mut raft = raft(options, &others, memory, random()?, &stored)?;
         raft.be_witness(ballot.map_or_else(EntryId::default, |ballot| ballot.seen));
         let mut node = Box::new(Node::new(raft, storage, machine));
+        node.set_millisecond(MILLISECOND);
         node.limit(self.tables);
         Ok(node)
     }
@@ -304,6 +306,7 @@ fn why(error: &SetupError, members: usize) -> String {
     }
 }
 
+const MILLISECOND: Ticks = Ticks(1000);
 /// How long the start may take for the names of members that tell where this one is.
 const PATIENCE: Duration = Duration::from_secs(1);
 

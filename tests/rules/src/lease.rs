@@ -44,6 +44,7 @@ pub fn a_lease_is_shortened_by_the_drift_of_clocks() {
     // The round of this heartbeat is answered at once: it began now.
     let sent = bench.beats();
     bench.accepts(&sent, ONE);
+    bench.promises(&sent, ONE);
     bench.drive();
     bench.pass_unseen(Ticks(17));
     let last = bench.raft.read().expect("it leads");
@@ -61,6 +62,7 @@ pub fn a_lease_is_renewed_while_a_quorum_answers() {
     for _beat in 0..20 {
         let sent = bench.beats();
         bench.accepts(&sent, THREE);
+        bench.promises(&sent, THREE);
         bench.drive();
         let read = bench.raft.read().expect("it leads");
         assert!(bench.drive().is_empty());
@@ -75,6 +77,7 @@ pub fn a_late_answer_gives_no_longer_lease() {
     let mut bench = leader(200);
     let before = bench.beats();
     bench.accepts(&before, ONE);
+    bench.promises(&before, ONE);
     bench.drive();
     let late = bench.beats();
     for _beat in 0..4 {
@@ -83,6 +86,7 @@ pub fn a_late_answer_gives_no_longer_lease() {
         bench.pass_unseen(HEARTBEAT);
     }
     bench.accepts(&late, ONE);
+    bench.promises(&late, ONE);
     bench.drive();
     let read = bench.raft.read().expect("it leads still");
     assert!(!bench.drive().is_empty(), "it asks a quorum");
@@ -101,6 +105,7 @@ pub fn a_transfer_ends_the_lease_for_good() {
         let sent = bench.beats();
         bench.accepts(&sent, ONE);
         bench.accepts(&sent, THREE);
+        bench.promises(&sent, ONE);
         bench.drive();
     }
     let before = bench.raft.counters().lease_reads;
@@ -182,6 +187,12 @@ fn leader(drift_permille: u16) -> Bench {
     bench.lead();
     let sent = bench.beats();
     bench.accepts(&sent, ONE);
+    bench.drive();
+    // A voter is asked once it has spoken from inside the epoch.
+    bench.accepts(&sent, THREE);
+    let sent = bench.beats();
+    bench.accepts(&sent, ONE);
+    bench.promises(&sent, ONE);
     bench.drive();
     bench
 }

@@ -629,7 +629,7 @@ macro_rules! for_each_rule {
                 a_leader_that_left_an_image_follows_at_first,
                 what_was_acknowledged_before_an_image_is_held_after_it,
                 a_log_that_was_dropped_in_front_needs_no_snapshot,
-                a_member_with_leases_votes_for_nobody_at_first,
+                a_resumed_member_votes_for_nobody_at_first,
                 a_blank_member_that_left_an_image_is_blank_in_the_same_life,
                 a_node_that_left_an_image_says_nothing_more,
                 an_image_is_taken_up_once,

@@ -96,8 +96,8 @@ pub fn a_log_that_was_dropped_in_front_needs_no_snapshot() {
 
 /// Thesis 6.4.1: who was started again does not know whom it has heard, and that one may answer reads
 /// under a lease.
-pub fn a_member_with_leases_votes_for_nobody_at_first() {
-    for (lease, is_granted) in [(None, true), (Some(Lease { drift_permille: 10 }), false)] {
+pub fn a_resumed_member_votes_for_nobody_at_first() {
+    for lease in [None, Some(Lease { drift_permille: 10 })] {
         let mut cluster = three();
         let place = follower(&cluster);
         let candidate = cluster.nodes[(place + 1) % 3].raft().member();
@@ -105,9 +105,9 @@ pub fn a_member_with_leases_votes_for_nobody_at_first() {
         let id = cluster.nodes[place].raft().member().id;
         let mut node = node(&Options { lease, ..options(id) }, &others(id, 3), 200);
         assert_eq!(node.resume(&mut image), Ok(()));
-        assert_eq!(grants(&mut node, candidate), is_granted);
+        assert!(!grants(&mut node, candidate));
         node.tick(Ticks(ELECTION_MIN.0 - 1));
-        assert_eq!(grants(&mut node, candidate), is_granted);
+        assert!(!grants(&mut node, candidate));
         node.tick(Ticks(1));
         assert!(grants(&mut node, candidate), "nobody that it has heard leads any more");
     }

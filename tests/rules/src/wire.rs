@@ -351,7 +351,7 @@ pub fn another_version_kind_form_or_key_is_rejected() {
     assert_eq!(with(0, wire::VERSION + 1), Err(DecodeError::Version));
     assert_eq!(with(0, 0), Err(DecodeError::Version));
     assert_eq!(with(1, 0), Err(DecodeError::Kind));
-    assert_eq!(with(1, 21), Err(DecodeError::Kind));
+    assert_eq!(with(1, 23), Err(DecodeError::Kind));
     assert_eq!(with(1, 0x3f), Err(DecodeError::Kind));
     assert_eq!(with(1, 0xc0 | 8), Err(DecodeError::Kind));
     assert_eq!(with(2, 1), Err(DecodeError::Seal));

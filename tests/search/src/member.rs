@@ -150,6 +150,7 @@ impl Member {
         let (memory, random) = (Array::zeroed(), Even::of(place, self.starts));
         let core = Raft::recover(&options, &others, memory, random, Checksum, &saved);
         self.core = core.map_err(|why| format!("node {place} does not start: {why:?}"))?;
+        self.core.was_down_for(Ticks::NEVER);
         let taken = self.core.recover_run(&self.disk.run());
         taken.map_err(|why| format!("node {place} does not read its log: {why}"))
     }
@@ -398,11 +399,11 @@ fn known(entry: &[u8]) -> Known {
     }
 }
 
-/// Whether a candidate asks a voter for entries, or gets them: `Message` has no such kinds. Neither acknowledges
+/// Whether it is about lent entries, or a reminder: `Message` has no such kinds. None of them acknowledges
 /// anything.
 #[must_use]
 pub fn is_lending(datagram: &[u8]) -> bool {
-    matches!(datagram.get(1).map(|code| code & 0x3f), Some(19 | 20))
+    matches!(datagram.get(1).map(|code| code & 0x3f), Some(19 | 20 | 22))
 }
 
 /// Draws the same number each time: what a node does must follow from its fingerprint, which leaves its random

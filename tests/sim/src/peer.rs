@@ -57,6 +57,8 @@ pub trait Peer {
     fn sender(&self, datagram: &[u8]) -> Option<NodeId>;
     /// Lets time pass.
     fn tick(&mut self, elapsed: Ticks);
+    /// It was down for so long before it started.
+    fn was_down_for(&mut self, _downtime: Ticks) {}
     /// When it wants to be woken.
     fn next_timeout(&self) -> Option<Ticks>;
     /// A datagram arrived.
@@ -98,6 +100,10 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
 
     fn tick(&mut self, elapsed: Ticks) {
         self.tick(elapsed);
+    }
+
+    fn was_down_for(&mut self, downtime: Ticks) {
+        self.was_down_for(downtime);
     }
 
     fn next_timeout(&self) -> Option<Ticks> {

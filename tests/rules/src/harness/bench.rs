@@ -8,12 +8,13 @@ use coracle::message::Message;
 use coracle::wire::{self, Header, Introduction, Route};
 use coracle::{
     EntryId, Epoch, HardState, Index, LogSize, MemberId, Memory, NodeId, Options, Raft, RoleName,
-    Term, Ticks,
+    Seal, Term, Ticks,
 };
 use coracle::{Member, Members};
 
 use super::driver::{Driver, Node};
 use super::run::configuration;
+use super::sent::PROMISE;
 use super::{
     CLUSTER, DATAGRAM, DATAGRAM_BYTES, Disk, ELECTION_MAX, MEMBERS, ONE, Random, Run, Sent, Small,
     TWO, granted, matched, member, options, others, pre_granted_in, sizes, voters,
@@ -300,6 +301,28 @@ impl<M: Memory> Bench<M> {
         self.drive()
     }
 
+    /// The node gets a datagram of a kind that is no `Message`; whether it is taken.
+    pub fn hears_kind(&mut self, from: NodeId, kind: u8, body: &[u8]) -> bool {
+        let (number, tag) = (self.next_number(from), self.introduction(from).tag());
+        let (header, mut buffer) = (Header { number, route: Route::Tagged(tag) }, [0; DATAGRAM]);
+        wire::encode(&header, &super::timeout_now(1), &Checksum, &mut buffer).expect("it fits");
+        buffer[1] = buffer[1] & !0x3f | kind;
+        let end = wire::HEADER_BYTES + body.len();
+        buffer[wire::HEADER_BYTES..end].copy_from_slice(body);
+        let (text, seal) = buffer.split_at_mut(end);
+        Checksum.seal(text, &mut seal[..4]);
+        self.hears_bytes(&buffer[..end + 4])
+    }
+
+    /// A peer grants every promise for a lease that is asked for in `sent`.
+    pub fn promises(&mut self, sent: &Sent, from: NodeId) {
+        for request in sent.promises_to(from) {
+            let mut grant = heapless::Vec::<u8, 32>::from_slice(request).expect("it is short");
+            grant[0] = 1;
+            assert!(self.hears_kind(from, PROMISE, &grant));
+        }
+    }
+
     /// The node gets these bytes; whether they are taken.
     pub fn hears_bytes(&mut self, datagram: &[u8]) -> bool {
         self.driver.receive(datagram).is_ok()
@@ -464,6 +487,10 @@ fn recovered<M: Memory>(memory: M, options: &Options, voters: &[Member], disk: &
     let random = Random::new(7);
     let mut raft = Raft::recover(options, &others, memory, random, Checksum, &saved)
         .expect("what was saved is sound");
+    // Only the rules about leases are concerned with the wait after a restart.
+    if options.lease.is_none() {
+        raft.was_down_for(Ticks::NEVER);
+    }
     if !disk.log.is_empty() {
         raft.recover_run(&disk.log).expect("the entries are sound");
     }

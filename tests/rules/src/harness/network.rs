@@ -350,6 +350,7 @@ fn recovered(seed: u64, id: NodeId, count: usize, term: u64, terms: &[u64]) -> D
     let raft = Raft::recover(&options, &others, memory, random, Checksum, &saved);
     let run = Run::of(&voters, 1, terms);
     let mut driver = Driver::new(raft.expect("what was saved is sound"), Disk::default());
+    driver.raft.was_down_for(Ticks::NEVER);
     driver.raft.recover_run(run.bytes()).expect("the entries are sound");
     driver.disk.put(Some(hard), Index(1), run.bytes(), &[]);
     driver

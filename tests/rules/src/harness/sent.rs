@@ -15,12 +15,17 @@ use super::DATAGRAM;
 const MOST: usize = 20;
 const MOST_BYTES: usize = 1792;
 
+/// The kind of a request for a promise, and of its grant.
+pub const PROMISE: u8 = 21;
+
 /// The datagrams that left, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Sent {
     /// Whom each is for, and where it ends in the bytes.
     datagrams: heapless::Vec<(NodeId, usize), MOST>,
     bytes: heapless::Vec<u8, MOST_BYTES>,
+    /// The bodies of requests for promises, and of grants.
+    promises: heapless::Vec<(NodeId, heapless::Vec<u8, 12>), 2>,
 }
 
 /// One that left.
@@ -49,13 +54,22 @@ impl Sent {
     /// Nothing yet.
     #[must_use]
     pub const fn new() -> Self {
-        Self { datagrams: heapless::Vec::new(), bytes: heapless::Vec::new() }
+        Self {
+            datagrams: heapless::Vec::new(),
+            bytes: heapless::Vec::new(),
+            promises: heapless::Vec::new(),
+        }
     }
 
     /// One more. It must be a datagram that its receiver can read.
     pub fn push(&mut self, to: NodeId, bytes: &[u8]) {
+        if let [_, PROMISE, .., _, _, _, _] = bytes {
+            let body = heapless::Vec::from_slice(&bytes[wire::HEADER_BYTES..bytes.len() - 4]);
+            self.promises.retain(|(other, _)| *other != to);
+            self.promises.push((to, body.expect("it is short"))).expect("two voters are asked");
+        }
         // What members tell each other beside messages is seen in whole clusters only.
-        if matches!(bytes, [_, 18..=20, ..]) {
+        if matches!(bytes, [_, 18..=22, ..]) {
             return;
         }
         wire::decode(bytes, &Checksum).expect("what is sent can be read");
@@ -64,6 +78,11 @@ impl Sent {
         room.expect("more bytes left than a test looks at");
         let room = self.datagrams.push((to, self.bytes.len()));
         room.expect("more datagrams left than a test looks at");
+    }
+
+    /// The body of the latest request for a promise, or grant, to this node.
+    pub fn promises_to(&self, to: NodeId) -> impl Iterator<Item = &[u8]> {
+        self.promises.iter().filter(move |(other, _)| *other == to).map(|(_, body)| &body[..])
     }
 
     /// Whether nothing left.

@@ -191,6 +191,7 @@ fn a_lease_is_as_long_as_the_drift_of_clocks_allows() {
         // The round begins now.
         let sent = bench.drive();
         bench.accepts(&sent, ONE);
+        bench.promises(&sent, ONE);
         let is_answered_after = |span| {
             let mut bench = bench.clone();
             bench.raft.tick(Ticks(span));

@@ -3,13 +3,11 @@
 
 use coracle::message::{Append, Message, VoteReply};
 use coracle::wire::{self, Header, Route};
-use coracle::{
-    Checksum, EntryId, EntryKind, Index, LogSize, NodeId, RoleName, Seal, Sizes, Term, Ticks,
-};
+use coracle::{EntryId, EntryKind, Index, LogSize, NodeId, RoleName, Sizes, Term, Ticks};
 use coracle_rules::harness::{
-    Bench, DATAGRAM, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, ONE,
-    Persisting, Run, Small, THREE, TWO, at, configuration, granted, heartbeat, matched, options,
-    pre_granted_in, pre_vote, refused, timeout_now, voters,
+    Bench, DATAGRAM_BYTES, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, ONE, Persisting, Run,
+    Small, THREE, TWO, at, configuration, granted, heartbeat, matched, options, pre_granted_in,
+    pre_vote, refused, voters,
 };
 
 const ASK: u8 = 19;
@@ -17,20 +15,11 @@ const LEND: u8 = 20;
 
 /// The node gets one of the two from a peer.
 fn hears(bench: &mut Bench, from: NodeId, kind: u8, body: &[u8]) {
-    let (number, tag) = (bench.next_number(from), bench.introduction(from).tag());
-    let (header, mut buffer) = (Header { number, route: Route::Tagged(tag) }, [0; DATAGRAM]);
-    wire::encode(&header, &timeout_now(1), &Checksum, &mut buffer).unwrap();
-    let mut datagram = buffer[..wire::HEADER_BYTES].to_vec();
-    datagram[1] = datagram[1] & !0x3f | kind;
-    datagram.extend(body);
-    let mut sum = [0; 4];
-    Checksum.seal(&datagram, &mut sum);
-    datagram.extend(sum);
-    assert!(bench.hears_bytes(&datagram));
+    assert!(bench.hears_kind(from, kind, body));
 }
 
 /// The bodies of this kind that the node sends to a peer now.
-fn sent(bench: &mut Bench, to: NodeId, kind: u8) -> Vec<Vec<u8>> {
+pub fn sent(bench: &mut Bench, to: NodeId, kind: u8) -> Vec<Vec<u8>> {
     let mut bodies = Vec::new();
     bench.drive_into(&mut |receiver, bytes| {
         if receiver == to && bytes[1] & 0x3f == kind {

@@ -11,6 +11,7 @@ mod levels;
 mod medium;
 mod members;
 mod portable;
+mod promises;
 mod slow;
 mod terms;
 mod witnesses;

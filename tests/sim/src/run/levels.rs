@@ -12,9 +12,9 @@ use crate::machine::{Note, RENEWAL};
 use crate::queue::Micros;
 
 /// The kind of datagram with which members tell each other their levels, and those with which they lend
-/// entries. These are none of the messages that `decode` gives, and earlier programs drop them.
+/// entries, promise and remind. These are none of the messages that `decode` gives, and earlier programs drop them.
 const LEVEL: u8 = 18;
-const LENDING: [u8; 2] = [19, 20];
+const LENDING: [u8; 4] = [19, 20, 21, 22];
 
 /// Whether that is one.
 pub(super) fn is_level_message(datagram: &[u8]) -> bool {

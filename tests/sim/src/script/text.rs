@@ -35,6 +35,8 @@ pub const KINDS: &[&str] = &[
     "level",
     "ask",
     "lend",
+    "promise",
+    "reminder",
 ];
 
 /// The kind of this name.
@@ -114,6 +116,8 @@ pub fn other_kind(bytes: &[u8]) -> Option<&'static str> {
         18 => Some("level"),
         19 => Some("ask"),
         20 => Some("lend"),
+        21 => Some("promise"),
+        22 => Some("reminder"),
         _ => None,
     }
 }

@@ -272,7 +272,12 @@ impl World {
         let disk = &self.disks[place];
         let no_alignment = Rc::new(Cell::new(false));
         self.hosts[place].start(&self.plan, place, disk, &no_alignment, self.now)?;
-        let peer = self.hosts[place].peer.as_deref().ok_or_else(|| down(place))?;
+        let peer = self.hosts[place].peer.as_deref_mut().ok_or_else(|| down(place))?;
+        // Time stands still in a scenario, so without leases a restarted voter need not wait.
+        if self.plan.lease.is_none() {
+            peer.was_down_for(coracle::Ticks::NEVER);
+        }
+        let peer = &*peer;
         let view = view(peer);
         let stage = Stage { peer, disks: &self.disks, ids: &self.plan.ids };
         let durable = self.disks[place].0.borrow();
