@@ -287,6 +287,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.was_down_for(downtime);
     }
 
+    /// See [`Raft::listen_before_forming`].
+    pub const fn listen_before_forming(&mut self, duration: Ticks) {
+        self.raft.listen_before_forming(duration);
+    }
+
     /// See [`Raft::need_copies`].
     pub const fn need_copies(&mut self, copies: u8) {
         self.raft.need_copies(copies);

@@ -44,6 +44,7 @@ mod snapshot;
 mod dead_epoch;
 mod first_start;
 mod formation;
+mod other_cluster;
 mod survivor;
 
 // Stable storage and restarts.
@@ -63,6 +64,7 @@ mod invariant;
 mod levels;
 mod news;
 mod report;
+mod sighting;
 
 pub use fate::ProposalFate;
 pub use image::ResumeError;
@@ -107,6 +109,7 @@ use membership::Quorums;
 use persistence::Durability;
 use read::ReadQueue;
 use role::Role;
+use sighting::Sighting;
 
 /// One member of a cluster, without storage, state machine or clients: see
 /// [`Node`](crate::Node) for all of them together.
@@ -236,6 +239,9 @@ pub struct Raft<M, R, S, const N: usize> {
     others: Vec<NodeId, N>,
     /// What is learned of them while no leader is heard.
     inquiry: Inquiry,
+    /// Until when a blank node listens for an existing cluster; `None` if it ignores them.
+    listens_until: Option<Ticks>,
+    other_cluster: Sighting,
 
     // What is owed to each node.
     links: Vec<Link, N>,
@@ -348,6 +354,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             others: ids,
             links,
             inquiry: Inquiry::default(),
+            listens_until: None,
+            other_cluster: Sighting::NONE,
             sends: PeerSet::EMPTY,
             replies: PeerSet::EMPTY,
             chunks: PeerSet::EMPTY,

@@ -79,6 +79,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 formation.words().for_each(|word| hash.add(word));
                 self.add_time(hash, formation.resend_at);
                 self.add_time(hash, formation.round_ends);
+                self.add_time(hash, self.forms_at());
             }
             Role::Follower(follower) => {
                 hash.add(2);

@@ -132,12 +132,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.options.is_joining {
             return;
         }
-        if self.links.is_empty() && !self.is_witness {
+        if self.links.is_empty() && !self.is_witness && self.may_form() {
             return self.form();
         }
         let everybody = self.everybody();
         let interval = self.options.timing.heartbeat;
-        let next = self.now.plus(interval);
+        let forms_at = if self.may_form() { Ticks::NEVER } else { self.forms_at() };
+        let next = self.now.plus(interval).min(forms_at);
         let Role::Blank(formation) = &mut self.role else { return };
         if self.now >= formation.round_ends {
             formation.span = if formation.has_late_answer {
@@ -156,8 +157,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             None => everybody.without(formation.answered),
         };
-        if let Some(present) = self.first_start() {
-            self.start_boot(present);
+        match self.first_start() {
+            Some(present) => self.start_boot(present),
+            None => self.boot_if_whole(),
+        }
+    }
+
+    /// Proposes an epoch of all nodes, if all have answered blank and we coordinate.
+    fn boot_if_whole(&mut self) {
+        let everybody = self.everybody();
+        let Role::Blank(formation) = &self.role else { return };
+        let is_whole = formation.booting.is_none() && formation.blank == everybody;
+        if is_whole && self.coordinates(everybody) {
+            self.start_boot(everybody);
         }
     }
 
@@ -286,8 +298,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         introduction: &Introduction,
         reply: &HelloReply,
     ) {
-        let everybody = self.everybody();
         let Role::Blank(formation) = &mut self.role else {
+            self.note_epoch(introduction.from.id, reply.standing.epoch().unwrap_or_default());
             if !self.on_answer(introduction.from, reply) {
                 self.on_question_answered(introduction.from, reply);
             }
@@ -335,15 +347,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 count(&mut self.counters.other_ids);
             }
         }
-        let is_whole = formation.booting.is_none() && formation.blank == everybody;
-        if is_whole && self.coordinates(everybody) {
-            self.start_boot(everybody);
-        }
+        self.boot_if_whole();
     }
 
     /// Proposes the members of an epoch: us and these, which are there and blank, and the other ids as
     /// absent.
     fn start_boot(&mut self, named: PeerSet) {
+        if !self.may_form() {
+            return;
+        }
         let mut space = MembersBuffer::<N>::new();
         let Some(members) = self.write_candidates(named, &mut space) else { return };
         let epoch = members.epoch(self.options.cluster);
@@ -362,7 +374,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         introduction: &Introduction,
         members: Members<'_>,
     ) {
-        if members.iter().any(|member| self.is_forgetful(member.member)) {
+        let is_listening = matches!(self.role, Role::Blank(_)) && !self.may_form();
+        if is_listening || members.iter().any(|member| self.is_forgetful(member.member)) {
             // A refusal would be followed by the next proposal at once, without an end.
             return;
         }
@@ -409,7 +422,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return self.start_hello_round();
         }
         formation.accepted.insert(peer);
-        if formation.accepted == formation.named {
+        if formation.accepted == formation.named && self.may_form() {
             self.form();
         }
     }
@@ -425,6 +438,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Ok(entry) = self.log.append(first, tag, members.bytes()) else {
             return self.start_hello_round();
         };
+        self.forget_other_cluster();
         self.hard.epoch = members.epoch(self.options.cluster);
         self.hard.term = first;
         self.hard.vote = Some(self.member());
@@ -479,6 +493,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.is_restarted = false;
         (self.incoming, self.loyal_until) = (None, self.now);
         self.inquiry = Inquiry::default();
+        self.forget_other_cluster();
         self.links.clear();
         for id in &self.others {
             // There is room: there was at the start.
@@ -503,6 +518,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The first append or vote request takes a blank node into its epoch, with an empty log.
     pub(super) fn join(&mut self, epoch: Epoch) {
+        self.forget_other_cluster();
         self.hard.epoch = epoch;
         self.hard_changed();
         self.forget_replies();

@@ -43,7 +43,7 @@ pub struct ClientRequest<'a> {
     pub length: usize,
 }
 
-/// Why a datagram was dropped. It was counted, and nothing else has changed.
+/// Why a datagram was dropped. It was counted, and has no effect on a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -73,6 +73,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let received = self.dispatch(datagram);
         match &received {
             Ok(_) => self.check_invariants(),
+            Err(dropped @ (Dropped::Misdirected | Dropped::UnknownSender)) => {
+                self.note_misdirected(datagram);
+                self.count_dropped(*dropped);
+            }
             Err(dropped) => self.count_dropped(*dropped),
         }
         received

@@ -14,7 +14,9 @@ use coracle_rules::harness::{
 };
 
 /// Reports, randomness, estimates of round trips, times that may be past, and numbers that count in relation to others.
-const LEFT_OUT: [&str; 12] = [
+const LEFT_OUT: [&str; 14] = [
+    "other_cluster",
+    "rolled_back",
     "counters",
     "random",
     "timer",

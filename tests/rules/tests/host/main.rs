@@ -10,6 +10,7 @@ mod lending;
 mod levels;
 mod medium;
 mod members;
+mod other_cluster;
 mod portable;
 mod promises;
 mod slow;

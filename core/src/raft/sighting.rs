@@ -1,0 +1,37 @@
+//! A sign of trouble that a single late datagram can fake, so that it counts only when it lasts.
+
+use crate::options::Timing;
+use crate::types::{NodeId, Ticks};
+
+/// When a sign was seen first and last, and at which node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    node: NodeId,
+    since: Ticks,
+    /// It is forgotten then, unless it is seen again.
+    until: Ticks,
+}
+
+impl Sighting {
+    pub(crate) const NONE: Self = Self { node: NodeId(0), since: Ticks(0), until: Ticks(0) };
+
+    pub(crate) fn note(&mut self, node: NodeId, now: Ticks, timing: &Timing) {
+        let since = if now < self.until { self.since } else { now };
+        *self = Self { node, since, until: now.plus(memory(timing)) };
+    }
+
+    pub(crate) const fn until(&self) -> Ticks {
+        self.until
+    }
+
+    /// The node, if the sign has recurred for at least the shortest election timeout.
+    pub(crate) fn lasting(&self, now: Ticks, timing: &Timing) -> Option<NodeId> {
+        let lasted = self.until.since(memory(timing)).since(self.since);
+        (now < self.until && lasted >= timing.election_min).then_some(self.node)
+    }
+}
+
+/// Longer than any pause between the datagrams of a leader or a candidate.
+const fn memory(timing: &Timing) -> Ticks {
+    timing.election_max.times(4)
+}
