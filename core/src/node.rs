@@ -217,6 +217,10 @@ impl<E: core::fmt::Display> core::fmt::Display for NodeError<E> {
                 "the log has a committed command that this program cannot decode: upgrade it to the \
                  version of the other members, and it continues",
             ),
+            Self::Violation(Violation::RolledBack) => f.write_str(
+                "the node lacks entries that it has acknowledged, so it was restored from an earlier copy or \
+                 cloned: start it with empty storage, and it joins again",
+            ),
             Self::Violation(violation) => write!(f, "an invariant was broken: {violation:?}"),
             Self::Dead => f.write_str("the node had stopped before"),
         }
@@ -290,6 +294,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// See [`Raft::listen_before_forming`].
     pub const fn listen_before_forming(&mut self, duration: Ticks) {
         self.raft.listen_before_forming(duration);
+    }
+
+    /// See [`Raft::challenge`].
+    pub fn challenge(&mut self, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
+        self.raft.challenge(id, buffer)
     }
 
     /// See [`Raft::need_copies`].

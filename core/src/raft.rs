@@ -52,6 +52,7 @@ mod image;
 mod medium;
 mod persistence;
 mod recover;
+mod rollback;
 
 // What is to be done, and what is owed to each node.
 mod link;
@@ -242,6 +243,7 @@ pub struct Raft<M, R, S, const N: usize> {
     /// Until when a blank node listens for an existing cluster; `None` if it ignores them.
     listens_until: Option<Ticks>,
     other_cluster: Sighting,
+    rolled_back: Sighting,
 
     // What is owed to each node.
     links: Vec<Link, N>,
@@ -356,6 +358,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             inquiry: Inquiry::default(),
             listens_until: None,
             other_cluster: Sighting::NONE,
+            rolled_back: Sighting::NONE,
             sends: PeerSet::EMPTY,
             replies: PeerSet::EMPTY,
             chunks: PeerSet::EMPTY,

@@ -144,6 +144,7 @@ words! {
         Self::Level => "the log has a command that this program does not know, or has no room for",
         Self::Configuration => "the voters would change without a joint configuration",
         Self::Undecodable => "the next committed command cannot be decoded",
+        Self::RolledBack => "the log lacks entries that this incarnation has acknowledged",
     }
 }
 

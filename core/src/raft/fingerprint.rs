@@ -140,7 +140,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             catch_up,
             ..
         } = progress;
-        let numbers = [*resent_at, progress.round_number];
+        let numbers = [
+            *resent_at,
+            progress.round_number,
+            progress.suspicion.number,
+            progress.suspicion.index.0,
+        ];
         let indices = [matched, next, oldest, repeat_from, resent_from].map(|index| index.0);
         for word in indices.into_iter().chain(numbers) {
             hash.add(word);

@@ -35,6 +35,10 @@ pub enum Violation {
     /// The state machine cannot decode the next committed command, which its leader could. Nothing is
     /// wrong with what is stored: a program that knows the command can go on from it.
     Undecodable,
+    /// The log lacks a committed entry that this incarnation has acknowledged: the storage was restored from
+    /// an earlier copy, or cloned. The node may have forgotten votes too. Start it with empty storage, and the
+    /// leader replaces it like any member that has lost its data.
+    RolledBack,
 }
 
 /// Whether an invariant broke, and whether that has been said.

@@ -166,6 +166,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 count(&mut self.counters.stale);
             }
         }
+        if let AppendOutcome::Mismatch(hint) = reply.outcome {
+            self.check_refusal(peer, reply.echo, hint.index);
+        }
         if !matches!(reply.outcome, AppendOutcome::Stale) {
             self.confirm_read(peer, reply.echo);
         }

@@ -108,6 +108,8 @@ pub(crate) enum Owed {
     },
     /// What a candidate has asked for.
     Lend(Ask),
+    /// A reminder of what it has acknowledged.
+    Reminder,
 }
 
 impl Owed {
@@ -128,6 +130,7 @@ impl Owed {
             Self::Chunk { echo, last, upto, taken } => [10, echo, last.0, upto.into(), taken, 0],
             Self::ChunkRefused { echo, last } => [11, echo, last.0, 0, 0, 0],
             Self::Question { to, nonce } => [12, to.0, nonce.0, 0, 0, 0],
+            Self::Reminder => [15, 0, 0, 0, 0, 0],
             Self::Ask { at } => [13, at.term.0, at.index.0, 0, 0, 0],
             Self::Lend(Ask { term, last, at }) => {
                 [14, term.0, last.term.0, last.index.0, at.term.0, at.index.0]

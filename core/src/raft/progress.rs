@@ -3,6 +3,7 @@
 use super::compaction::Wait;
 use super::link::PeerSet;
 use super::path::Path;
+use super::rollback::Suspicion;
 use super::send_snapshot::CatchUp;
 use crate::options::Timing;
 use crate::round_trip::RoundTrip;
@@ -45,6 +46,8 @@ pub(crate) struct Progress {
     pub(crate) promised_until: Ticks,
     /// An answer to a datagram from this number on confirms the read round.
     pub(crate) round_number: u64,
+    /// Whether it may have gone back in time; all zero if nothing has suggested so.
+    pub(crate) suspicion: Suspicion,
     /// Whether the log is enough for it.
     pub(crate) catch_up: CatchUp,
     /// Whether our next snapshot waits for it.
@@ -94,6 +97,7 @@ impl Progress {
             taken_at: now,
             promised_until: Ticks(0),
             round_number: 0,
+            suspicion: Suspicion { index: Index::ZERO, number: 0 },
             catch_up: CatchUp::Log,
             wait: Wait::NONE,
             asked: None,

@@ -180,6 +180,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if matches!(kind, Kind::Ask | Kind::Lend) {
             return self.step_lending(peer, kind, body);
         }
+        if kind == Kind::Reminder {
+            self.on_reminder(body::read_reminder(body).ok_or(DecodeError::Body)?);
+            return Ok(());
+        }
         if kind == Kind::Promise {
             self.on_promise(peer, number, body::read_promise(body).ok_or(DecodeError::Body)?);
             return Ok(());
@@ -362,7 +366,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         match message {
             Message::Append(append) => self.step_append(peer, number, append),
             Message::AppendReply(reply) => self.step_append_reply(peer, reply),
-            Message::PreVote(request) => self.on_pre_vote(peer, *request),
+            Message::PreVote(request) => {
+                self.on_pre_vote(peer, *request);
+                self.check_log_end(peer, request.last.index);
+            }
             // Also of an earlier term: such a voter may grant a pre-vote.
             Message::PreVoteReply(reply) => {
                 self.reach_term(reply.term);

@@ -391,6 +391,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             Owed::Ask { at } => return self.write_ask(peer, at, buffer),
             Owed::Lend(ask) => return self.write_lend(peer, ask, buffer),
+            Owed::Reminder => return self.write_reminder(peer, buffer),
             Owed::Read { echo, nonce, index } => {
                 Message::ReadReply(ReadReply { term, echo, nonce, index })
             }

@@ -68,6 +68,7 @@ kinds! {
     Ask = 19,
     Lend = 20,
     Promise = 21,
+    Reminder = 22,
 }
 
 pub(crate) fn write(message: &Message<'_>, writer: &mut Writer<'_>) -> Option<()> {
@@ -217,7 +218,7 @@ pub(crate) fn read(kind: Kind, body: &[u8]) -> Result<Message<'_>, DecodeError> 
         Kind::TimeoutNow => read_timeout_now(body).map(Message::TimeoutNow),
         Kind::Request => derived(body).map(Message::Request),
         Kind::Reply => derived(body).map(Message::Reply),
-        Kind::Level | Kind::Ask | Kind::Lend | Kind::Promise => None,
+        Kind::Level | Kind::Ask | Kind::Lend | Kind::Promise | Kind::Reminder => None,
     };
     message.ok_or(DecodeError::Body)
 }
@@ -329,6 +330,12 @@ pub(crate) fn read_promise(body: &[u8]) -> Option<Promise> {
     let asked_at = Ticks(reader.varint()?);
     let microseconds = reader.varint()?;
     reader.end(Promise { is_grant, term, asked_at, microseconds })
+}
+
+pub(crate) fn read_reminder(body: &[u8]) -> Option<Index> {
+    let mut reader = Reader(body);
+    let index = Index(reader.varint()?);
+    reader.end(index)
 }
 
 pub(crate) fn read_vote_request(body: &[u8]) -> Option<VoteRequest> {

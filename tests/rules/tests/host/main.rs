@@ -13,6 +13,7 @@ mod members;
 mod other_cluster;
 mod portable;
 mod promises;
+mod rollback;
 mod slow;
 mod terms;
 mod witnesses;

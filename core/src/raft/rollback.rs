@@ -1,0 +1,120 @@
+//! Members that went back in time, as after a virtual machine was restored or cloned.
+//!
+//! Such a node has forgotten entries and votes that others count on. A member that suspects this reminds
+//! it of a committed entry that its incarnation has acknowledged. No correct node ever loses such an
+//! entry, so the node can judge the reminder by itself, however late it comes. If its log ends earlier it
+//! stops with [`Violation::RolledBack`], and must start again without its storage.
+
+use rand_core::Rng;
+
+use super::Raft;
+use super::invariant::Violation;
+use super::link::Owed;
+use super::role::Role;
+use crate::log::{EntryKind, Memory};
+use crate::seal::Seal;
+use crate::types::{Index, NodeId};
+use crate::wire::body::Kind;
+
+/// What a follower had acknowledged when it showed less, and the last datagram sent to it by then.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Suspicion {
+    pub(crate) index: Index,
+    pub(crate) number: u64,
+}
+
+impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
+    /// A member that keeps showing this leader a log shorter than what it has acknowledged. It ignores
+    /// reminders, as a node of release 78343af does, or they do not reach it.
+    #[must_use]
+    pub fn rolled_back(&self) -> Option<NodeId> {
+        self.rolled_back.lasting(self.now, &self.options.timing)
+    }
+
+    /// Writes a datagram that stops a stale copy of this member, and is harmless to the member itself.
+    /// `None` if nothing is known of its log.
+    ///
+    /// Call it now and then for a member that campaigns from a second address while it is heard at its usual
+    /// one, and send the datagram to the second address. A leader also appends an empty entry, so that the next
+    /// call exposes even a copy that is up to date now.
+    pub fn challenge(&mut self, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
+        let is_voter = |peer: &usize| self.quorums.peers().contains(*peer);
+        let mut peers = (0..self.links.len()).filter(|peer| self.id_of(*peer) == id);
+        let peer = peers.clone().find(is_voter).or_else(|| peers.next())?;
+        if self.is_poisoned() || self.is_witness_at(peer) {
+            return None;
+        }
+        if self.settled_reign().is_some()
+            && self.log.leaves_reserve()
+            && self.log.append(self.hard.term, EntryKind::Noop, &[]).is_ok()
+        {
+            self.sends = self.sends.with(self.followers);
+        }
+        self.write_reminder(peer, buffer)
+    }
+
+    /// The last committed entry that this peer is known to have stored.
+    fn acknowledged_by(&self, peer: usize) -> Index {
+        match &self.role {
+            Role::Leader(leader) if !self.is_witness_at(peer) => {
+                leader.progress.get(peer).map_or(Index::ZERO, |it| it.matched.min(self.commit))
+            }
+            // Beyond the base, `everywhere` was stated by a leader; in its own term, by this one.
+            Role::Follower(follower)
+                if follower.leader == Some(peer)
+                    && self.everywhere > self.log.base().index
+                    && self.log.term_at(self.everywhere) == Some(self.hard.term) =>
+            {
+                self.everywhere
+            }
+            Role::Leader(_)
+            | Role::Follower(_)
+            | Role::Blank(_)
+            | Role::PreCandidate(_)
+            | Role::Candidate(_) => Index::ZERO,
+        }
+    }
+
+    /// Looks at a follower's refusal of datagram `echo`. One that shows too short a log may merely be late, so
+    /// it counts only when a datagram sent after it is refused likewise.
+    #[cold]
+    pub(super) fn check_refusal(&mut self, peer: usize, echo: u64, hint: Index) {
+        let acknowledged = self.acknowledged_by(peer);
+        let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
+            return;
+        };
+        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        if hint >= progress.suspicion.index {
+            if hint < acknowledged {
+                progress.suspicion = Suspicion { index: acknowledged, number: link.number };
+            }
+        } else if echo > progress.suspicion.number {
+            self.check_log_end(peer, hint);
+        }
+    }
+
+    /// Owes a leader's peer a reminder if it has shown a log that ends here, before what it has acknowledged.
+    #[cold]
+    pub(super) fn check_log_end(&mut self, peer: usize, last: Index) {
+        if matches!(self.role, Role::Leader(_)) && last < self.acknowledged_by(peer) {
+            self.rolled_back.note(self.id_of(peer), self.now, &self.options.timing);
+            self.owe(peer, Owed::Reminder);
+        }
+    }
+
+    pub(super) fn write_reminder(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
+        let index = self.acknowledged_by(peer);
+        self.links.get(peer).filter(|link| link.inside && index > Index::ZERO)?;
+        self.seal_body(peer, Kind::Reminder, buffer, |writer| writer.varint(index.0))
+    }
+
+    /// A peer says that this incarnation has stored the committed entry at this index.
+    #[cold]
+    pub(super) fn on_reminder(&mut self, index: Index) {
+        if self.log.last().index < index && !self.is_witness {
+            self.poison(Violation::RolledBack);
+        } else {
+            self.count_stale();
+        }
+    }
+}
