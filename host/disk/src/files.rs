@@ -12,7 +12,8 @@ use std::sync::Arc;
 
 use crate::error::DiskError;
 use crate::log::segment_number;
-use crate::slots::STATE;
+use crate::set_aside;
+use crate::slots::{STATE, STATE_NEW};
 use crate::snapshot::SNAPSHOT;
 
 /// A directory with files. Names are without a path.
@@ -154,6 +155,9 @@ impl Directory {
             Err(fs::TryLockError::WouldBlock) => return Err(DiskError::InUse(named)),
             Err(fs::TryLockError::Error(error)) => return Err(fail("locked")(error)),
         }
+        let files = list(&path).map_err(fail("listed"))?;
+        let data = files.iter().filter(|name| is_node_data(name));
+        set_aside::finish(&path, data).map_err(fail("cleared"))?;
         Ok(Self { path: Arc::new(path), names: Arc::new(names), _lock: Arc::new(lock) })
     }
 }
@@ -298,6 +302,11 @@ fn foreign(names: &[String]) -> Option<&String> {
     };
     let is_data = |name: &&String| *name != "lost+found" && !name.starts_with('.');
     if names.iter().any(is_ours) { None } else { names.iter().find(is_data) }
+}
+
+/// Whether a node would continue from this file.
+fn is_node_data(name: &str) -> bool {
+    [STATE, STATE_NEW, SNAPSHOT].contains(&name) || segment_number(name).is_some()
 }
 
 fn list(path: &Path) -> io::Result<Vec<String>> {

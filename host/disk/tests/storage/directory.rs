@@ -177,3 +177,35 @@ fn an_entry_of_any_term_is_read() {
         assert_eq!((stored.id.term.0, stored.kind, stored.data), (term, 2, &[7][..]));
     }
 }
+
+#[test]
+fn data_that_is_set_aside_is_kept_whole_and_the_node_starts_blank() {
+    let path = std::env::temp_dir().join(format!("coracle-disk-aside-{}", std::process::id()));
+    for (incarnation, is_interrupted) in [(8, false), (9, true)] {
+        let files = Directory::take(&path).unwrap();
+        let (mut medium, recovered) = Medium::open(files, IDENTITY, OPTIONS).unwrap();
+        assert_eq!(recovered, Recovered::default());
+        let hard = Some(coracle::HardState {
+            incarnation: coracle::Incarnation(incarnation),
+            term: coracle::Term(1),
+            ..coracle::HardState::default()
+        });
+        let run = vec![3, 0, 1, 2, 7];
+        let runs = vec![(coracle::Index(1), run.clone())];
+        medium.write(&coracle_disk::Batch { hard, runs }).unwrap();
+        std::fs::write(path.join("notes"), "an operator's").unwrap();
+        let aside = coracle_disk::set_aside(&path).unwrap();
+        drop(medium);
+        if is_interrupted {
+            std::fs::rename(path.join("state"), aside.with_extension("new").join("state")).unwrap();
+        }
+        assert_eq!(
+            Recovered::read(&Directory::take(&path).unwrap()).unwrap(),
+            Recovered::default()
+        );
+        let kept = Recovered::read(&ReadOnly::look(&aside).unwrap()).unwrap();
+        assert_eq!((kept.hard, kept.run), (hard, run));
+        assert!(path.join("notes").exists());
+    }
+    std::fs::remove_dir_all(&path).unwrap();
+}

@@ -1,0 +1,48 @@
+//! Moves a node's files into a subdirectory, so that it starts blank and nothing is deleted.
+//!
+//! The unfinished subdirectory is the record of the intent: whoever takes the directory next finishes the
+//! move, so a crash never leaves half of a node behind.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use crate::error::DiskError;
+
+/// Marks the data in this directory as obsolete. The next time that the directory is taken, the node's files
+/// move to the subdirectory that is returned, in place of any that were set aside before.
+///
+/// # Errors
+/// When the directory cannot be written.
+pub fn set_aside(path: &Path) -> Result<PathBuf, DiskError> {
+    let unfinished = path.join(UNFINISHED);
+    let marked = fs::create_dir_all(&unfinished).and_then(|()| sync(path));
+    marked.map_err(|error| DiskError::unusable(unfinished.display().to_string(), "made", error))?;
+    Ok(path.join(FINISHED))
+}
+
+/// Finishes a move that was begun, of the files with these names. The directory must be locked.
+pub(crate) fn finish(path: &Path, names: impl Iterator<Item = impl AsRef<Path>>) -> io::Result<()> {
+    let (unfinished, finished) = (path.join(UNFINISHED), path.join(FINISHED));
+    if !unfinished.try_exists()? {
+        return Ok(());
+    }
+    for name in names {
+        fs::rename(path.join(&name), unfinished.join(&name))?;
+    }
+    sync(&unfinished)?;
+    sync(path)?;
+    match fs::remove_dir_all(&finished) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    fs::rename(unfinished, finished)?;
+    sync(path)
+}
+
+fn sync(directory: &Path) -> io::Result<()> {
+    fs::File::open(directory)?.sync_all()
+}
+
+const UNFINISHED: &str = "rolled-back.new";
+const FINISHED: &str = "rolled-back";
