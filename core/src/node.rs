@@ -548,6 +548,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             full_for: self.storage.full_for(),
             key: self.key,
             stale: self.stale,
+            other_cluster: self.raft.other_cluster(),
+            rolled_back: self.raft.rolled_back(),
             date: self.date.map(NonZeroU64::get),
         });
         status.upgrade = self.upgrade();

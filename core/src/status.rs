@@ -189,6 +189,12 @@ pub struct Health {
     /// `stale`.
     #[serde(skip)]
     pub date: Option<u64>,
+    /// See [`Raft::other_cluster`](crate::Raft::other_cluster). On the wire this follows `date`.
+    #[serde(skip)]
+    pub other_cluster: Option<NodeId>,
+    /// See [`Raft::rolled_back`](crate::Raft::rolled_back). On the wire this follows `other_cluster`.
+    #[serde(skip)]
+    pub rolled_back: Option<NodeId>,
 }
 
 /// Credentials whose file has changed and cannot be loaded, so that the node still uses the old ones.
@@ -220,7 +226,9 @@ impl Status {
         let upgrade = upgrade.filter(|it| it.known > 0);
         let (witness, more) = next(more);
         let (crowding, more) = next(more);
-        let (host, _later) = next(more);
+        let (host, more) = next(more);
+        let (alarms, _later) = next(more);
+        (health.other_cluster, health.rolled_back) = alarms.unwrap_or_default();
         (health.stale, health.date) = host.unwrap_or_default();
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }

@@ -82,7 +82,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let witness = Behind(status.witness.filter(|_| *with_health));
                 let crowding = Behind(status.crowding.filter(|_| *with_health));
                 let host = Behind(health.0.map(|health| (health.stale, health.date)));
-                let payload = (status, health, upgrade, witness, crowding, host);
+                let alarms = Behind(health.0.map(|it| (it.other_cluster, it.rolled_back)));
+                let payload = (status, health, upgrade, witness, crowding, host, alarms);
                 return self.write_payload(asker, STATUS, &[], &payload, buffer);
             }
             Work::Members => return self.write_members(asker, buffer),

@@ -4,7 +4,7 @@ mod copies;
 mod members;
 mod storing;
 mod text;
-mod warnings;
+pub(crate) mod warnings;
 
 use std::collections::BTreeSet;
 use std::fmt;

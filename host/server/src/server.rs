@@ -236,6 +236,15 @@ impl<M: ThreadMachine> Server<M> {
     /// When its cluster can never elect a leader again, a member that stores nothing gives up its data and
     /// starts over with this state machine. Without this it keeps its data, and waits for its operator.
     pub fn start_over(mut self, machine: impl Fn() -> M + Send + 'static) -> Self {
+        self.settings.starts_over = true;
+        self.constructor(machine)
+    }
+
+    /// Lets the member create its state machine again, in its initial state.
+    ///
+    /// A member that finds that it was restored from an earlier copy, or cloned, must join again as a blank one.
+    /// With a constructor it does so at once. Without, it ends with an error and does so at its next start.
+    pub fn constructor(mut self, machine: impl Fn() -> M + Send + 'static) -> Self {
         self.renewal = Some(Box::new(machine));
         self
     }

@@ -55,6 +55,8 @@ pub struct Settings {
     pub is_witness: bool,
     /// Whether it leaves leading to others.
     pub never_leads: bool,
+    /// Whether it gives up its data when it has halted.
+    pub starts_over: bool,
 }
 
 /// How a member comes into its cluster.
@@ -96,6 +98,7 @@ impl Default for Settings {
             least_copies: 1,
             is_witness: false,
             never_leads: false,
+            starts_over: false,
         }
     }
 }
@@ -144,6 +147,10 @@ impl Settings {
         let mut node = Box::new(Node::new(raft, storage, machine));
         node.set_millisecond(MILLISECOND);
         node.limit(self.tables);
+        // Only a cluster that stores its state can outgrow its founders.
+        if self.data_dir.is_some() {
+            node.listen_before_forming(listening_time(self.timing));
+        }
         node.need_copies(self.least_copies);
         if self.never_leads {
             node.never_lead();
@@ -236,6 +243,13 @@ impl Settings {
             (true, false, false) | (false, ..) => {}
         }
     }
+}
+
+/// How long a blank node listens before it forms a cluster: until a living majority has elected a leader and
+/// addressed it. With slow timers that would delay every first start too much, so only a heartbeat is awaited.
+fn listening_time(Timing { heartbeat, election_min, election_max, .. }: Timing) -> Ticks {
+    let longest = MILLISECOND.times(2000).max(heartbeat.plus(Ticks(heartbeat.0 / 6)));
+    election_max.plus(election_min).plus(heartbeat).min(longest)
 }
 
 /// Refuses a file. The system would only say that what should be made exists.

@@ -13,11 +13,13 @@ mod leaving;
 mod membership;
 mod moving;
 mod operations;
+mod other_cluster;
 mod paths;
 #[cfg(test)]
 mod prompt;
 mod relief;
 mod removal;
+mod start_over;
 #[cfg(test)]
 mod told;
 mod waiting;
@@ -30,8 +32,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use coracle::message::Message;
 use coracle::wire::{Header, Route, decode, is_reply, is_request};
 use coracle::{
-    Address, ClientRequest, Condition, Destination, Dropped, Epoch, Event, Index, NodeId, RoleName,
-    Ticks,
+    Address, ClientRequest, Destination, Dropped, Epoch, Event, Index, NodeId, RoleName, Ticks,
 };
 use coracle_disk::News;
 use log::{Level, debug, info, log_enabled, warn};
@@ -59,6 +60,7 @@ use leaving::Leaving;
 use membership::Membership;
 use moving::Moving;
 use operations::Operations;
+use other_cluster::OtherCluster;
 use paths::Paths;
 use relief::Relief;
 use removal::Removal;
@@ -87,13 +89,14 @@ pub struct Steps<M: ThreadMachine> {
     /// Who leads in its place while its disk is full.
     relief: Relief,
     removal: Removal,
+    other_cluster: OtherCluster,
     /// Whether the others have removed it while it was cut off.
     is_removed: bool,
     /// How it ends, once it is asked to.
     leaving: Option<Leaving>,
     is_killed: bool,
     ending: Arc<Ending>,
-    /// Makes the state machine of a node that takes the place of a halted one. Without this none does.
+    /// Makes the state machine of a blank node that takes the place of this one.
     renewal: Option<Renewal<M>>,
     /// The time that the node knows of.
     now: Ticks,
@@ -142,6 +145,7 @@ impl<M: ThreadMachine> Steps<M> {
         let mut contacts = Contacts::new(&roster, &settings, Arc::clone(&waker));
         let relief = Relief::new(settings.timing, settings.keys.clone(), Arc::clone(&waker));
         let removal = Removal::new(&settings, Arc::clone(&waker));
+        let other_cluster = OtherCluster::new(&settings, Arc::clone(&waker));
         let asking = joining::ask(&settings, &mut moving, &node, waker)?;
         for (id, address) in asking.iter().flat_map(|asking| &asking.members) {
             contacts.meet(*id, *address);
@@ -160,6 +164,7 @@ impl<M: ThreadMachine> Steps<M> {
             asking,
             relief,
             removal,
+            other_cluster,
             is_removed: false,
             leaving: None,
             is_killed: false,
@@ -283,7 +288,9 @@ impl<M: ThreadMachine> Steps<M> {
     }
 
     fn take_datagram(&mut self, from: Endpoint, datagram: &[u8]) {
-        self.contacts.hear(&self.node, (from, datagram), self.now);
+        if let Some(id) = self.contacts.hear(&self.node, (from, datagram), self.now) {
+            self.challenge(id, from);
+        }
         if is_reply(datagram) && self.take_reply(from, datagram) {
             return;
         }
@@ -295,7 +302,7 @@ impl<M: ThreadMachine> Steps<M> {
             }
         }
         if let Err(error) = self.node.receive(from, datagram) {
-            tell_dropped(from, error);
+            self.on_dropped(from, datagram, error);
         }
     }
 
@@ -311,6 +318,31 @@ impl<M: ThreadMachine> Steps<M> {
         // Zero tells clients that the date is unknown.
         let date = (self.wall_clock)().duration_since(UNIX_EPOCH);
         self.node.report_date(date.map_or(0, |date| date.as_secs()));
+    }
+
+    /// Sends a second address of this member what stops a clone.
+    #[cold]
+    fn challenge(&mut self, id: NodeId, at: Endpoint) {
+        if let Some(length) = self.node.challenge(id, &mut self.outgoing) {
+            self.send_outgoing(Addressee { id: Some(id), at }, length);
+        }
+    }
+
+    #[cold]
+    fn on_dropped(&mut self, from: Endpoint, datagram: &[u8], why: Dropped) {
+        tell_dropped(from, why);
+        if why == Dropped::Misdirected || why == Dropped::UnknownSender {
+            let (node, buffer) = (&self.node, &mut self.outgoing);
+            let answer =
+                self.other_cluster.on_dropped(node, from.remote, datagram, buffer, self.now);
+            if let Some((id, length)) = answer {
+                self.send_outgoing(Addressee { id: Some(id), at: from }, length);
+            }
+        }
+    }
+
+    fn send_outgoing(&mut self, to: Addressee, length: usize) {
+        self.event_loop.send(to, self.outgoing.get(..length).unwrap_or_default());
     }
 
     /// Takes a reply to a request of the own program, or to one that was passed on. Whether it was one.
@@ -438,8 +470,11 @@ impl<M: ThreadMachine> Steps<M> {
             self.relief.update(&mut self.node, &self.contacts, self.now);
             let is_asking = self.asking.as_ref().is_some_and(Asking::goes_on);
             self.is_removed = self.removal.update(&self.node, &self.contacts, is_asking, self.now);
+            if !is_asking {
+                self.other_cluster.rejoin(&self.node, &self.roster, &mut self.moving, self.now);
+            }
         }
-        self.begin_anew()?;
+        self.start_over_if_halted()?;
         if self.view.is_outdated(&self.node) {
             self.view = View::of(&self.node);
             self.watchers.iter_mut().for_each(|watcher| watcher(&self.view));
@@ -467,24 +502,6 @@ impl<M: ThreadMachine> Steps<M> {
         let others = [self.waiting.deadline(), leaving, Some(self.look_due)];
         let deadline = node.into_iter().chain(asked).chain(others.into_iter().flatten()).min();
         self.event_loop.wait(deadline)
-    }
-
-    /// Puts a new node in the place of one that has halted, if that is wanted. It holds nothing, so
-    /// its time begins anew too; what was to be read from the other one is asked for again.
-    #[cold]
-    fn begin_anew(&mut self) -> io::Result<()> {
-        let Some(renewal) = &self.renewal else { return Ok(()) };
-        if self.node.raft().condition() == Condition::Halted {
-            let (id, last) = (self.roster.id, self.node.raft().last().index);
-            warn!("Node {id} gives up its data, up to index {last}, and starts over");
-            let counted = (self.event_loop.waker(), self.event_loop.traffic.clone());
-            let own = self.moving.address();
-            self.node = self.settings.node((&self.roster, own), renewal(), counted)?;
-            self.operations.ask_again();
-            self.waiting.end_all();
-            self.begin_journal();
-        }
-        Ok(())
     }
 
     /// What is told of the node begins anew with it.
@@ -534,8 +551,11 @@ impl<M: ThreadMachine> Steps<M> {
     #[inline(never)]
     fn poll_node(&mut self) -> io::Result<()> {
         loop {
-            let event = self.node.poll(&mut self.outgoing);
-            match event.map_err(|error| io::Error::other(error.to_string()))? {
+            let event = match self.node.poll(&mut self.outgoing) {
+                Ok(event) => event,
+                Err(error) => return self.on_stopped(&error),
+            };
+            match event {
                 Some(Event::Send { to: Destination::Peer(id, address), datagram }) => {
                     let is_whole = !self.node.storage_mut().take_missing();
                     if is_whole && let Some(at) = self.contacts.locate(id, &address) {

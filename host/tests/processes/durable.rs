@@ -9,8 +9,10 @@ mod full;
 mod hung;
 mod ledger;
 mod numbers;
+mod outgrown;
 mod recovery;
 mod removed;
+mod rolled_back;
 mod sizes;
 mod told;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use coracle::{Condition, Crowding, Health, StaleCredentials, Status, Upgrade};
+use coracle::{Condition, Crowding, Health, NodeId, StaleCredentials, Status, Upgrade};
 use serde::Serialize;
 
 use super::copies::Copies;
@@ -22,7 +22,7 @@ pub struct Warning {
 
 impl Warning {
     /// The first ones are those of [`KINDS`](Self::KINDS).
-    const ALL: [&str; 9] = [
+    const ALL: [&str; 11] = [
         "no_leader",
         "disk_slow",
         "disk_hangs",
@@ -32,6 +32,8 @@ impl Warning {
         "old_member",
         "no_room",
         "stale_credentials",
+        "other_cluster",
+        "rolled_back",
     ];
 
     /// The names of those that there were at first.
@@ -58,7 +60,25 @@ pub fn of(status: &Status) -> Vec<Warning> {
     let copies = status.witness.and_then(|witness| Copies::from(witness).warning());
     let warnings = disk(&health).into_iter().chain(leaderless.and_then(no_leader));
     let warnings = warnings.chain(copies).chain(late).chain(status.crowding.and_then(no_room));
-    warnings.chain(stale_credentials(health.stale)).collect()
+    let alarms = [health.other_cluster.map(other_cluster), health.rolled_back.map(rolled_back)];
+    warnings.chain(stale_credentials(health.stale)).chain(alarms.into_iter().flatten()).collect()
+}
+
+pub(crate) fn other_cluster(id: NodeId) -> Warning {
+    let text = format!(
+        "node {id} belongs to another cluster, and one of the two has the other's address as a member's, so \
+         clients may reach either: compare the epochs in `coracle status`, and restart the stray nodes with an \
+         empty directory"
+    );
+    Warning { kind: "other_cluster", r#for: None, text }
+}
+
+pub(crate) fn rolled_back(id: NodeId) -> Warning {
+    let text = format!(
+        "node {id} lacks entries that it has acknowledged, so it was restored from an earlier copy or cloned: \
+         restart it with an empty directory, or stop the clone"
+    );
+    Warning { kind: "rolled_back", r#for: None, text }
 }
 
 fn stale_credentials(stale: StaleCredentials) -> Option<Warning> {

@@ -6,12 +6,14 @@
 //! counts, and a name is looked up again while its member is silent.
 
 mod names;
+mod twin;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use coracle::wire::decode;
-use coracle::{Address, Configuration, NodeId, RoleName, StateMachine, Ticks};
+use coracle::message::Message;
+use coracle::wire::{Route, decode};
+use coracle::{Address, Configuration, MemberId, NodeId, RoleName, StateMachine, Ticks};
 use log::{debug, info, warn};
 use mio::Waker;
 
@@ -23,6 +25,7 @@ use crate::seal::FastChecksum;
 use crate::settings::{Joining, Settings};
 use crate::socket::Endpoint;
 pub use names::{Found, Names};
+use twin::Twin;
 
 /// All other members that this one knows a way to.
 pub struct Contacts {
@@ -53,12 +56,16 @@ struct Contact {
     heard: Ticks,
     /// Whether its name was not found, and the log says so.
     is_lost: bool,
+    /// The incarnation that `address` was learned from, if the configuration did not name it.
+    newcomer: Option<MemberId>,
+    twin: Twin,
 }
 
 impl Contact {
-    const fn new(id: NodeId, told: Option<SocketAddr>) -> Self {
+    fn new(id: NodeId, told: Option<SocketAddr>) -> Self {
         let (name, stated, own) = (None, None, None);
-        Self { id, name, told, stated, address: told, own, heard: Ticks(0), is_lost: false }
+        let (heard, newcomer, twin) = (Ticks(0), None, Twin::default());
+        Self { id, name, told, stated, address: told, own, heard, is_lost: false, newcomer, twin }
     }
 
     fn is_silent(&self, now: Ticks, silence: Ticks) -> bool {
@@ -123,42 +130,69 @@ impl Contacts {
 
     /// Takes note of where a datagram comes from. A member that was heard elsewhere lately stays there:
     /// one with several addresses may answer from any of them.
+    ///
+    /// Returns the member's id if the sender may be a clone of it, and is to be challenged.
     pub fn hear<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         (from, datagram): (Endpoint, &[u8]),
         now: Ticks,
-    ) {
+    ) -> Option<NodeId> {
         // Not by the address: another member may have had it before.
-        let Some(id) = node.raft().sender(datagram) else { return };
+        let id = node.raft().sender(datagram)?;
         let known = self.all.iter_mut().find(|known| known.id == id);
         if let Some(known) = known.filter(|known| known.address == Some(from.remote)) {
             (known.heard, known.own) = (now, from.local);
-            return;
+            return None;
         }
-        self.hear_elsewhere(id, (from, datagram), now);
+        self.hear_elsewhere(id, (from, datagram), node.raft().configuration(), now)
     }
 
     /// Takes note of a datagram that comes from where this member was not.
     #[cold]
-    fn hear_elsewhere(&mut self, id: NodeId, (from, datagram): (Endpoint, &[u8]), now: Ticks) {
-        if decode(datagram, &FastChecksum).is_err() {
-            return;
-        }
+    fn hear_elsewhere(
+        &mut self,
+        id: NodeId,
+        (from, datagram): (Endpoint, &[u8]),
+        members: &Configuration<MAX_NODES>,
+        now: Ticks,
+    ) -> Option<NodeId> {
+        let (header, message) = decode(datagram, &FastChecksum).ok()?;
+        let is_unnamed = |member: &MemberId| members.find(*member).is_none();
+        let newcomer = match header.route {
+            Route::Full(introduction) => Some(introduction.from).filter(is_unnamed),
+            Route::Tagged(_) | Route::Client(_) => None,
+        };
         let Some(known) = self.all.iter_mut().find(|known| known.id == id) else {
             let own = from.local;
-            return self.add(Contact { own, heard: now, ..Contact::new(id, Some(from.remote)) });
+            self.add(Contact { own, heard: now, newcomer, ..Contact::new(id, Some(from.remote)) });
+            return None;
         };
+        // A stray process must not keep a member's datagrams from the member.
+        let has_precedence = newcomer.is_none() && known.newcomer.as_ref().is_some_and(is_unnamed);
         match known.address {
-            Some(before) if !known.is_silent(now, self.silence) => {
+            Some(before) if !known.is_silent(now, self.silence) && !has_precedence => {
                 debug!("node {id} is at {before}, and heard from {} too", from.remote);
-                return;
+                if !matches!(message, Message::PreVote(_) | Message::Vote(_) | Message::Hello(_)) {
+                    return None;
+                }
+                known.twin.note(now, self.silence);
+                if known.twin.take_report(known.heard, self.silence) {
+                    warn!(
+                        "node {id} speaks from two addresses, {before} and {}: a second process has its id, such \
+                         as a cloned machine. Stop that one, or give it another id and an empty directory",
+                        from.remote
+                    );
+                }
+                let is_due = newcomer.is_none() && known.twin.take_challenge(now, self.silence);
+                return is_due.then_some(id);
             }
             Some(before) => info!("Node {id} was at {before}, and is at {} now", from.remote),
             None => {}
         }
         (known.address, known.own) = (Some(from.remote), from.local);
-        (known.heard, known.is_lost) = (now, false);
+        (known.heard, known.is_lost, known.newcomer) = (now, false, newcomer);
+        None
     }
 
     fn add(&mut self, contact: Contact) {

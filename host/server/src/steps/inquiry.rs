@@ -43,6 +43,11 @@ impl<T: Send + 'static> Inquiry<T> {
         }
     }
 
+    /// Whether a question is under way.
+    pub const fn is_awaited(&self) -> bool {
+        self.answer.is_some()
+    }
+
     /// The answer, once it is there.
     pub fn take(&mut self) -> Option<T> {
         let told = self.answer.as_ref()?.try_recv();

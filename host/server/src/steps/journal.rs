@@ -1,5 +1,6 @@
 //! Logs what happens to a node: elections, entries, and what its operator must know.
 
+mod alarms;
 mod copies;
 mod followers;
 mod forgetful;
@@ -18,6 +19,7 @@ use crate::filter::Way;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::HostNode;
 use crate::roster::Roster;
+use alarms::Alarms;
 use copies::Copies;
 use followers::Followers;
 use forgetful::Forgetful;
@@ -41,6 +43,7 @@ pub struct Journal {
     silence: Silence,
     forgetful: Forgetful,
     copies: Copies,
+    alarms: Alarms,
     /// Since when the disk has no room for every command, and whether that was told.
     full_since: Option<Ticks>,
     full_told: bool,
@@ -79,6 +82,7 @@ impl Journal {
             silence: Silence::default(),
             forgetful: Forgetful::default(),
             copies: Copies::default(),
+            alarms: Alarms::default(),
             full_since: None,
             full_told: false,
             unwritten_told: Ticks(0),
@@ -153,6 +157,7 @@ impl Journal {
         }
         self.forgetful.update(node, roster);
         self.copies.update(node, roster);
+        self.alarms.update(node);
         let condition = raft.condition();
         if self.condition != Some(condition) {
             tell_condition(node, roster, condition);

@@ -47,7 +47,7 @@ impl StorageArguments {
             server = server.first_start();
         }
         match self.on_halt {
-            OnHalt::Keep => server,
+            OnHalt::Keep => server.constructor(machine),
             OnHalt::Reset => server.start_over(machine),
         }
     }

@@ -84,6 +84,13 @@ impl Outside {
                 "Node {id} waits until a running cluster takes it in: see `coracle member add`"
             );
         }
+        if raft.is_expected() && raft.peers().next().is_none() {
+            return warn!(
+                "this node holds no data, but an existing cluster has it as a member, so it starts no new one. It \
+                 joins when that cluster has a leader. If that cluster has lost its majority, run `coracle \
+                 recover` on one of its nodes; to start an empty cluster instead, stop them"
+            );
+        }
         if raft.lacks_storage() {
             return warn!(
                 "this node stores nothing, but other nodes of its cluster store their state: if it did so \
@@ -109,6 +116,11 @@ impl Outside {
         let since = *self.met_since.get_or_insert(now);
         if are_others {
             warn!("{OTHER_IDS}; to add this one to their cluster, let it join");
+        } else if raft.is_expected() && now.since(since) >= JOINING_LEAST {
+            warn!(
+                "this node holds no data, but an existing cluster has it as a member, so it starts no new one. It \
+                 joins when that cluster has a leader; see `coracle status` of its nodes"
+            );
         } else if now.since(since) < self.interval.times(JOINING_INTERVALS).max(JOINING_LEAST) {
             info!(
                 "Node {} waits until the others take it in, or form a cluster with it: all of them answer",

@@ -1,0 +1,80 @@
+//! Replaces a node that cannot go on by a blank one, in the same process.
+
+use std::io;
+
+use coracle::{Condition, NodeError, Violation};
+use coracle_disk::{DiskError, set_aside};
+use log::warn;
+
+use super::Steps;
+use crate::platform::ThreadMachine;
+use crate::settings::Settings;
+
+impl<M: ThreadMachine> Steps<M> {
+    /// Gives up the data of a halted node, if its settings say so.
+    #[cold]
+    pub(super) fn start_over_if_halted(&mut self) -> io::Result<()> {
+        if self.settings.starts_over && self.node.raft().condition() == Condition::Halted {
+            let (id, last) = (self.roster.id, self.node.raft().last().index);
+            warn!("Node {id} gives up its data, up to index {last}, and starts over");
+            self.replace_node()?;
+        }
+        Ok(())
+    }
+
+    /// Handles a node that has stopped for good.
+    ///
+    /// # Errors
+    /// Says why it has stopped, unless a blank node has taken its place.
+    #[cold]
+    pub(super) fn on_stopped(&mut self, error: &NodeError<DiskError>) -> io::Result<()> {
+        match error {
+            NodeError::Violation(Violation::RolledBack) => self.on_rolled_back(),
+            NodeError::Violation(Violation::Undecodable) => {
+                let (id, index) = (self.roster.id, self.node.raft().applied().next());
+                Err(io::Error::other(format!("node {id} stops before index {index}: {error}")))
+            }
+            _ => Err(io::Error::other(error.to_string())),
+        }
+    }
+
+    /// Treats the node like one that has lost its disk.
+    fn on_rolled_back(&mut self) -> io::Result<()> {
+        let (id, last) = (self.roster.id, self.node.raft().last().index);
+        let mut what = format!(
+            "{id} went back in time: its log ends at index {last}, before entries that it has acknowledged, so it \
+             was restored from an earlier copy or cloned"
+        );
+        if let Some(path) = &self.settings.data_dir {
+            let aside = set_aside(path).map_err(io::Error::other)?;
+            what = format!("{what}. Its files move to {}", aside.display());
+        }
+        if self.renewal.is_none() {
+            return Err(io::Error::other(format!(
+                "node {what}. Start it again, and it joins as a new member"
+            )));
+        }
+        warn!("Node {what}. It joins again as a new member");
+        self.settings.is_first_start = false;
+        self.other_cluster.allow_rejoining();
+        self.replace_node()
+    }
+
+    /// The new node holds nothing, so reads that were under way are asked for again.
+    fn replace_node(&mut self) -> io::Result<()> {
+        let Some(renewal) = &self.renewal else { return Ok(()) };
+        let blank = |settings: &Settings| {
+            let counted = (self.event_loop.waker(), self.event_loop.traffic.clone());
+            settings.node((&self.roster, self.moving.address()), renewal(), counted)
+        };
+        if self.settings.data_dir.is_some() {
+            // The old node must release the directory first.
+            self.node = blank(&Settings { data_dir: None, ..self.settings.clone() })?;
+        }
+        self.node = blank(&self.settings)?;
+        self.operations.ask_again();
+        self.waiting.end_all();
+        self.begin_journal();
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! Members that went back in time, as after a virtual machine was restored or cloned.
+
+use std::fs;
+use std::path::Path;
+
+use super::Cluster;
+use super::outgrown::{grown, start};
+use crate::process::{Process, eventually, free_port};
+use crate::scratch::Folder;
+use crate::trio::status;
+
+#[test]
+fn a_restored_founder_is_replaced_and_says_so() {
+    is_replaced(Cluster::form::<3>("restored-founder"), 3);
+}
+
+#[test]
+fn a_restored_member_that_had_joined_is_replaced_too() {
+    is_replaced(grown::<3>("restored-joiner", 1), 1);
+}
+
+fn is_replaced(mut nodes: Cluster, founders: usize) {
+    nodes.hand_to(0);
+    nodes.done(&["add", "1"]);
+    nodes.kill(2);
+    let image = nodes.files(2);
+    start(&mut nodes, 2, founders);
+    nodes.done(&["add", "2"]);
+    nodes.settle();
+    let before = nodes.status_of(2)["incarnation"].clone();
+    nodes.kill(2);
+    restore(&nodes.data(2), &image);
+    start(&mut nodes, 2, founders);
+
+    nodes.node(2).expect_error("Node 3 went back in time");
+    nodes.until(2, "replaced", |it| it["incarnation"] != before && it["condition"] == "ready");
+    assert!(nodes.data(2).join("rolled-back/state").exists(), "nothing is deleted");
+    nodes.kill(1);
+    nodes.done(&["add", "4"]);
+    assert_eq!(nodes.value(2), "7");
+}
+
+#[test]
+fn a_clone_of_a_follower_loses_its_identity_even_in_an_idle_cluster() {
+    clone_is_stopped("clone-follower", 0);
+}
+
+#[test]
+fn a_stale_clone_of_the_leader_loses_its_identity() {
+    clone_is_stopped("clone-leader", 2);
+}
+
+/// Node 3 is cloned, and then the node at this place leads.
+fn clone_is_stopped(name: &str, leader: usize) {
+    let mut nodes = Cluster::form::<3>(name);
+    nodes.hand_to(0);
+    nodes.done(&["add", "1"]);
+    nodes.settle();
+    nodes.kill(2);
+    let (folder, port) = (Folder::new(&format!("{name}-copy")), free_port());
+    restore(Path::new(folder.path()), &nodes.files(2));
+    nodes.start(2);
+    nodes.hand_to(leader);
+    nodes.settle();
+    let original = nodes.status_of(2)["incarnation"].clone();
+
+    let mut line = nodes.arguments(2);
+    for (flag, value) in
+        [("--listen", format!("127.0.0.1:{port}")), ("--data-dir", folder.path().to_owned())]
+    {
+        let at = line.iter().position(|word| word == flag).unwrap();
+        line[at + 1] = value;
+    }
+    let clone = Process::start(&line);
+    clone.expect_error("Node 3 went back in time");
+    assert!(eventually(|| status(port).is_some_and(|it| it["role"] == "blank")));
+    nodes.node(0).expect_error("node 3 speaks from two addresses");
+
+    // The original still counts, also in an election beside the clone.
+    nodes.hand_to(0);
+    nodes.kill(0);
+    assert!(eventually(|| nodes.client(&["set", "key", "value"]).code == Some(0)));
+    assert_eq!(nodes.status_of(2)["incarnation"], original);
+}
+
+fn restore(directory: &Path, files: &[(String, Vec<u8>)]) {
+    if directory.exists() {
+        fs::remove_dir_all(directory).unwrap();
+    }
+    fs::create_dir_all(directory).unwrap();
+    for (name, bytes) in files {
+        fs::write(directory.join(name), bytes).unwrap();
+    }
+}
