@@ -1,4 +1,5 @@
-//! `coracle bench`: measures a cluster on this machine, beside a floor of the same datagrams.
+//! `coracle bench`: benchmarks a local cluster against a floor that exchanges the same datagrams
+//! without Raft.
 
 mod durable;
 mod failover;
@@ -41,7 +42,7 @@ pub struct BenchArguments {
         value_parser = clap::value_parser!(u8).range(1..=MAX_NODES as i64)
     )]
     nodes: u8,
-    /// Bytes of a command
+    /// Command size in bytes
     #[arg(
         long,
         value_name = "BYTES",
@@ -49,15 +50,15 @@ pub struct BenchArguments {
         value_parser = clap::value_parser!(u16).range(8..=768)
     )]
     size: u16,
-    /// Number of commands in flight, each in a session of its own [default: 1; with --data-dir 1,
-    /// 16 and 64, one after the other]
+    /// Concurrent commands, each in its own session [default: 1; with --data-dir 1, 16 and 64 in
+    /// turn]
     #[arg(
         long,
         value_name = "COUNT",
         value_parser = clap::value_parser!(u16).range(1..=MOST_IN_FLIGHT)
     )]
     inflight: Option<u16>,
-    /// Seconds for which the cluster is measured, and then the floor
+    /// Seconds to measure the cluster, and again the floor
     #[arg(
         long,
         value_name = "SECONDS",
@@ -65,25 +66,24 @@ pub struct BenchArguments {
         value_parser = clap::value_parser!(u32).range(1..=3600)
     )]
     seconds: u32,
-    /// Share of the datagrams between nodes to lose, such as 10%; the floor loses none
+    /// Share of datagrams between nodes to drop, such as 10%; the floor drops none
     #[arg(long, value_name = "P")]
     loss: Option<Probability>,
-    /// Seed that determines which datagrams are lost
+    /// Seed for choosing the dropped datagrams
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     seed: u64,
-    /// Store the state of the nodes in this directory, which must be empty or missing, and compare
-    /// with a loop that appends and syncs; the files are removed at the end
+    /// Run durable nodes in this empty or missing directory, and compare with an append-and-sync
+    /// loop; the files are removed afterwards
     #[arg(long, value_name = "DIR", conflicts_with_all = ["failover", "loss_curve"])]
     data_dir: Option<PathBuf>,
-    /// Instead, kill the leaders of this many clusters, and measure how long writes fail
+    /// Measure failover: kill the leaders of this many clusters, and time the next write
     #[arg(long, value_name = "KILLS", conflicts_with_all = ["loss", "loss_curve"])]
     failover: Option<u16>,
-    /// With --failover, first restart a follower, from a temporary directory: the others that are to
-    /// elect a leader with it have not spoken to it since
+    /// With --failover, first restart a follower from a temporary directory, so that the election
+    /// needs a new handshake
     #[arg(long, requires = "failover")]
     restart: bool,
-    /// Instead, send the leader this many useless datagrams a second, and measure commands with and
-    /// without them
+    /// Measure a flood: send the leader this many junk datagrams per second
     #[arg(
         long,
         value_name = "RATE",
@@ -91,12 +91,10 @@ pub struct BenchArguments {
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
     garbage: Option<u32>,
-    /// Instead, measure the rate at 0, 1, 5, 10, 20 and 30 % loss, with 1, 16 and 64 commands in
-    /// flight
+    /// Measure throughput at 0, 1, 5, 10, 20 and 30 % loss, with 1, 16 and 64 commands in flight
     #[arg(long, conflicts_with_all = ["loss", "inflight"])]
     loss_curve: bool,
-    /// Instead, send 10 MB of state to this many new nodes, one after the other, and measure
-    /// commands before and during that
+    /// Measure commands while this many new nodes, in turn, receive a 10 MB snapshot
     #[arg(
         long,
         value_name = "TRANSFERS",
@@ -104,8 +102,7 @@ pub struct BenchArguments {
         value_parser = clap::value_parser!(u16).range(1..=1000)
     )]
     snapshot: Option<u16>,
-    /// Instead, have this many clients wait for changes of keys that never change, and measure
-    /// commands with and without them
+    /// Measure commands while this many clients watch keys that never change
     #[arg(
         long,
         value_name = "COUNT",
@@ -116,8 +113,8 @@ pub struct BenchArguments {
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
-    /// Have another system take turns too: this program is started as `PROGRAM node PLACE COMMAND_BYTES
-    /// ANSWER_BYTES PORTS..`, once for each place from 0 on, and speaks to clients as the floor does
+    /// Also measure another system, which must speak the floor's client protocol. It is started as
+    /// `PROGRAM node PLACE COMMAND_BYTES ANSWER_BYTES PORTS..` for each place from 0
     #[arg(long, hide = true, value_name = "PROGRAM", requires = "json")]
     beside: Option<PathBuf>,
     /// Timeouts of the nodes.
@@ -131,28 +128,28 @@ pub struct FloorArguments {
     /// The UDP port of this process
     #[arg(long)]
     port: u16,
-    /// The ports of those that a leader sends to; a follower has none
+    /// The followers' ports, if this is the leader
     #[arg(long, num_args = 0..)]
     followers: Vec<u16>,
-    /// How long each datagram is
+    /// Datagram sizes
     #[arg(long)]
     sizes: floor::Sizes,
 }
 
 impl BenchArguments {
-    /// Says what is wrong with the arguments taken together.
+    /// Validates the combination of arguments.
     ///
     /// # Errors
-    /// When timeouts do not go together.
+    /// If the timeouts are inconsistent.
     pub fn check(&self) -> Result<(), String> {
         self.timing.timing().map(|_| ())
     }
 }
 
-/// Measures, and prints what came of it.
+/// Runs the benchmark and prints the results.
 ///
 /// # Errors
-/// When processes cannot be started, or something fails that should not.
+/// If a process cannot be started or fails unexpectedly.
 pub fn run(arguments: &BenchArguments) -> io::Result<()> {
     if let Some(kills) = arguments.failover {
         return failover::run(arguments, kills);
@@ -192,7 +189,7 @@ pub fn run(arguments: &BenchArguments) -> io::Result<()> {
     if arguments.json { report::print_json(&reports) } else { report::print_tables(&reports) }
 }
 
-/// Has a cluster, the floor beneath it and, where it stores something, a loop of syncs take turns.
+/// Alternates between the cluster, the floor and, for durable nodes, the sync loop.
 fn measure(
     arguments: &BenchArguments,
     cluster: &mut Cluster,
@@ -233,15 +230,15 @@ fn measure(
     })
 }
 
-/// On standard error, and only at a terminal.
+/// A progress bar on standard error, shown only on a terminal.
 fn progress(steps: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("measuring [{bar:40}] {pos}/{len}, {eta} left");
     ProgressBar::new(steps).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-/// A little below the sessions that nodes keep: one that ends for another's sake fails its command.
+/// Slightly below the session limit, because an evicted session fails its command.
 const MOST_IN_FLIGHT: i64 = MAX_SESSIONS as i64 - 48;
-/// How often the cluster and the floor take turns.
+/// Number of turns for each of the cluster and the floor.
 const TURNS: u32 = 10;
-/// About what a record of a node's log takes beside its entries.
+/// Approximate overhead of a log record.
 const RECORD_BYTES: usize = 64;

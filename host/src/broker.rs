@@ -1,4 +1,5 @@
-//! `coracle zeromq-node`: a member that a test bench starts, and whose datagrams go through the bench's broker.
+//! `coracle zeromq-node`: a member started by chistributed, whose datagrams pass through its
+//! broker.
 
 mod questions;
 mod relay;
@@ -19,37 +20,37 @@ use crate::signals;
 use questions::Node;
 use relay::Relay;
 
-/// `coracle zeromq-node`, with the options that the bench gives to each node.
+/// The options that chistributed passes to each node.
 #[derive(Args)]
 pub struct BrokerArguments {
     /// Name of this node, such as node-1
     #[arg(long, value_name = "NAME")]
     node_name: String,
-    /// Where the broker publishes messages to the nodes, such as tcp://127.0.0.1:23310
+    /// The broker's publishing endpoint, such as tcp://127.0.0.1:23310
     #[arg(long, value_name = "ENDPOINT")]
     pub_endpoint: String,
-    /// Where the broker takes messages of the nodes, such as tcp://127.0.0.1:23311
+    /// The broker's receiving endpoint, such as tcp://127.0.0.1:23311
     #[arg(long, value_name = "ENDPOINT")]
     router_endpoint: String,
-    /// Name of another node; repeat it for each
+    /// Name of another node; repeat for each
     #[arg(long = "peer", alias = "peer-names", value_name = "NAME", value_delimiter = ',')]
     peers: Vec<String>,
-    /// Log all that happens, as with --log debug
+    /// Same as --log debug
     #[arg(long)]
     pub debug: bool,
 }
 
-/// Runs the node until the process that has started it ends.
+/// Runs the node until its parent process exits.
 ///
 /// # Errors
-/// When the names are of no use, the broker is not there, or the node cannot go on.
+/// If the names are invalid, the broker is unreachable, or the node fails.
 pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
     let parent = getppid();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let BrokerArguments { node_name: own, pub_endpoint, router_endpoint, peers, .. } =
             arguments;
-        // First of all: what the broker publishes before that is lost.
+        // Subscribe first: anything published earlier is lost.
         let mut published = SubSocket::new();
         let subscribed = published.subscribe(own).await;
         at(pub_endpoint, subscribed.and(published.connect(pub_endpoint).await))?;
@@ -59,12 +60,12 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
         let (outgoing, to_send) = channel(MOST_WAITING);
         let (relay, arrivals) = Relay::new(own, peers, outgoing.clone())?;
         let (end, mut is_to_end) = channel(1);
-        // A second signal finds the first one's work under way.
+        // A second signal finds the shutdown already in progress.
         let end = move || {
             let _is_told = end.try_send(());
         };
         signals::heed(end, || ())?;
-        // The broker knows a node by its answer, and fails at a datagram that comes before that.
+        // The broker learns of a node from its hello response, and fails on any earlier datagram.
         tokio::select! {
             result = greeted(own, &mut published) => at(pub_endpoint, result)?,
             _signalled = is_to_end.recv() => return Ok(()),
@@ -75,7 +76,7 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
         let result = tokio::select! {
             result = listen(own, &mut published, &node) => at(pub_endpoint, result),
             result = send(to_send, sender) => at(router_endpoint, result),
-            // Acknowledgements say nothing that the node does not learn otherwise.
+            // The acknowledgements carry no new information.
             result = async { loop { acknowledged.recv().await?; } } => at(router_endpoint, result),
             _signalled = is_to_end.recv() => Ok(()),
             () = ended(parent) => Ok(()),
@@ -89,24 +90,24 @@ fn at<T>(endpoint: &str, result: ZmqResult<T>) -> io::Result<T> {
     result.map_err(|error| io::Error::other(format!("the broker at {endpoint}: {error}")))
 }
 
-/// A message of the broker.
+/// A message from the broker.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "type")]
 enum Message {
-    /// Is the node there?
+    /// Checks that the node is up.
     Hello,
-    /// What value has this key?
+    /// Reads a key.
     Get { id: Value, key: Value },
-    /// Set it.
+    /// Writes a key.
     Set { id: Value, key: Value, value: Value },
-    /// A datagram of another node.
+    /// A datagram from another node.
     Raft { source: String, data: String },
-    /// Messages of other nodes' own.
+    /// Any other message; ignored.
     #[serde(other)]
     Other,
 }
 
-/// Waits until the broker asks whether the node is there.
+/// Waits for the broker's hello.
 async fn greeted(own: &str, published: &mut SubSocket) -> ZmqResult<()> {
     while !matches!(next(own, published).await?, Message::Hello) {}
     Ok(())
@@ -116,7 +117,7 @@ fn here(own: &str) -> Value {
     json!({ "type": "helloResponse", "source": own })
 }
 
-/// Does what the broker's messages ask for.
+/// Handles the broker's messages.
 async fn listen(own: &str, published: &mut SubSocket, node: &Node) -> ZmqResult<()> {
     loop {
         match next(own, published).await? {
@@ -129,11 +130,11 @@ async fn listen(own: &str, published: &mut SubSocket, node: &Node) -> ZmqResult<
     }
 }
 
-/// The next message to this node.
+/// Receives the next message addressed to this node.
 async fn next(own: &str, published: &mut SubSocket) -> ZmqResult<Message> {
     loop {
         let frames = published.recv().await?.into_vec();
-        // Subscriptions are for all names that begin like this one.
+        // Subscriptions match by prefix, so other nodes' messages arrive too.
         let [name, .., text] = frames.as_slice() else { continue };
         if name != own.as_bytes() {
             continue;
@@ -145,7 +146,7 @@ async fn next(own: &str, published: &mut SubSocket) -> ZmqResult<Message> {
     }
 }
 
-/// Waits until the process that has started this one ends.
+/// Waits for the parent process to exit.
 async fn ended(parent: Option<Pid>) {
     while getppid() == parent {
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -162,6 +163,6 @@ async fn send(mut messages: Receiver<Value>, mut sender: DealerSendHalf) -> ZmqR
     Ok(())
 }
 
-/// More than a node has to say in a second. Datagrams beyond that are lost.
+/// More than a second's worth of messages. Further datagrams are dropped.
 const MOST_WAITING: usize = 256;
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

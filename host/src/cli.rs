@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line parsing and the help text of each subcommand.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -26,28 +26,32 @@ use crate::node::NodeArguments;
 use crate::recover::RecoverArguments;
 use crate::status::StatusArguments;
 
-/// A Raft cluster over UDP
+/// A replicated key-value store, locks and service failover for small clusters
 ///
-/// The nodes replicate an integer and a key-value store. A command is answered once a majority of
-/// the nodes has it. Without a key (see `coracle key`) use trusted networks only.
+/// coracle keeps data consistent across a few machines, using Raft over UDP, and keeps serving
+/// while a majority of them is up. Try it with `coracle cluster`. For a real cluster, run
+/// `coracle node` on each machine, then store keys with `coracle client` or run a service on one
+/// machine at a time with `coracle hold`.
+///
+/// Without a key (see `coracle key`), use trusted networks only.
 #[derive(Parser)]
 #[command(name = "coracle", version, after_help = AFTER_HELP)]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub action: Action,
-    /// Log level for standard error, with times in UTC: off, error, warn, info, debug or trace
-    /// [default: that of RUST_LOG, or else error for `cluster` and warn for all other commands]
-    #[arg(long, global = true, value_name = "LEVEL")]
+    /// Log level for standard error: off, error, warn, info, debug or trace [default: RUST_LOG, or
+    /// error for `cluster` and warn otherwise]
+    #[arg(long, global = true, value_name = "LEVEL", display_order = 901)]
     pub log: Option<LevelFilter>,
-    /// Keys that seal the datagrams of this cluster: see `coracle key` [default: the file in
-    /// CORACLE_KEY_FILE; without one nothing is sealed]
-    #[arg(long, global = true, value_name = "FILE")]
+    /// Key file for encrypting and authenticating datagrams; see `coracle key` [default:
+    /// CORACLE_KEY_FILE, or no encryption]
+    #[arg(long, global = true, value_name = "FILE", display_order = 900)]
     pub key_file: Option<PathBuf>,
 }
 
 impl Action {
-    /// Whether it uses the keys of a cluster, if there are any.
+    /// Whether this subcommand reads the key file.
     pub const fn uses_keys(&self) -> bool {
         match self {
             Self::Key(arguments) => !arguments.is_new(),
@@ -63,187 +67,181 @@ impl Action {
     }
 }
 
-/// What `coracle` can do.
+/// The subcommands. Their doc comments are the help text.
 #[derive(Subcommand)]
 pub enum Action {
-    /// Start a cluster on this machine, with a prompt
+    /// Start a local cluster with an interactive prompt
     ///
-    /// Commands at the prompt change the replicated state (add 5, set KEY VALUE), show it (get,
-    /// status), cause faults (kill, pause, partition, loss) and change the members (join, remove).
-    /// `help` lists all of them. They can also come from a pipe. The nodes end with the prompt.
+    /// The prompt can change the replicated state (add 5, set KEY VALUE), show it (get, status),
+    /// inject faults (kill, pause, partition, loss) and change the members (join, remove). `help`
+    /// lists all commands. Input may come from a pipe. The nodes exit with the prompt.
     Cluster(ClusterArguments),
     /// Run one node of a cluster
     ///
-    /// There are three ways to name the nodes:
+    /// Name the nodes on the command line, in a file, or by local ports as in raft-homework:
     ///
-    ///   coracle node -m 8001 -o 8002 8003
     ///   coracle node --id 1 --listen HOST:PORT --peer 2=HOST:PORT --peer 3=HOST:PORT
     ///   coracle node --config FILE 0
+    ///   coracle node -m 8001 -o 8002 8003
     ///
-    /// In the first form all nodes run on this machine, and the port of each is its id. In the
-    /// other two they run on any machines.
+    /// The node reads add N, sub N, mul N and get from standard input, and exits on an empty line
+    /// or the end of input. Use --no-console to run it as a service.
     ///
-    /// The node reads commands for its integer from standard input, one a line: add N, sub N, mul N
-    /// and get. An empty line or the end of input ends it. With --no-console it reads none.
-    ///
-    /// Without --data-dir nothing is stored. A new cluster forms when all of its nodes are running;
-    /// with --data-dir and --first-start a majority is enough.
+    /// Without --data-dir, nothing is stored. A new cluster forms once all its nodes are running,
+    /// or a majority with --data-dir and --first-start.
     #[command(verbatim_doc_comment)]
     Node(Box<NodeArguments>),
-    /// Run one node for a test bench that carries all datagrams through its ZeroMQ broker
+    /// Run a node under chistributed's ZeroMQ broker
     ///
-    /// The bench starts it, with these options, and asks it for keys. It ends with the bench.
+    /// The broker starts the node with these options and relays all its traffic. The node exits
+    /// with the broker.
     #[cfg(feature = "zeromq")]
     #[command(name = "zeromq-node")]
     ZeromqNode(BrokerArguments),
     /// Send one command to a cluster
     ///
-    ///   add N, sub N, mul N, get   change the integer, or show it
-    ///   5 3                        add two integers up, as an entry of the log
-    ///   set KEY VALUE              set a key; with conditions, for a time or as long as a lease
-    ///   get KEY, del KEY           show a key's value, or delete it
-    ///   list [PREFIX]              show all keys that begin with PREFIX, as they were at one moment
-    ///   watch [PREFIX]             print each change of these keys, until it is ended
-    ///   txn                        do several things together or not at all; see below
-    ///   lease grant TIME           begin a lease, and print its id. Keys that are set with it end with it
-    ///   lease keep-alive ID        keep it alive until this is ended
+    ///   set KEY VALUE              set a key, optionally with a condition, TTL or lease
+    ///   get KEY, del KEY           read or delete a key
+    ///   list [PREFIX]              list the matching keys, as a consistent snapshot
+    ///   watch [PREFIX]             print each change to the matching keys, until interrupted
+    ///   txn                        apply several changes atomically; see below
+    ///   lease grant TIME           create a lease and print its id; its keys end with it
+    ///   lease keep-alive ID        renew it until interrupted
     ///   lease keep-alive ID -- COMMAND...
-    ///                              keep it alive while a command runs, and end it behind that
-    ///   lease revoke ID            end it
+    ///                              renew it while a command runs, then revoke it
+    ///   lease revoke ID            end it now
+    ///   add N, sub N, mul N, get   change or show the replicated integer
+    ///   5 3                        add two integers, as a log entry
     ///
-    /// Any node can be asked: the client finds the leader. The options of set stand before its key: what
-    /// stands behind the key is the value, also with a hyphen. Behind -- nothing is an option.
+    /// Any node will do: the client finds the leader. Options of set go before the key; anything
+    /// after the key is the value, even with a leading hyphen. -- ends the options.
     ///
-    /// txn reads lines from standard input, first what must hold, then what is done:
+    /// txn reads conditions and then operations from standard input, one per line:
     ///
     ///   if-absent KEY, if-present KEY, if-version KEY VERSION, if-value KEY VALUE
     ///   set [--ttl TIME | --lease ID] KEY VALUE, del KEY
     ///
     /// Exit status:
-    ///   0  the command was done
-    ///   1  it was refused or is wrong, and nothing happened
-    ///   2  with --raw or --json: the key of a get is not set. The lease to keep alive has ended
-    ///   3  the outcome is unknown: the command may have taken effect, or may still do so. Then a token is
-    ///      printed. `coracle client --retry TOKEN` asks again, and the command takes effect only once
-    ///   4  the command was done, but its answer could not be written
-    ///   5  a condition did not hold, and nothing happened
-    ///   6  the changes to be watched are forgotten
+    ///   0  done
+    ///   1  refused or invalid; nothing happened
+    ///   2  the key is not set (get with --raw or --json), or the kept-alive lease has ended
+    ///   3  outcome unknown: the command may have taken effect, or still may. Pass the printed
+    ///      token to `coracle client --retry`, and it takes effect only once
+    ///   4  done, but the answer could not be written
+    ///   5  a condition failed; nothing happened
+    ///   6  the history to watch is gone
     #[command(verbatim_doc_comment)]
     Client(ClientArguments),
-    /// Run a command while this machine holds a lock, and on no other machine meanwhile
+    /// Run a command on one machine at a time, under a lock
     ///
     ///   coracle hold NAME -- COMMAND ARGUMENTS
     ///   coracle hold --list
     ///
-    /// Waits for the lock, first come, first served. Then runs the command, with the name of the
-    /// lock in CORACLE_LOCK, and in CORACLE_TOKEN a number that grows from holder to holder. When
-    /// the cluster does not answer any more, the command gets SIGTERM, and the kernel kills it
-    /// before the lock can be another's. Signals are passed on to the command.
+    /// Queues for the lock, then runs the command with the lock's name in CORACLE_LOCK and an
+    /// increasing fencing token in CORACLE_TOKEN. If the cluster stops answering, the command gets
+    /// SIGTERM, and the kernel kills it before another machine can take the lock. Signals are
+    /// forwarded to the command.
     ///
-    /// Exit status: that of the command, or 128 and the number of the signal that has ended it.
-    /// Without it:
+    /// Exit status: the command's, or 128 plus the signal that ended it. Otherwise:
     ///   1    an error
-    ///   2    the lock was lost, so that the command was ended
-    ///   5    with --try or --wait: the lock was not free in time, and nothing happened
-    ///   125  the guard of the command has failed
+    ///   2    the lock was lost, and the command was terminated
+    ///   5    the lock was not free in time (--try, --wait); nothing happened
+    ///   125  the command's guard failed
     ///   126  the command cannot be run
-    ///   127  the command is not there
+    ///   127  the command was not found
     #[command(verbatim_doc_comment)]
     Hold(Box<HoldArguments>),
-    /// Say whether this machine holds a lock now
+    /// Check whether this machine holds a lock
     ///
-    /// For health checks, and for the `vrrp_script` of keepalived. It asks nobody: `coracle hold` keeps a
-    /// file about each lock that it holds. A lock counts as held until `hold` would ask its command to end.
+    /// For health checks and keepalived's `vrrp_script`. It only reads a local file that
+    /// `coracle hold` maintains. A lock counts as held until `hold` would terminate its command.
     ///
-    /// Exit status: 0 when the lock is certainly held; 2 when it is not; 1 when that is not certain, as
-    /// when the file cannot be read.
+    /// Exit status: 0 if the lock is certainly held; 2 if it is not; 1 if in doubt, such as when
+    /// the file is unreadable.
     Holds(HoldsArguments),
-    /// Print True if a node leads, or else False
+    /// Print True if a node is the leader, otherwise False
     ///
-    /// Exit status: 0 with an answer, 1 without one.
+    /// Exit status: 0 if the node answered, 1 otherwise.
     #[command(name = "is-leader")]
     IsLeader(IsLeaderArguments),
     /// Show the state of a running node
     ///
-    /// Shows its role, term, log, limits and counters, and for a leader the progress of each
-    /// follower.
+    /// Shows its role, term, log, limits and counters. A leader also shows each follower's
+    /// progress.
     ///
-    /// Exit status: 0 with an answer, 1 without one.
+    /// Exit status: 0 if the node answered, 1 otherwise.
     Status(StatusArguments),
-    /// Make a key for a cluster, or one of it that may do less
+    /// Create a cluster key, or derive a restricted one
     ///
     ///   coracle key new > cluster.key
     ///   coracle key client --key-file cluster.key > client.key
     ///
-    /// With the same key file, nodes and clients seal what they send: nobody else can read, change or
-    /// forge it. Nodes need the first key. That of an operator may also change members, and that of a
-    /// client may only use the cluster.
+    /// Nodes and clients with a key encrypt and authenticate their datagrams. Nodes need the key
+    /// from `key new`. A client key can only use the cluster; an operator key can also change its
+    /// members.
     #[command(verbatim_doc_comment)]
     Key(KeyArguments),
-    /// Check the data directory of a stopped node, and show what it holds
+    /// Verify a stopped node's data directory and show its contents
     ///
-    /// Checks every byte that counts and changes nothing. For a running node use `coracle status`.
+    /// Changes nothing. For a running node, use `coracle status`.
     ///
-    /// Exit status: 0 when a node can continue from the directory; 1 when it is missing, empty, in
-    /// use, of another version or damaged. For damage the error names the file and the offset.
+    /// Exit status: 0 if a node could start from the directory; 1 if it is missing, empty, in use,
+    /// from another version or damaged. For damage, the error names the file and offset.
     Inspect(InspectArguments),
     /// Start a new cluster from one survivor after a majority is permanently lost
     ///
-    /// The survivor is the data directory of a stopped node or, in a cluster that stores nothing, a
-    /// running node. Choose the one whose last entry has the highest term, and among these the
-    /// highest index. The command shows what the survivor holds and what may be lost, and asks for
-    /// a yes. Then the survivor is a cluster of its own, and other nodes join it with empty
-    /// directories. Never start another node of the old cluster with its old data again.
+    /// The survivor is a stopped node's data directory, or a running node that stores nothing.
+    /// Choose the one whose last entry has the highest term, then the highest index. The command
+    /// shows what may be lost and asks for confirmation. The survivor then forms its own cluster,
+    /// which other nodes join with empty directories. Never restart another old node with its old
+    /// data.
     ///
-    /// Exit status: 0 when it is done; 1 when nothing was changed; 2 without a yes; 3 when the
-    /// outcome is unknown: look with `coracle inspect` or `coracle status`; 4 when it is done, but
-    /// the answer could not be written.
+    /// Exit status: 0 done; 1 nothing changed; 2 not confirmed; 3 outcome unknown (check with
+    /// `coracle inspect` or `coracle status`); 4 done, but the answer could not be written.
     Recover(RecoverArguments),
     /// Show or change the members of a cluster
     ///
-    /// Any node can be asked: the command finds the leader. A cluster that stores nothing keeps the
-    /// voters it was formed with; only learners can be added and removed.
+    /// Any node will do: the command finds the leader. A cluster that stores nothing keeps its
+    /// original voters, and can only add and remove learners.
     ///
-    /// Exit status: 0 when it is done; 1 when it was refused and nothing happened; 3 when the
-    /// outcome is unknown, or a replacement is only partly done; 4 when it is done, but the answer
-    /// could not be written.
+    /// Exit status: 0 done; 1 refused, and nothing happened; 3 outcome unknown, or a replacement
+    /// done in part; 4 done, but the answer could not be written.
     Member(MemberArguments),
-    /// Make another node the leader
+    /// Transfer leadership to another node
     ///
-    /// The leader brings that node up to date and has it elected at once, without an election
+    /// The leader brings the node up to date, and the node is elected without waiting for a
     /// timeout.
     ///
-    /// Exit status: 0 when that node leads; 1 when nothing happened; 3 when the outcome is unknown;
-    /// 4 when that node leads, but the answer could not be written.
+    /// Exit status: 0 the node leads; 1 nothing happened; 3 outcome unknown; 4 the node leads, but
+    /// the answer could not be written.
     Transfer(TransferArguments),
-    /// Measure a cluster on this machine
+    /// Benchmark a cluster on this machine
     ///
-    /// Starts nodes, and beside them processes that exchange datagrams of the same lengths without
-    /// Raft: the floor. Both take turns, and times are medians of the turns. Nothing is stored,
-    /// unless --data-dir is given; then a loop that appends and syncs takes turns too.
+    /// Alternates between a cluster and a baseline, the floor, which exchanges datagrams of the
+    /// same sizes without Raft. Times are medians of those turns. With --data-dir the nodes are
+    /// durable, and a bare append-and-sync loop is measured too.
     Bench(BenchArguments),
-    /// Print what a shell needs to complete commands and options
+    /// Print shell completions
     ///
-    /// The packages have it for bash, fish and zsh. Elsewhere, this is for the current bash:
+    /// The packages install them for bash, fish and zsh. To load them into the current bash:
     ///
     ///   source <(coracle completions bash)
     #[command(verbatim_doc_comment)]
     Completions(CompletionsArguments),
-    /// Write the manual's pages into a directory
+    /// Write the man pages into a directory
     #[command(hide = true)]
     Manual(ManualArguments),
-    /// One process of those that run the command of `hold`
+    /// Supervise the command of `hold`
     #[cfg(target_os = "linux")]
     #[command(hide = true)]
     Guard(GuardArguments),
-    /// One process of what `bench` measures clusters against
+    /// Run one baseline process for `bench`
     #[command(hide = true)]
     Floor(FloorArguments),
 }
 
 impl Cli {
-    /// Reads the command line. Wrong usage ends the program: with status 1 for `client`, for which
-    /// users expect that, and with 2 for all other commands.
+    /// Parses the command line. Exits on wrong usage, with status 1 for `client` and 2 otherwise.
     pub fn read() -> Self {
         let words = environment::complete(Self::command, std::env::args_os().collect());
         let words = words.unwrap_or_else(|why| refuse("node", why));
@@ -251,19 +249,19 @@ impl Cli {
             if place_of_client(&words).is_none() || !error.use_stderr() {
                 error.exit();
             }
-            // Without standard error the message is lost.
+            // There is nowhere to report a failure to print.
             let _printed = error.print();
             std::process::exit(1)
         })
     }
 }
 
-/// The words in the order in which options can be told from a key and its value.
+/// Reorders the arguments so that clap can tell options from a key and its value.
 fn parted(words: &[OsString]) -> Vec<OsString> {
     place_of_client(words).map_or_else(|| words.to_vec(), |client| part_operands(words, client))
 }
 
-/// Where the command line says `client`, if that is its subcommand.
+/// The position of the `client` subcommand, if it is the one being run.
 fn place_of_client(words: &[OsString]) -> Option<usize> {
     let command = Cli::command();
     let is_verb =
@@ -272,9 +270,9 @@ fn place_of_client(words: &[OsString]) -> Option<usize> {
     (verb == "client").then_some(place)
 }
 
-/// Puts the options of `client set` first, and `--` between them and the key and its value: these
-/// may begin with a hyphen. Other commands stay as they are. Other names of options are options only
-/// where no key or value is due, and the options of `set` itself stand before the key.
+/// Moves the options of `client set` to the front and inserts `--` before the key and value, which
+/// may start with a hyphen. Other commands are unchanged. Aliases count as options only where no
+/// key or value is expected, and `set`'s own options only before the key.
 fn part_operands(words: &[OsString], client: usize) -> Vec<OsString> {
     let mut command = Cli::command();
     command.build();
@@ -324,7 +322,7 @@ fn is_option_of_set(word: &OsStr, has_key: bool) -> bool {
     ANYWHERE.contains(&name) || !has_key && OF_SET.contains(&name)
 }
 
-/// Ends the program as clap does when the arguments of a subcommand make no sense.
+/// Exits with a clap-style usage error for a subcommand.
 pub fn refuse(subcommand: &str, why: String) -> ! {
     let mut command = Cli::command();
     command.build();
@@ -343,6 +341,23 @@ mod tests {
     #[test]
     fn the_command_line_is_of_one_piece() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_of_a_node_begins_with_the_usual_options_and_ends_with_the_exercise() {
+        let help = Cli::try_parse_from(["coracle", "node", "-h"]).err().unwrap().to_string();
+        let group = |flag: &str| {
+            let lists = |group: &&str| group.contains(&format!(" {flag} <"));
+            let group = help.split("\n\n").find(lists);
+            group.and_then(|it| it.lines().next()).unwrap()
+        };
+        for flag in ["--id", "--listen", "--peer", "--data-dir", "--key-file"] {
+            assert_eq!(group(flag), "Options:", "{flag}");
+        }
+        assert_eq!(group("--heartbeat"), "Timing:");
+        assert_eq!(group("--my_port"), "raft-homework:");
+        let is_heading = |line: &&str| line.ends_with(':') && !line.starts_with(' ');
+        assert_eq!(help.lines().rfind(is_heading), Some("raft-homework:"));
     }
 
     /// The arguments of a command in a block of code.

@@ -33,50 +33,50 @@ pub struct HoldArguments {
     /// Name of the lock: up to 128 bytes
     #[arg(value_name = "NAME", required_unless_present = "list")]
     name: Option<String>,
-    /// What runs while the lock is held [default: nothing; the lock is held until a signal ends that]
+    /// Command to run under the lock [default: none; hold the lock until a signal]
     #[arg(value_name = "COMMAND", last = true, conflicts_with = "list")]
     command: Vec<OsString>,
-    /// Show all locks, each with its holder and the line that waits for it
+    /// List all locks with their holders and waiters
     #[arg(long)]
     list: bool,
-    /// Print the list as JSON, one object a line for each lock
+    /// Print the list as JSON, one object per line
     #[arg(long, requires = "list")]
     json: bool,
-    /// End with status 5 if the lock is not free
+    /// Exit with status 5 if the lock is not free
     #[arg(long = "try", conflicts_with_all = ["wait", "list"])]
     is_try: bool,
-    /// End with status 5 if the lock is not held after this time [default: wait without end]
+    /// Exit with status 5 if the lock is not acquired in this time [default: wait forever]
     #[arg(long, value_name = "TIME", conflicts_with = "list")]
     wait: Option<Span>,
-    /// For how long the lock outlives this machine: 3s to 60s
+    /// How long the lock outlives this machine, from 3s to 60s
     ///
-    /// After 59 % of this time without an answer from the cluster the command is ended. So nodes with --profile
-    /// quiet need 60s here, or the death of their leader ends the command. With more than 10s, all machines must
-    /// give the same time for a lock.
+    /// The command is terminated after 59 % of this time without an answer from the cluster. Use
+    /// 60s with --profile quiet, or a leader failure ends the command. Above 10s, all machines must
+    /// use the same value for a lock.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_ttl)]
     ttl: Duration,
-    /// Run this in a shell when the lock is held, before COMMAND
+    /// Shell command to run after acquiring the lock, before COMMAND
     ///
-    /// If it fails, COMMAND does not run, and the lock is given up.
+    /// If it fails, COMMAND is skipped and the lock is released.
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_gain: Option<String>,
-    /// Run this in a shell when COMMAND has ended, before the lock is given up
+    /// Shell command to run after COMMAND, before releasing the lock
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_loss: Option<String>,
-    /// Keep the lock for this time after the end, until checks with `coracle holds` have seen it
+    /// Keep the lock this long after COMMAND ends, so that `coracle holds` checks notice first
     #[arg(long, value_name = "TIME")]
     linger: Option<Span>,
-    /// The name of this holder in the list [default: the name of the machine and the number of the process]
+    /// Name of this holder in --list [default: host name and process id]
     #[arg(long, value_name = "TEXT")]
     who: Option<String>,
-    /// Where `coracle holds` finds the lock [default: /run/coracle for root, else coracle in
-    /// XDG_RUNTIME_DIR, else a directory for temporary files]
+    /// Directory for the file that `coracle holds` reads [default: /run/coracle for root, else
+    /// coracle in XDG_RUNTIME_DIR, else a temporary directory]
     #[arg(long, value_name = "DIR")]
     directory: Option<PathBuf>,
-    /// Do not give COMMAND a PID namespace of its own
+    /// Do not run COMMAND in its own PID namespace
     ///
-    /// In such a namespace all that COMMAND starts ends with it, but process numbers are not those outside.
-    /// Without one only COMMAND itself is sure to end in time.
+    /// The namespace ends all of COMMAND's descendants with it, but changes their process ids.
+    /// Without it, only COMMAND itself is sure to end in time.
     #[arg(long)]
     no_namespace: bool,
     /// Which servers to ask.

@@ -11,8 +11,7 @@ pub struct HoldsArguments {
     /// Name of the lock
     #[arg(value_name = "NAME")]
     name: String,
-    /// Where `coracle hold` was told to keep its file [default: where it does so for this user, and then
-    /// /run/coracle]
+    /// The --directory given to `coracle hold` [default: this user's directory, then /run/coracle]
     #[arg(long, value_name = "DIR")]
     directory: Option<PathBuf>,
 }

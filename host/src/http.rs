@@ -18,19 +18,20 @@ use crate::servers::look_up_one;
 /// Where it listens, and who may ask.
 #[derive(Args)]
 pub struct HttpArguments {
-    /// Answer HTTP requests at this address: the store, the members, metrics and a live page
+    /// Serve the store, members, metrics and the live page at this address
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
-    /// Answer only requests with a token of this file. A node with a key wants that of `coracle key http`
+    /// Require a bearer token from this file. With a key, the token from `coracle key http` is
+    /// required
     #[arg(long, value_name = "FILE", requires = "http")]
     http_token_file: Option<PathBuf>,
-    /// Answer HTTPS, with this certificate and those behind it
+    /// Serve HTTPS with this certificate chain
     #[arg(long, value_name = "FILE", requires_all = ["http", "http_key"])]
     http_cert: Option<PathBuf>,
-    /// The private key of the certificate
+    /// Private key for --http-cert
     #[arg(long, value_name = "FILE", requires_all = ["http", "http_cert"])]
     http_key: Option<PathBuf>,
-    /// Answer browsers that know this gateway by another name, such as that of a proxy
+    /// Accept requests for this host name too, such as a proxy's
     #[arg(long, value_name = "NAME", requires = "http")]
     http_host: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! `coracle is-leader`: whether a node leads that a configuration file lists.
+//! `coracle is-leader`: reports whether a node from a configuration file is the leader.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use crate::timing::Span;
 /// `coracle is-leader`.
 #[derive(Args)]
 pub struct IsLeaderArguments {
-    /// File with one line for each node, such as `node0: localhost:18812`
+    /// File with one line per node, such as `node0: localhost:18812`
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
     /// Number of the node in the file

@@ -1,4 +1,4 @@
-//! The keys of a cluster: those that this process uses, and `coracle key`, which makes them.
+//! `coracle key`, and the keys that this process uses.
 
 use std::env;
 use std::fs;
@@ -16,7 +16,7 @@ use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use crate::print::{hex, print};
 
-/// Which key is to be made.
+/// Arguments of `coracle key`.
 #[derive(Args)]
 pub struct KeyArguments {
     #[command(subcommand)]
@@ -24,7 +24,7 @@ pub struct KeyArguments {
 }
 
 impl KeyArguments {
-    /// Whether a new key is wanted, for which no file of keys is read: it may be the one that is written.
+    /// Whether a new key is requested. No key file is read then, since it may be the output.
     pub const fn is_new(&self) -> bool {
         matches!(self.kind, Kind::New)
     }
@@ -32,23 +32,23 @@ impl KeyArguments {
 
 #[derive(Clone, Copy, Subcommand)]
 enum Kind {
-    /// Make a new key, for all nodes of a cluster
+    /// Create a key for the nodes of a cluster
     New,
-    /// Make the key of operators, of the one in --key-file
+    /// Derive an operator key from --key-file
     Operator,
-    /// Make the key of clients, of the one in --key-file
+    /// Derive a client key from --key-file
     Client,
     /// Show the names of the keys in --key-file, as `coracle status` does
     Name,
-    /// Show the token that --http wants of its clients, made of the key in --key-file
+    /// Derive the HTTP bearer token from --key-file
     #[cfg(feature = "http")]
     Http,
 }
 
-/// Reads the keys of this process from this file, or from the one that the environment names.
+/// Loads this process's keys from `file`, or from the file named in the environment.
 ///
 /// # Errors
-/// When there is such a file, and it is of no use.
+/// If a file is named but unusable.
 pub fn take(file: Option<PathBuf>) -> io::Result<()> {
     let file =
         file.or_else(|| env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from));
@@ -59,10 +59,10 @@ pub fn take(file: Option<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes the key in this file, and makes one if it is empty or not there.
+/// Loads the key in `file`, creating one if the file is empty or missing.
 ///
 /// # Errors
-/// When it cannot be written, or holds something else.
+/// If the file cannot be written or is not a key file.
 pub fn take_or_make(file: &Path) -> io::Result<()> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
@@ -74,7 +74,7 @@ pub fn take_or_make(file: &Path) -> io::Result<()> {
     take(Some(file.to_owned()))
 }
 
-/// Where the keys of this process are from.
+/// The path of this process's key file.
 pub fn file() -> Option<&'static Path> {
     FILE.get().map(PathBuf::as_path)
 }
@@ -84,7 +84,7 @@ pub fn keys() -> Option<&'static Keyring> {
     KEYS.get()
 }
 
-/// Has a process that this one starts use the same keys.
+/// Makes a child process use the same keys.
 pub fn pass_on(command: &mut Command) {
     if let Some(file) = FILE.get() {
         command.env(VARIABLE, file);
@@ -102,10 +102,10 @@ pub fn session(servers: &[Server<SocketAddr>]) -> io::Result<Session> {
     }
 }
 
-/// Prints a key, or the names of those that are there.
+/// Prints a key, or the names of the loaded keys.
 ///
 /// # Errors
-/// When there is no key to make it of, or it cannot be written.
+/// If there is no key to derive from, or the output fails.
 pub fn run(arguments: &KeyArguments) -> io::Result<()> {
     let key = match arguments.kind {
         Kind::New => Some(new()?),
@@ -131,7 +131,7 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
     print(&line(&key))
 }
 
-/// A key as it stands in a file.
+/// Formats a key as a line of a key file.
 fn line(key: &Key) -> String {
     let (kind, secret) = parts(key);
     format!("{kind} {}", hex(secret.as_ref().map_or(&[], |secret| secret)))
@@ -143,7 +143,7 @@ fn new() -> io::Result<Key> {
     Ok(Key::Member(secret))
 }
 
-/// The first key of the file, of which others are made.
+/// The file's first key, from which others are derived.
 fn first() -> io::Result<Key> {
     let keys = keys().ok_or_else(missing)?.keys();
     let key = keys.into_iter().find(|key| *key != Key::Plain);
@@ -173,7 +173,7 @@ fn parts(key: &Key) -> (&'static str, Option<[u8; 32]>) {
     }
 }
 
-/// A shell makes the file for a key so that everybody may read it.
+/// Restricts the output file, which a shell redirection creates world-readable.
 fn protect_output() -> io::Result<()> {
     let output = io::stdout();
     if FileType::from_raw_mode(fstat(&output)?.st_mode) == FileType::RegularFile {
@@ -184,6 +184,6 @@ fn protect_output() -> io::Result<()> {
 
 const VARIABLE: &str = "CORACLE_KEY_FILE";
 
-/// There is one command line only.
+/// Set once, from the command line.
 static KEYS: OnceLock<Keyring> = OnceLock::new();
 static FILE: OnceLock<PathBuf> = OnceLock::new();

@@ -1,4 +1,4 @@
-//! What shells and `man` know of the command line, made from its own description.
+//! Generates shell completions and man pages from the command-line definition.
 
 use std::fs;
 use std::io;
@@ -16,24 +16,24 @@ use crate::print::give_bytes;
 /// `coracle completions`.
 #[derive(Args)]
 pub struct CompletionsArguments {
-    /// Shell to print it for
+    /// The shell to generate completions for
     shell: Shell,
 }
 
 /// `coracle manual`.
 #[derive(Args)]
 pub struct ManualArguments {
-    /// Directory that exists
+    /// An existing directory
     directory: PathBuf,
 }
 
-/// Prints the script that a shell needs.
+/// Prints the completion script.
 pub fn complete(arguments: &CompletionsArguments) -> ExitCode {
     give_bytes(&script(arguments.shell))
 }
 
 fn script(shell: Shell) -> Vec<u8> {
-    // Hidden commands would be completed too.
+    // Leave out hidden commands, which would otherwise be completed.
     let all = Cli::command();
     let shown = all.get_subcommands().filter(|command| !command.is_hide_set());
     let mut command = Command::new("coracle")
@@ -74,7 +74,7 @@ fn page(man: &Man, command: &Command) -> io::Result<Vec<u8>> {
     if command.get_subcommands().any(|command| !command.is_hide_set()) {
         man.render_subcommands_section(&mut page)?;
     }
-    // That of the others is in their descriptions.
+    // Subcommands state their exit statuses in their descriptions.
     if let Some(status) = command.get_after_help() {
         let mut end = Roff::new();
         end.control("SH", ["EXIT STATUS"]);
@@ -90,7 +90,7 @@ fn page(man: &Man, command: &Command) -> io::Result<Vec<u8>> {
     Ok(page)
 }
 
-/// What the unit of the packages uses (`host/package`).
+/// The files used by the packaged systemd unit (`host/package`).
 const FILES: [(&str, &str); 4] = [
     ("/etc/coracle/nodes", "The nodes of the cluster. `systemctl start coracle@1` starts node1"),
     ("/etc/coracle/cluster.key", "The key of the cluster: the same one on all of its machines"),

@@ -28,7 +28,7 @@ pub struct MemberArguments {
 
 #[derive(Subcommand)]
 enum MemberAction {
-    /// Show the members, as one of them knows them, and the version of the list
+    /// List the members and the version of the list
     List {
         /// Print one JSON object on one line
         #[arg(long)]
@@ -37,15 +37,15 @@ enum MemberAction {
         #[command(flatten)]
         asking: Asking,
     },
-    /// Add a blank node, which was started with --wait-to-be-added
+    /// Add a blank node that was started with --wait-to-be-added
     Add {
-        /// Address at which the members reach it; the node states its own id
+        /// Address at which the members can reach it; the node reports its own id
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// Add it without a vote; otherwise it gets one when it has the log
+        /// Add it without a vote; otherwise it votes once it has caught up
         #[arg(long, conflicts_with = "witness")]
         learner: bool,
-        /// Add a witness, which was started with --witness too: it votes, but holds no data
+        /// Add a witness; the node must also have been started with --witness
         #[arg(long)]
         witness: bool,
         /// Which servers to ask.
@@ -54,17 +54,17 @@ enum MemberAction {
     },
     /// Replace a member with a blank node
     ///
-    /// Adds the new node, which was started with --wait-to-be-added, waits until it has the log
-    /// and, if the old one votes, a vote, and then removes the old one. Each step is printed. If a
-    /// step fails, the same command continues from there.
+    /// Adds the new node, which must have been started with --wait-to-be-added. Once it has caught
+    /// up and taken the old member's role, removes the old member. Each step is printed. If one
+    /// fails, run the same command again to continue.
     Replace {
         /// Id of the member to remove
         #[arg(value_name = "OLD", value_parser = parse_number)]
         old: u32,
-        /// Address at which the members reach the new node
+        /// Address at which the members can reach the new node
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// How long the new node may take to get the log
+        /// Time allowed for the new node to catch up
         #[arg(long, value_name = "TIME", default_value = "60s")]
         catch_up: Span,
         /// Which servers to ask.
@@ -73,9 +73,9 @@ enum MemberAction {
     },
     /// Remove a member
     Remove(Named),
-    /// Give a learner a vote, once it has the log
+    /// Make a learner a voter, once it has caught up
     Promote(Named),
-    /// Remove the vote of a voter, which stays as a learner
+    /// Make a voter a learner
     Demote(Named),
 }
 
@@ -92,7 +92,7 @@ struct Named {
 /// `coracle transfer`.
 #[derive(Args)]
 pub struct TransferArguments {
-    /// Id of the next leader [default: the voter that has most of the log]
+    /// Id of the next leader [default: the most up-to-date voter]
     #[arg(long, value_name = "ID", value_parser = parse_number)]
     to: Option<u32>,
     /// Which servers to ask.
@@ -105,7 +105,7 @@ struct Asking {
     /// Which servers to ask.
     #[command(flatten)]
     servers: ServersArguments,
-    /// How long to try
+    /// Timeout
     #[arg(long, value_name = "TIME", default_value = "5s")]
     timeout: Span,
 }

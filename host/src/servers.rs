@@ -1,4 +1,4 @@
-//! Which servers a client asks.
+//! Chooses and resolves the servers that a client contacts.
 
 use std::env;
 use std::io::{self, Error, ErrorKind};
@@ -10,20 +10,20 @@ use coracle::Server;
 use coracle_server::Session;
 use coracle_server::address::{any_address, local_servers, look_up_servers};
 
-/// How a client is told of the servers.
+/// The `--servers` option.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ServersArguments {
-    /// Nodes to ask; one that runs is enough [default: those in CORACLE_SERVERS, or else the ports
-    /// 50051 to 50055 of this machine]
+    /// Nodes to contact; one running node is enough [default: CORACLE_SERVERS, or local ports 50051
+    /// to 50055]
     #[arg(long, visible_alias = "server", value_name = "HOST:PORT,...")]
     servers: Option<String>,
 }
 
 impl ServersArguments {
-    /// The servers, looked up.
+    /// Resolves the servers.
     ///
     /// # Errors
-    /// When an entry is empty or not an address, is not found, or is given twice.
+    /// If an entry is empty, malformed, unresolvable or repeated.
     pub fn look_up(&self) -> io::Result<Vec<Server<SocketAddr>>> {
         if let Some(names) = &self.servers {
             return look_up_servers("--servers", names);
@@ -35,16 +35,16 @@ impl ServersArguments {
         }
     }
 
-    /// The same arguments as text, for a hint at a command to repeat.
+    /// The option as text, for suggesting a command to run.
     pub fn repeated(&self) -> String {
         self.servers.as_ref().map_or_else(String::new, |it| format!(" --servers {}", plain(it)))
     }
 }
 
-/// Looks up the one address that `origin` holds, an option or an operand.
+/// Resolves a single address. `origin` names its option or operand in errors.
 ///
 /// # Errors
-/// When it is empty, as an unset variable of a script is, or not one address, or is not found.
+/// If it is empty (as from an unset variable), malformed or unresolvable.
 pub fn look_up_one(origin: &str, name: &str) -> io::Result<SocketAddr> {
     let why = match plain(name).split(',').count() {
         _ if plain(name).is_empty() => "is empty: it must have the form HOST:PORT",
@@ -54,8 +54,8 @@ pub fn look_up_one(origin: &str, name: &str) -> io::Result<SocketAddr> {
     Err(Error::new(ErrorKind::InvalidInput, format!("{origin} {why}")))
 }
 
-/// Limits how long a question may take. Where nothing listens at any of the servers, that is seen sooner;
-/// only a longer time than the usual one is for servers that are yet to start.
+/// Sets the session's timeout. It fails early if every server's port is closed, unless the timeout
+/// is longer than the default, which means waiting for servers to start.
 pub fn limit(session: &mut Session, timeout: Option<Duration>) {
     if let Some(timeout) = timeout {
         session.limit(timeout);
@@ -65,14 +65,14 @@ pub fn limit(session: &mut Session, timeout: Option<Duration>) {
     }
 }
 
-/// The same names as one word of a shell.
+/// Quotes the names as one shell word.
 fn plain(names: &str) -> String {
     let is_between = |letter: char| letter.is_whitespace() || ",;\"'".contains(letter);
     names.split(is_between).filter(|name| !name.is_empty()).collect::<Vec<_>>().join(",")
 }
 
 const USUAL_LIMIT: Duration = Duration::from_secs(5);
-/// For how long no server may have anything listening. A node that was just started listens by then.
+/// How long all ports may stay closed. A node that is just starting listens by then.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 const VARIABLE: &str = "CORACLE_SERVERS";
 const PORTS: std::ops::RangeInclusive<u16> = 50051..=50055;

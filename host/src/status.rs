@@ -18,8 +18,8 @@ use crate::timing::Span;
 /// `coracle status`.
 #[derive(Args)]
 pub struct StatusArguments {
-    /// Node to ask; of several, the first to answer [default: those in CORACLE_SERVERS, or else the
-    /// ports 50051 to 50055 of this machine]
+    /// Node to query, or the first of several to answer [default: CORACLE_SERVERS, or local ports
+    /// 50051 to 50055]
     #[arg(long, visible_alias = "servers", value_name = "HOST:PORT,...")]
     server: Option<String>,
     /// Print one JSON object on one line; times are in microseconds
@@ -39,7 +39,7 @@ pub struct StatusArguments {
     timeout: Span,
 }
 
-/// Shows how a node is.
+/// Prints a node's status.
 pub fn run(arguments: &StatusArguments) -> ExitCode {
     let servers = match &arguments.server {
         Some(names) if names.trim().contains([',', ';', ' ']) => look_up_servers("--server", names),
@@ -68,7 +68,7 @@ pub fn run(arguments: &StatusArguments) -> ExitCode {
     }
 }
 
-/// Why there is nothing to see.
+/// The reason that no status is available.
 enum Silence {
     Node(Failure),
     Output(io::Error),

@@ -8,32 +8,32 @@ use clap::builder::{ValueParser, ValueParserFactory};
 use clap::{Args, ValueEnum};
 use coracle::{Ticks, Timing};
 
-/// The spans that drive a node.
+/// Heartbeat and election options.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct TimingArguments {
-    /// What the links between the nodes are like: start all nodes with the same profile
+    /// Timing preset for the network; use the same one on all nodes
     ///
-    /// It sets the defaults of --heartbeat and --election.
+    /// Sets the defaults of --heartbeat and --election.
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t)]
     pub profile: Profile,
-    /// Interval between the heartbeats of a leader [default: that of the profile, with lan 50ms]
+    /// Heartbeat interval [default: from --profile; 50ms for lan]
     #[arg(long, value_name = "TIME", value_parser = str::parse::<Span>)]
     pub heartbeat: Option<Span>,
-    /// Time without a leader after which a node becomes a candidate, drawn anew from this range
-    /// each time [default: three to six heartbeats, with --profile quiet 7s..10s]
+    /// Range of the random election timeout [default: three to six heartbeats; 7s..10s for quiet]
     #[arg(long, value_name = "MIN..MAX")]
     pub election: Option<SpanRange>,
 }
 
-/// A choice of both spans for a kind of links.
+/// A timing preset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// A local network: a heartbeat every 50ms, a dead leader is replaced within half a second
+    /// Local networks: 50ms heartbeats, failover within half a second
     #[default]
     Lan,
-    /// Round trips of 50 to 300 ms: every 250ms, replaced within two seconds
+    /// Round trips of 50 to 300 ms: 250ms heartbeats, failover within two seconds
     Wan,
-    /// LTE, satellites, batteries: every 3s, replaced within ten seconds; less than 0.5 MB an hour
+    /// LTE, satellite or battery power: 3s heartbeats, failover within ten seconds, under 0.5 MB
+    /// per hour
     Quiet,
 }
 
@@ -49,8 +49,7 @@ impl Profile {
         }
     }
 
-    /// How many datagrams of snapshots may be sent between two heartbeats: 6 MB in a second, and 1 MB where links
-    /// are quiet.
+    /// Snapshot chunks per heartbeat: 6 MB/s, or 1 MB/s on quiet links.
     pub const fn snapshot_chunks(self) -> u16 {
         match self {
             Self::Lan => 256,
@@ -71,14 +70,14 @@ impl fmt::Display for Profile {
 }
 
 impl TimingArguments {
-    /// The spans in the core's form.
+    /// Converts the options to the core's `Timing`.
     ///
     /// # Errors
-    /// Says why they do not go together.
+    /// An explanation, if the timeouts are inconsistent.
     pub fn timing(&self) -> Result<Timing, String> {
         let profile = self.profile.timing();
         let heartbeat = self.heartbeat.unwrap_or(Span(profile.heartbeat.0));
-        // Elections follow a heartbeat that is given: those of the profile may be shorter than that.
+        // Scale elections to an explicit heartbeat: the profile's could be shorter than it.
         let usual = match self.heartbeat {
             Some(heartbeat) => Timing::from_heartbeat(Ticks(heartbeat.0)),
             None => profile,
@@ -111,16 +110,16 @@ impl TimingArguments {
     }
 }
 
-/// A span of time, in microseconds.
+/// A duration in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span(pub u64);
 
-/// A span that lies between two others.
+/// A range of durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpanRange {
-    /// The shortest.
+    /// The lower bound.
     pub min: Span,
-    /// The longest.
+    /// The upper bound.
     pub max: Span,
 }
 
@@ -130,8 +129,8 @@ impl From<Span> for Duration {
     }
 }
 
-/// An option such as `--timeout` takes a number without a unit as seconds, as other programs do. The spans
-/// that drive a node are milliseconds as a rule, so there the number alone would be a trap.
+/// Options such as `--timeout` read a bare number as seconds, as other programs do. Heartbeats and
+/// elections are usually in milliseconds, so they require a unit.
 impl ValueParserFactory for Span {
     type Parser = ValueParser;
 

@@ -24,19 +24,19 @@ pub struct ClientArguments {
     /// Which servers to ask.
     #[command(flatten)]
     pub servers: ServersArguments,
-    /// How long to try [default: 3s for get, 5s for all other commands]
+    /// Timeout [default: 3s for get, otherwise 5s]
     ///
-    /// Where nothing listens at any of the servers 1s is enough to see that. With more than 5s it waits
-    /// for servers that are yet to start.
+    /// If every server's port is closed, the client gives up after 1s. With a timeout above 5s it
+    /// waits for the servers to start.
     #[arg(long, value_name = "TIME")]
     pub timeout: Option<Span>,
-    /// Ask again for a command whose outcome is unknown: it takes effect only once
+    /// Retry a command whose outcome is unknown; it takes effect only once
     #[arg(long, value_name = "TOKEN", conflicts_with = "words")]
     pub retry: Option<String>,
-    /// Print the result as JSON, one object a line. Status 2 says that the key of a get is not set
+    /// Print one JSON object per line; get exits with 2 if the key is not set
     #[arg(long)]
     pub json: bool,
-    /// Print the value alone, byte for byte. Status 2 says that the key is not set
+    /// Print only the value, byte for byte; exit with 2 if the key is not set
     #[arg(long, conflicts_with_all = ["json", "retry", "stdin", "file"], help_heading = GET)]
     pub raw: bool,
     /// Those of `set` and `del`.
@@ -54,19 +54,19 @@ pub struct ClientArguments {
 #[derive(Args, Default)]
 #[command(next_help_heading = "Options of set, before the key")]
 pub struct ChangeArguments {
-    /// With set KEY: take the value from standard input, byte for byte
+    /// Read the value from standard input, byte for byte
     #[arg(long, conflicts_with = "retry")]
     pub stdin: bool,
-    /// With set KEY: take the value from this file, byte for byte
+    /// Read the value from this file, byte for byte
     #[arg(long, value_name = "FILE", conflicts_with_all = ["retry", "stdin"])]
     pub file: Option<PathBuf>,
     /// Only if the key is not set
     #[arg(long, conflicts_with_all = ["if_version", "if_value"])]
     pub if_absent: bool,
-    /// Only if the key was changed last at this version, or tag. For del too
+    /// Only if the key has this version or tag; also for del
     #[arg(long, value_name = "VERSION", conflicts_with = "if_value")]
     pub if_version: Option<Version>,
-    /// Only if the key has this value. For del too
+    /// Only if the key has this value; also for del
     #[arg(long, value_name = "OLD", allow_hyphen_values = true)]
     pub if_value: Option<String>,
     /// Delete the key after this time, such as 30s or 2h, unless it is set again
@@ -87,7 +87,7 @@ pub struct ListArguments {
     /// Print at most this many keys
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
-    /// Begin behind this key, the last one of the page before
+    /// Start after this key, the last of the previous page
     #[arg(long, value_name = "KEY", allow_hyphen_values = true)]
     pub after: Option<String>,
 }
@@ -96,17 +96,17 @@ pub struct ListArguments {
 #[derive(Args, Default)]
 #[command(next_help_heading = "Options of watch")]
 pub struct WatchArguments {
-    /// Only the key itself, and not all keys that begin with it
+    /// Watch one key instead of a prefix
     #[arg(long)]
     pub exact: bool,
-    /// Begin with the changes of this version, or tag [default: with those that are yet to come]
+    /// Start at this version or tag [default: future changes only]
     #[arg(long, value_name = "VERSION")]
     pub from: Option<Version>,
-    /// Run this command in a shell for each change, one after the other, and print nothing
+    /// Run this shell command for each change in turn, instead of printing it
     ///
-    /// It has the value on standard input, and in its environment CORACLE_WATCH_EVENT (set, deleted or
-    /// expired), CORACLE_WATCH_KEY, CORACLE_WATCH_VERSION, CORACLE_WATCH_TAG and, unless it is long or has a zero byte,
-    /// CORACLE_WATCH_VALUE.
+    /// The value is on standard input. The environment has CORACLE_WATCH_EVENT (set, deleted or
+    /// expired), CORACLE_WATCH_KEY, CORACLE_WATCH_VERSION, CORACLE_WATCH_TAG and, unless the value
+    /// is long or contains a zero byte, CORACLE_WATCH_VALUE.
     #[arg(long, value_name = "COMMAND", conflicts_with = "json", allow_hyphen_values = true)]
     pub exec: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! What `coracle cluster` is told.
+//! Arguments of `coracle cluster`.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::http::HttpArguments;
 /// `coracle cluster`.
 #[derive(Args)]
 pub struct ClusterArguments {
-    /// Number of nodes [default: as many as --data-dir holds, or else 3]
+    /// Number of nodes [default: those in --data-dir, or 3]
     #[arg(
         short = 'n',
         long,
@@ -27,25 +27,24 @@ pub struct ClusterArguments {
         value_parser = clap::value_parser!(u16).range(1..)
     )]
     pub base_port: u16,
-    /// Keep the state of the nodes in this directory, and continue from what it holds [default: a
-    /// temporary directory, removed at the end]
+    /// Keep the nodes' state in this directory, and resume from it [default: a temporary directory]
     #[arg(long, value_name = "DIR", conflicts_with = "memory")]
     pub data_dir: Option<PathBuf>,
-    /// Store nothing: a node that is restarted has lost its state
+    /// Store nothing, so that a restarted node loses its state
     #[arg(long)]
     pub memory: bool,
-    /// Make a witness of the last node: it votes, but holds no data
+    /// Make the last node a witness, which votes but holds no data
     #[arg(long)]
     pub witness: bool,
-    /// Seal all datagrams with a new key, which stays in --data-dir, if there is one. Without
-    /// this, or a --key-file, other programs on this machine need no key
+    /// Encrypt all datagrams with a new key, which is kept in --data-dir if given. Without this or
+    /// --key-file, any local program can use the cluster
     #[arg(long)]
     pub sealed: bool,
-    /// Run the commands of this script in place of the prompt, and end; - takes them from standard input.
-    /// They are those of a test bench for key-value stores, as in `set -n node-1 -k A -v 42`
+    /// Run this chistributed script instead of the prompt, or - for standard input. Its commands
+    /// look like `set -n node-1 -k A -v 42`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["memory", "witness"])]
     pub script: Option<PathBuf>,
-    /// File with the names of the nodes for --script, in a line such as `nodes: node-1 node-2 node-3`
+    /// File that names the nodes for --script, as in `nodes: node-1 node-2 node-3`
     #[arg(
         long,
         alias = "config-file",

@@ -33,16 +33,56 @@ use witness::WitnessArguments;
 
 /// `coracle node`.
 #[derive(Args)]
-#[command(group = ArgGroup::new("form").required(true).args(["port", "id", "config"]))]
+#[command(group = ArgGroup::new("form").required(true).args(["id", "config", "port"]))]
 pub struct NodeArguments {
     /// Voters without data.
     #[command(flatten)]
     witness: WitnessArguments,
-    /// Initial value of this node's integer; other nodes may have other ones. It is not stored:
-    /// give the same one at every later start
+    /// Numeric id of this node
+    #[arg(long, value_name = "ID", requires = "listen")]
+    id: Option<u32>,
+    /// UDP address to listen on; overrides the one in --config
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        conflicts_with = "port",
+        value_parser = clap::builder::NonEmptyStringValueParser::new()
+    )]
+    listen: Option<String>,
+    /// Id and address of another node; repeat for each
+    #[arg(long = "peer", value_name = "ID=HOST:PORT", requires = "id", value_parser = parse_peer)]
+    peers: Vec<(NodeId, String)>,
+    /// File with one line per node, such as `node0: localhost:18812`
+    #[arg(long, value_name = "FILE", requires = "number")]
+    config: Option<PathBuf>,
+    /// Number of this node in the --config file
+    #[arg(value_name = "NUMBER", requires = "config", value_parser = parse_number)]
+    number: Option<u32>,
+    /// Run as a service: ignore standard input, and stop on a signal
+    #[arg(long, conflicts_with_all = ["controlled", "counted"])]
+    no_console: bool,
+    /// Membership.
+    #[command(flatten)]
+    joining: JoiningArguments,
+    /// Storage.
+    #[command(flatten)]
+    storage: StorageArguments,
+    /// Timeouts.
+    #[command(flatten, next_help_heading = "Timing")]
+    timing: TimingArguments,
+    /// HTTP.
+    #[cfg(feature = "http")]
+    #[command(flatten, next_help_heading = "HTTP")]
+    pub http: HttpArguments,
+    /// Capacities.
+    #[command(flatten)]
+    pub limits: LimitArguments,
+    /// Initial value of this node's integer, which may differ between nodes. It is not stored, so
+    /// pass it at every later start
     #[arg(
         short = 'i',
         long = "init_value",
+        help_heading = HOMEWORK,
         value_name = "INIT",
         default_value = "0",
         allow_negative_numbers = true,
@@ -53,16 +93,18 @@ pub struct NodeArguments {
     #[arg(
         short = 'm',
         long = "my_port",
+        help_heading = HOMEWORK,
         visible_alias = "my_raft_port",
         value_name = "PORT",
         requires = "others",
         value_parser = clap::value_parser!(u16).range(1..)
     )]
     port: Option<u16>,
-    /// UDP ports of all other nodes; without any, the node is a cluster of its own
+    /// UDP ports of the other nodes; none makes a single-node cluster
     #[arg(
         short = 'o',
         long = "other_ports",
+        help_heading = HOMEWORK,
         visible_alias = "others_raft_port",
         value_name = "PORT",
         requires = "port",
@@ -70,48 +112,9 @@ pub struct NodeArguments {
         value_parser = clap::value_parser!(u16).range(1..)
     )]
     others: Option<Vec<u16>>,
-    /// Id of this node, a number
-    #[arg(long, value_name = "ID", requires = "listen")]
-    id: Option<u32>,
-    /// Address at which this node receives datagrams; overrides the one in --config
-    #[arg(
-        long,
-        value_name = "HOST:PORT",
-        conflicts_with = "port",
-        value_parser = clap::builder::NonEmptyStringValueParser::new()
-    )]
-    listen: Option<String>,
-    /// Id and address of another node; repeat it for each
-    #[arg(long = "peer", value_name = "ID=HOST:PORT", requires = "id", value_parser = parse_peer)]
-    peers: Vec<(NodeId, String)>,
-    /// File with one line for each node, such as `node0: localhost:18812`
-    #[arg(long, value_name = "FILE", requires = "number")]
-    config: Option<PathBuf>,
-    /// Number of this node in the file
-    #[arg(value_name = "NUMBER", requires = "config", value_parser = parse_number)]
-    number: Option<u32>,
-    /// Run as a service: do not read standard input; a signal ends the node
-    #[arg(long, conflicts_with_all = ["controlled", "counted"])]
-    no_console: bool,
-    /// Timeouts.
-    #[command(flatten)]
-    timing: TimingArguments,
-    /// Capacities.
-    #[command(flatten)]
-    pub limits: LimitArguments,
-    /// Membership.
-    #[command(flatten)]
-    joining: JoiningArguments,
-    /// Storage.
-    #[command(flatten)]
-    storage: StorageArguments,
-    /// HTTP.
-    #[cfg(feature = "http")]
-    #[command(flatten)]
-    pub http: HttpArguments,
     /// The integer over HTTP.
     #[cfg(feature = "http")]
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = HOMEWORK)]
     integer: IntegerArguments,
     /// Answer lines on standard input with what was counted, in place of a console
     #[arg(long, hide = true)]
@@ -261,6 +264,8 @@ fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
         .map_err(|_| format!("{id:?} is not an id: {form}, where ID is a number"))?;
     Ok((NodeId(id), address.to_owned()))
 }
+
+const HOMEWORK: &str = "raft-homework";
 
 /// Clients have their answer within five seconds.
 const HTTP_PATIENCE: Duration = Duration::from_secs(4);

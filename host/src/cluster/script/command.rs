@@ -1,4 +1,4 @@
-//! The language of the scripts: one command a line, with options as of a shell's command.
+//! Parses chistributed scripts: one command per line, with shell-style options.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::commands::split_word;
 
-/// What a line asks for.
+/// A script command.
 #[derive(Clone, Debug, PartialEq, Parser)]
 #[command(
     multicall = true,
@@ -26,7 +26,7 @@ pub enum Command {
         #[arg(long = "no-wait")]
         no_wait: bool,
     },
-    /// Ask a node for a key: get -n node-1 -k A [--wait]
+    /// Read a key through a node: get -n node-1 -k A [--wait]
     Get {
         #[arg(short, long = "node_id")]
         node: String,
@@ -36,7 +36,7 @@ pub enum Command {
         #[arg(long)]
         wait: bool,
     },
-    /// Have a node set a key: set -n node-1 -k A -v 42 [--wait]
+    /// Write a key through a node: set -n node-1 -k A -v 42 [--wait]
     Set {
         #[arg(short, long = "node_id")]
         node: String,
@@ -48,25 +48,26 @@ pub enum Command {
         #[arg(long)]
         wait: bool,
     },
-    /// Do nothing for some seconds: wait -t 1.5
+    /// Sleep for some seconds: wait -t 1.5
     Wait {
         #[arg(short, long, value_parser = seconds)]
         time: Duration,
     },
-    /// Cut a node off from all others: fail_node -n node-1
+    /// Isolate a node: fail_node -n node-1
     FailNode {
         #[arg(short, long = "node_id")]
         node: String,
     },
-    /// Connect it again: recover_node -n node-1
+    /// Reconnect a node: recover_node -n node-1
     RecoverNode {
         #[arg(short, long = "node_id")]
         node: String,
-        /// Deliver what was cut off: here that is lost, and the nodes send again what is missing.
+        /// Accepted for compatibility. Blocked messages are dropped, and the nodes retransmit.
         #[arg(short, long)]
         deliver: bool,
     },
-    /// Cut nodes off from all others, or from these: create_partition -n NAME -p a,b [-2 c,d]
+    /// Partition nodes from all others, or from those given: create_partition -n NAME -p a,b [-2
+    /// c,d]
     CreatePartition {
         #[arg(short, long)]
         name: String,
@@ -75,17 +76,17 @@ pub enum Command {
         #[arg(short = '2', long, value_delimiter = ',')]
         partition2: Vec<String>,
     },
-    /// End such a cut: remove_partition -n NAME
+    /// Remove a partition: remove_partition -n NAME
     RemovePartition {
         #[arg(short, long)]
         name: String,
-        /// As that of `recover_node`.
+        /// As for `recover_node`.
         #[arg(short, long)]
         deliver: bool,
     },
-    /// Show what is cut off: show_partitions [-f]
+    /// List partitions: show_partitions [-f]
     ShowPartitions {
-        /// Nodes that were failed too.
+        /// Include failed nodes.
         #[arg(short = 'f', long)]
         include_failed_nodes: bool,
     },
@@ -99,25 +100,25 @@ pub enum Command {
         #[arg(short, long)]
         verbose: bool,
     },
-    /// End the nodes: quit
+    /// Stop the nodes: quit
     #[command(alias = "exit")]
     Quit,
-    /// What `help` prints.
+    /// The text that `help` prints.
     #[command(skip)]
     Help(String),
 }
 
 impl Command {
-    /// Understands a line; there may be nothing in it, or only a comment.
+    /// Parses a line. Returns `None` for a blank line or a comment.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// A description of the syntax error.
     pub fn parse(line: &str) -> Result<Option<Self>, String> {
         let line = line.trim_matches(is_space);
         let (verb, rest) = line.split_once(is_space).unwrap_or((line, ""));
         let words = match verb {
             "" => return Ok(None),
-            // Its quotes are those of JSON.
+            // The argument is JSON, so shell quoting does not apply.
             "send_msg" => vec![verb.to_owned(), rest.trim_matches(is_space).to_owned()],
             _ => words(line)?,
         };
@@ -131,13 +132,13 @@ impl Command {
     }
 }
 
-/// The words of a line as a shell reads them, up to a comment.
+/// Splits a line into words as a shell would, stopping at a comment.
 fn words(line: &str) -> Result<Vec<String>, String> {
     let (mut words, mut rest) = (Vec::new(), line);
     while !rest.is_empty() && !rest.starts_with('#') {
         let (word, behind) = split_word(rest)
             .map_err(|quote| format!("nothing closes the quote that begins with {quote}"))?;
-        // Word processors make a dash of two hyphens.
+        // Word processors turn two hyphens into a dash.
         let dashed = word.strip_prefix(['\u{2013}', '\u{2014}']).map(|name| {
             if name.chars().nth(1).is_some() { format!("--{name}") } else { format!("-{name}") }
         });
@@ -147,7 +148,7 @@ fn words(line: &str) -> Result<Vec<String>, String> {
     Ok(words)
 }
 
-/// What is wrong, without the forms and hints that follow it over several lines.
+/// Shortens a clap error to one line, without usage and hints.
 fn in_one_line(error: &str) -> String {
     let lines = error.lines().map(str::trim).filter(|line| !line.is_empty());
     let lines = lines.take_while(|line| !line.starts_with("Usage:"));
@@ -164,7 +165,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
     seconds.ok_or_else(|| "it must be a number of seconds, such as 1.5".to_owned())
 }
 
-/// An object with a destination. A comment may follow it.
+/// Parses a JSON object with a destination, optionally followed by a comment.
 fn message(text: &str) -> Result<Map<String, Value>, String> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<Map<String, Value>>();
     let first = values.next().ok_or("a JSON object is missing")?;
@@ -176,7 +177,7 @@ fn message(text: &str) -> Result<Map<String, Value>, String> {
     Ok(message)
 }
 
-/// Some that cannot be seen come with text that is copied from elsewhere.
+/// Includes the invisible characters that come with pasted text.
 fn is_space(letter: char) -> bool {
     letter.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&letter)
 }

@@ -1,12 +1,11 @@
-//! The exercise's later version, which speaks HTTP.
+//! Options for the HTTP version of raft-homework.
 
 use clap::Args;
 
 /// Whether the node's integer is served.
 #[derive(Args)]
 pub struct IntegerArguments {
-    /// Answer HTTP at this port of this machine, for the integer alone: /add, /sub, /mul and /get. The node then
-    /// reads no commands from standard input
+    /// Serve /add, /sub, /mul and /get on this local HTTP port, instead of reading standard input
     #[arg(
         short = 'p',
         long = "my_http_port",

@@ -8,16 +8,15 @@ use coracle_server::{Server, ThreadMachine};
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Membership")]
 pub struct JoiningArguments {
-    /// Address at which other nodes reach this one [default: that of --listen; for a wildcard such
-    /// as 0.0.0.0 the one in the --config file, or the one from which this node reaches the others]
+    /// Address at which other nodes can reach this one [default: --listen; for a wildcard such as
+    /// 0.0.0.0, the address in --config or the source address towards the other nodes]
     #[arg(
         long,
         value_name = "HOST:PORT",
         value_parser = clap::builder::NonEmptyStringValueParser::new()
     )]
     advertise: Option<String>,
-    /// Preference for this node as the leader, from 0 to 100: the lower it is, the longer the node
-    /// waits before it becomes a candidate
+    /// Leader preference from 0 to 100; lower values wait longer before campaigning
     #[arg(
         long,
         value_name = "N",
@@ -25,23 +24,22 @@ pub struct JoiningArguments {
         value_parser = clap::value_parser!(u8).range(0..=100)
     )]
     priority: u8,
-    /// Vote and hold the data, but never lead: for a slow or distant server
+    /// Vote and store data, but never lead; for a slow or distant server
     ///
-    /// When all other servers are gone, the cluster waits for one of them.
+    /// If all other servers are down, the cluster waits for one of them.
     #[arg(long)]
     never_lead: bool,
-    /// Join the running cluster of these members; keep this option at every later start
+    /// Join a running cluster through these members; keep this option at every later start
     ///
-    /// A node that continues from its directory does not ask again. A node that has lost its
-    /// directory joins once more; without this option it would start a cluster of its own, with an
-    /// empty state.
+    /// It is ignored while the node has its directory. A node that lost its directory rejoins;
+    /// without this option it would start an empty cluster of its own.
     #[arg(long, value_name = "HOST:PORT,...", conflicts_with_all = ["port", "peers"])]
     join: Option<String>,
-    /// Join without a vote: the node receives all entries but counts for no majority
+    /// Join as a learner, which receives all entries but does not vote
     #[arg(long, requires = "join")]
     learner: bool,
-    /// Wait until `coracle member add` or `coracle member replace` names this node; keep this
-    /// option at every later start
+    /// Wait for `coracle member add` or `coracle member replace`; keep this option at every later
+    /// start
     #[arg(long, conflicts_with = "join")]
     wait_to_be_added: bool,
 }

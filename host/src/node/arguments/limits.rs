@@ -14,22 +14,20 @@ use crate::timing::Profile;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Limits")]
 pub struct LimitArguments {
-    /// Bytes of entries that the log holds in memory; a snapshot replaces older ones
+    /// Size of the in-memory log; older entries are replaced by a snapshot
     #[arg(long, value_name = "BYTES", default_value = "16MiB", value_parser = parse_bytes)]
     log_bytes: usize,
-    /// Number of entries that the log holds in memory: a power of two
+    /// Maximum entries in the in-memory log; a power of two
     #[arg(long, value_name = "COUNT", default_value_t = 1 << 19, value_parser = parse_entries)]
     log_entries: usize,
-    /// Bytes of entries that may be in flight to one follower
+    /// Maximum unacknowledged bytes per follower
     #[arg(long, value_name = "BYTES", default_value = "64KiB", value_parser = parse_bytes)]
     window: usize,
-    /// Datagrams of snapshots that may be sent between two heartbeats [default: 256, with --profile wan
-    /// 1280, with quiet 2560]
+    /// Maximum snapshot datagrams per heartbeat [default: 256; 1280 for wan, 2560 for quiet]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_chunks: Option<u16>,
-    /// Number of client sessions that are remembered; when they run out, the one that was silent
-    /// longest ends. The setting of the leader applies to all nodes. Nodes of earlier versions have room for
-    /// 2048
+    /// Maximum client sessions; the least recently used one is evicted. The leader's setting
+    /// applies. Older versions support at most 2048
     #[arg(
         long,
         value_name = "COUNT",
@@ -37,7 +35,7 @@ pub struct LimitArguments {
         value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_SESSIONS))
     )]
     sessions: u16,
-    /// Number of client requests that may wait at this node; further clients are told to ask again
+    /// Maximum pending client requests at this node; further clients are told to retry
     #[arg(
         long,
         value_name = "COUNT",
@@ -45,8 +43,7 @@ pub struct LimitArguments {
         value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_PENDING))
     )]
     pending: u16,
-    /// Number of keys that the store may hold; deletions always work. The setting of the leader applies to
-    /// all nodes
+    /// Maximum keys in the store. The leader's setting applies
     #[arg(
         long,
         value_name = "COUNT",
@@ -54,24 +51,22 @@ pub struct LimitArguments {
         value_parser = clap::value_parser!(u64).range(1..)
     )]
     store_keys: u64,
-    /// Bytes that the store may hold: those of keys and values, and four more for each key. The setting
-    /// of the leader applies to all nodes
+    /// Maximum size of the store: keys, values and four bytes per key. The leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_store_bytes)]
     store_bytes: u64,
-    /// Answer reads without asking a majority, while no other node can have been elected; start all
-    /// nodes with it, and with the same heartbeat, but not on virtual machines that may be paused
+    /// Let the leader answer reads without contacting a majority. Use it on all nodes, with the
+    /// same heartbeat, and never on virtual machines that may be paused
     ///
-    /// A node measures the lease by its own clock. On Linux that goes on while the machine sleeps;
-    /// elsewhere do not let it sleep. The clock of a virtual machine stands still while it is paused or
-    /// moved to another host. No --clock-drift covers that: a read could then return an old value.
-    #[arg(long, requires = "clock_drift")]
+    /// The lease relies on the node's clock. On Linux that keeps running during sleep; elsewhere,
+    /// disable sleep. A virtual machine's clock stops while it is paused or migrated. No
+    /// --clock-drift covers that, and reads could be stale.
+    #[arg(long, requires = "clock_drift", help_heading = "Read leases")]
     lease: bool,
-    /// Largest error in the rate of any node's clock, such as 0.1%, or 8.4% where chrony sets the
-    /// clocks; if a clock is worse, a read under a lease may return an old value
+    /// Maximum rate error of any node's clock, such as 0.1%, or 8.4% with chrony; a worse clock can
+    /// make reads stale
     ///
-    /// It must cover a time service that slews a clock, not only the clock's own error. By default
-    /// chrony slews by up to 8.3%, which takes --clock-drift 8.4%.
-    #[arg(long, value_name = "PERCENT", requires = "lease")]
+    /// Include slewing by a time service. By default chrony slews by up to 8.3%.
+    #[arg(long, value_name = "PERCENT", requires = "lease", help_heading = "Read leases")]
     clock_drift: Option<Drift>,
 }
 

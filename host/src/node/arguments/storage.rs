@@ -7,23 +7,22 @@ use coracle_server::{Server, ThreadMachine};
 
 /// Where a node keeps its state, and what it does without it.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Storage")]
+#[command(next_help_heading = "Forming a cluster")]
 pub struct StorageArguments {
-    /// Store the node's state in this directory, and continue from it [default: store nothing]
+    /// Store the node's state in this directory, and resume from it [default: store nothing]
     ///
-    /// Each node has a directory of its own. A node with an empty one is new, or has lost its state and
-    /// joins its cluster again. A new cluster forms when all of its nodes are running; with
-    /// --first-start a majority is enough.
-    #[arg(long, value_name = "DIR")]
+    /// Each node needs its own directory. A node with an empty one is either new, or rejoins its
+    /// cluster after losing its state.
+    #[arg(long, value_name = "DIR", help_heading = None)]
     data_dir: Option<PathBuf>,
-    /// What a node that stores nothing does when its cluster can never elect a leader again
+    /// Action of a node without --data-dir when its cluster can never elect a leader again
     #[arg(long, value_name = "WHAT", value_enum, default_value_t, conflicts_with = "data_dir")]
     on_halt: OnHalt,
-    /// Form a new cluster with a majority of the nodes, each started with this option; use it once
+    /// Form a new cluster from a majority of nodes, each started with this option; use it only once
     ///
-    /// Remove it once the cluster has formed, and never use it for a node that has lost its directory:
-    /// with others that are cut off, that node could form a second cluster beside the first. A node that
-    /// continues from its directory ignores it.
+    /// Remove it once the cluster has formed. A node that later lost its directory could otherwise
+    /// help form a second cluster during a partition. A node that resumes from its directory
+    /// ignores it.
     #[arg(long, requires = "data_dir", conflicts_with_all = ["join", "wait_to_be_added"])]
     first_start: bool,
 }
@@ -59,6 +58,6 @@ enum OnHalt {
     /// Keep its data and wait for the operator
     #[default]
     Keep,
-    /// Give up its data, so that a new, empty cluster can form
+    /// Discard its data, so that an empty cluster can form
     Reset,
 }

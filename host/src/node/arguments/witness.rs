@@ -7,17 +7,16 @@ use coracle_server::{Server, ThreadMachine};
 /// Whether a node is a witness, and what it does beside one.
 #[derive(Args, Clone, Copy, Debug)]
 struct Words {
-    /// Be a witness: vote, but hold no data. With it two servers go on when one of them fails
+    /// Run as a witness, which votes but holds no data, so that two servers survive the loss of one
     ///
-    /// A witness runs on a third machine, however small that is. It takes less than 2 MB of memory and never leads. With
-    /// --data-dir it stores its vote in 72 KiB. Witnesses are never a majority of the voters. It reads no
-    /// commands from standard input; a signal ends it.
+    /// A witness needs under 2 MB of memory and, with --data-dir, 72 KiB of disk. It never leads,
+    /// and ignores standard input. Witnesses must be a minority of the voters.
     #[arg(long, help_heading = HEADING)]
     witness: bool,
-    /// Where there is a witness: take commands only while this number of servers would hold them
+    /// With a witness, accept commands only while this many servers can store them
     ///
-    /// By default one server goes on with the witness when the others are gone, and new commands have one copy
-    /// until another server is back. With --copies 2 clients wait instead. Start all servers with the same number.
+    /// By default one server continues with the witness, and new commands have a single copy until
+    /// another returns. With --copies 2, clients wait instead. Use the same value on all servers.
     #[arg(
         long,
         value_name = "COUNT",
@@ -100,4 +99,4 @@ const OF_SERVERS: [(&str, &str, &str); 16] = [
 const HOLDS_NOTHING: &str = "holds no data";
 const HAS_NO_LOG: &str = "has no log";
 const NEVER_LEADS: &str = "never leads";
-const HEADING: &str = "Membership";
+const HEADING: &str = "Witnesses";
