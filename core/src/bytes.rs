@@ -1,11 +1,12 @@
-//! Copies bytes, and encodes them as one string: with `with = "crate::bytes"` serde writes one
-//! length and the bytes, not a sequence of single bytes.
+//! Byte helpers. With `with = "crate::bytes"`, serde encodes a slice as one length-prefixed string
+//! instead of a sequence.
 
 use serde::{Deserialize, Deserializer, Serializer};
 
-/// Copies as many bytes as both have. Unlike `copy_from_slice` it has no panic, even unoptimised.
+/// Copies as many bytes as both slices hold. Unlike `copy_from_slice` it cannot panic, even
+/// unoptimised.
 ///
-/// As two arguments the slices are known not to overlap, so that this becomes one block copy.
+/// Separate arguments cannot overlap, so this compiles to one block copy.
 #[inline]
 pub(crate) fn copy(into: &mut [u8], from: &[u8]) {
     for (into, from) in into.iter_mut().zip(from) {

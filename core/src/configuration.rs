@@ -1,4 +1,4 @@
-//! The members and their parts in votes: the value of a configuration entry (thesis 4.3).
+//! Cluster membership: the contents of a configuration entry (thesis 4.3).
 
 use heapless::Vec;
 use serde::de::Error;
@@ -10,15 +10,15 @@ use crate::log::LogCapacity;
 use crate::sizes::{MIN_STATED_DATAGRAM, Sizes};
 use crate::types::{ClusterId, Epoch, Incarnation, Index, MemberId, NodeId};
 
-/// One member of the cluster, as the configuration entry names it.
+/// A member, as listed in a configuration entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Member {
-    /// The node, and its incarnation.
+    /// Its id and incarnation.
     pub member: MemberId,
-    /// What it has room for.
+    /// Its datagram and log capacities.
     pub sizes: Sizes,
-    /// Its part in votes and majorities.
+    /// Its voting role.
     pub part: Part,
     /// Its address, if its operator has set one.
     pub address: Address,
@@ -31,30 +31,31 @@ impl Member {
         Self { member, sizes, part: Part::Voter, address: Address::EMPTY }
     }
 
-    /// Whether it votes without a log.
+    /// Whether it is a witness: a voter without a log.
     #[must_use]
     pub const fn is_witness(&self) -> bool {
         self.sizes.is_witness()
     }
 }
 
-/// The part of a member in votes and majorities. While a change of voters is under way the
-/// configuration is **joint**: it has an old and a new half, and each decision needs a majority of
-/// both (thesis 4.3).
+/// A member's voting role.
+///
+/// While the voters change, the configuration is **joint**: it has an old and a new half, and every
+/// decision needs a majority of both (thesis 4.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Part {
-    /// It receives every entry, but has no vote (thesis 4.2.1).
+    /// Receives entries but does not vote (thesis 4.2.1).
     Learner,
-    /// A learner that the leader promotes when it has caught up.
+    /// A learner that the leader promotes once it has caught up.
     Recruit,
-    /// It votes; in a joint configuration in both halves.
+    /// Votes; in a joint configuration, in both halves.
     Voter,
-    /// It votes in the new half only.
+    /// Votes only in the new half.
     Incoming,
-    /// It votes in the old half only, and is removed afterwards.
+    /// Votes only in the old half, and is then removed.
     Outgoing,
-    /// It votes in the old half only, and is a learner afterwards.
+    /// Votes only in the old half, and then becomes a learner.
     Demoted,
 }
 
@@ -68,7 +69,7 @@ impl Part {
         }
     }
 
-    /// Whether it votes in the old half. Unless the configuration is joint, that is the same half.
+    /// Whether it votes in the old half. The halves are equal unless the configuration is joint.
     #[must_use]
     pub const fn is_in_old_half(self) -> bool {
         match self {
@@ -77,7 +78,7 @@ impl Part {
         }
     }
 
-    /// Whether only joint configurations have such members.
+    /// Whether this role occurs only in joint configurations.
     #[must_use]
     pub const fn is_joint(self) -> bool {
         match self {
@@ -86,7 +87,7 @@ impl Part {
         }
     }
 
-    /// The part that it has when the change is done; `None` if it is removed.
+    /// The role after the change completes, or `None` if the member is removed.
     #[must_use]
     pub const fn afterwards(self) -> Option<Self> {
         match self {
@@ -134,24 +135,23 @@ impl core::fmt::Display for Part {
     }
 }
 
-/// The address of a node, in a form that only the driver interprets: a host writes an IP address
-/// and a port.
+/// A node's address, opaque to the core. Hosts store an IP address and a port.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Address {
-    /// How many of the bytes count; the others are zero.
+    /// The number of bytes in use; the rest are zero.
     length: u8,
     bytes: [u8; Self::MAX_BYTES],
 }
 
 impl Address {
-    /// The most bytes that an address may have.
+    /// The maximum length of an address.
     pub const MAX_BYTES: usize = 18;
 
     /// No address.
     pub const EMPTY: Self = Self { length: 0, bytes: [0; Self::MAX_BYTES] };
 
-    /// An address of these bytes; `None` if they are more than [`MAX_BYTES`](Self::MAX_BYTES).
+    /// Creates an address, or returns `None` if it exceeds [`MAX_BYTES`](Self::MAX_BYTES).
     #[must_use]
     pub fn new(bytes: &[u8]) -> Option<Self> {
         let length = u8::try_from(bytes.len()).ok()?;
@@ -160,14 +160,14 @@ impl Address {
         Some(address)
     }
 
-    /// Its bytes.
+    /// The address as bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.bytes.get(..usize::from(self.length)).unwrap_or_default()
     }
 }
 
-/// In hexadecimal: only drivers know what the bytes mean.
+/// Prints hexadecimal, since only the driver can interpret the bytes.
 impl core::fmt::Debug for Address {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str("Address(")?;
@@ -191,35 +191,36 @@ impl<'de> Deserialize<'de> for Address {
     }
 }
 
-/// What a member takes beside its address: id 4, incarnation 8, sizes 5, part 1 and the length of the
-/// address 1, numbers little-endian.
+/// Encoded size of a member without its address: id 4, incarnation 8, sizes 5, role 1 and address
+/// length 1. Numbers are little-endian.
 const FIXED_BYTES: usize = 14 + Sizes::BYTES;
 
-/// The most bytes that one member takes.
+/// Maximum encoded size of a member.
 pub(crate) const MEMBER_BYTES_MAX: usize = FIXED_BYTES + Address::MAX_BYTES;
 
-/// The largest number of members: a set of them is one machine word on a microcontroller.
+/// The maximum number of members, chosen so that a set of them fits a 32-bit word.
 pub const MAX_MEMBERS: usize = 32;
 
-/// The smallest datagram size that a node can be set up with, in bytes.
+/// The smallest configurable datagram size, in bytes.
 pub const MIN_DATAGRAM: u16 = 256;
 
-/// The encoded form of members, checked: by ascending id and incarnation, in each half a server among the
-/// voters whose incarnation is not zero, and no majority of witnesses. Incarnation zero stands for a member
-/// that was absent when a majority formed the cluster: it counts among the voters, but nothing can vote for
-/// it.
+/// A validated, encoded member list.
+///
+/// Members are sorted by id and incarnation. Each half has at least one voting server with a
+/// nonzero incarnation, and no majority of witnesses. Incarnation zero marks a member that was
+/// absent at a first start: it counts as a voter, but cannot vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Members<'a>(&'a [u8]);
 
 impl<'a> Members<'a> {
-    /// Takes encoded members. `None` if they are not well-formed.
+    /// Validates an encoded member list. Returns `None` if it is malformed.
     #[must_use]
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut below = None;
         let mut halves = [Voters::default(); 2];
         let mut rest = bytes;
-        // The rest gets shorter each time.
+        // Terminates: `rest` shrinks.
         while !rest.is_empty() {
             let (named, after) = decode_member(rest)?;
             let Member { member, sizes, .. } = named;
@@ -234,7 +235,7 @@ impl<'a> Members<'a> {
         halves.iter().all(Voters::is_sound).then_some(Self(bytes))
     }
 
-    /// The members, by ascending id and incarnation.
+    /// Iterates over the members, sorted by id and incarnation.
     pub fn iter(self) -> impl Iterator<Item = Member> + 'a {
         let mut rest = self.0;
         core::iter::from_fn(move || {
@@ -244,7 +245,7 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// How many there are.
+    /// The number of members.
     #[must_use]
     pub fn count(self) -> usize {
         self.iter().count()
@@ -256,13 +257,13 @@ impl<'a> Members<'a> {
         self.0
     }
 
-    /// Whether a change of voters is under way.
+    /// Whether a change of voters is in progress.
     #[must_use]
     pub fn is_joint(self) -> bool {
         self.iter().any(|member| member.part.is_joint())
     }
 
-    /// The epoch that these members form: a hash of the cluster and of every incarnation in it.
+    /// The epoch that these members form: a hash of the cluster id and all incarnations.
     #[must_use]
     pub fn epoch(self, cluster: ClusterId) -> Epoch {
         let mut hash = Hash::new(cluster.0);
@@ -280,12 +281,12 @@ impl<'a> Members<'a> {
 struct Voters {
     all: usize,
     witnesses: usize,
-    /// Servers that have an incarnation, so that one of them can lead.
+    /// Servers with a known incarnation, which are able to lead.
     present: usize,
 }
 
 impl Voters {
-    /// Witnesses alone must decide nothing: a majority has a server, which holds what was decided.
+    /// Every majority must include a server, so that decisions are stored somewhere.
     const fn is_sound(&self) -> bool {
         self.present > 0 && self.witnesses <= self.all / 2
     }
@@ -301,7 +302,8 @@ fn count_voters(mut halves: [Voters; 2], member: &Member) -> [Voters; 2] {
     halves
 }
 
-/// Whether each half of these voters has a server that can lead, and whether none has a majority of witnesses.
+/// Returns whether each half has a server that can lead, and whether neither has a majority of
+/// witnesses.
 pub(crate) fn voters_are_sound(members: &[Member]) -> (bool, bool) {
     let halves = members.iter().fold([Voters::default(); 2], count_voters);
     (halves.iter().all(|half| half.present > 0), halves.iter().all(Voters::is_sound))
@@ -321,9 +323,9 @@ fn decode_member(bytes: &[u8]) -> Option<(Member, &[u8])> {
     Some((Member { member, sizes: Sizes::decode(*sizes), part, address }, rest))
 }
 
-/// Writes members in the form that [`Members`] reads, and returns their length in bytes.
+/// Encodes members in the format of [`Members`], and returns the length in bytes.
 ///
-/// `None` if the space is too small.
+/// Returns `None` if the buffer is too small.
 #[must_use]
 pub fn encode_members<'m>(
     members: impl IntoIterator<Item = &'m Member>,
@@ -345,7 +347,7 @@ pub fn encode_members<'m>(
     Some(length)
 }
 
-/// Room for the encoded form of `N` members.
+/// A buffer for `N` encoded members.
 pub(crate) struct MembersBuffer<const N: usize>([[u8; MEMBER_BYTES_MAX]; N]);
 
 impl<const N: usize> MembersBuffer<N> {
@@ -353,44 +355,44 @@ impl<const N: usize> MembersBuffer<N> {
         Self([[0; MEMBER_BYTES_MAX]; N])
     }
 
-    /// Writes members, and gives their bytes. `None` if they are more than `N`.
+    /// Encodes members. Returns `None` if there are more than `N`.
     pub(crate) fn encode(&mut self, members: &[Member]) -> Option<&[u8]> {
         let space = self.0.as_flattened_mut();
         let length = encode_members(members, space)?;
         space.get(..length)
     }
 
-    /// Writes members, and checks them as [`Members::parse`] does.
+    /// Encodes members and validates them like [`Members::parse`].
     pub(crate) fn write(&mut self, members: &[Member]) -> Option<Members<'_>> {
         self.encode(members).and_then(Members::parse)
     }
 
-    /// The first bytes, to be read into. `None` if `N` members never take as many.
+    /// The first `length` bytes, to read into. `None` if that exceeds the size of `N` members.
     pub(crate) fn first(&mut self, length: usize) -> Option<&mut [u8]> {
         self.0.as_flattened_mut().get_mut(..length)
     }
 }
 
-/// How much of its log each voter uses: as much as the smallest log of voters and recruits has.
-/// `None` if there are none.
+/// The log capacity that every voter uses: the smallest among voters and recruits, if there are
+/// any.
 pub(crate) fn smallest_log(members: &[Member]) -> Option<LogCapacity> {
     let servers = members.iter().filter(|member| !member.is_witness());
     let voters = servers.filter(|member| member.part != Part::Learner);
     voters.map(|member| member.sizes.log.capacity()).reduce(LogCapacity::min)
 }
 
-/// The members of the cluster, and the entry that names them. It always follows from the log.
+/// The members of the cluster and the entry that lists them. Always derived from the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Configuration<const N: usize> {
-    /// The index of the entry; zero while the log has none.
+    /// The entry's index, or zero if the log has no configuration.
     pub index: Index,
-    /// The members, by ascending id and incarnation.
+    /// The members, sorted by id and incarnation.
     pub members: Vec<Member, N>,
 }
 
 impl<const N: usize> Configuration<N> {
-    /// The configuration of an entry; `None` if it names more than `N` members.
+    /// Decodes an entry's configuration. Returns `None` if it has more than `N` members.
     #[must_use]
     pub fn of(index: Index, members: Members<'_>) -> Option<Self> {
         let mut named = Vec::new();
@@ -400,38 +402,38 @@ impl<const N: usize> Configuration<N> {
         Some(Self { index, members: named })
     }
 
-    /// Whether the log names no members yet.
+    /// Whether the log lists no members yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Whether a change of voters is under way.
+    /// Whether a change of voters is in progress.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         self.members.iter().any(|member| member.part.is_joint())
     }
 
-    /// What the configuration says of this incarnation of a node.
+    /// Looks up a member by id and incarnation.
     #[must_use]
     pub fn find(&self, member: MemberId) -> Option<&Member> {
         self.members.iter().find(|named| named.member == member)
     }
 
-    /// How many voters the new half has.
+    /// The number of voters in the new half.
     #[must_use]
     pub fn voters(&self) -> usize {
         self.members.iter().filter(|member| member.part.is_in_new_half()).count()
     }
 
-    /// The largest datagram that all members take which have a log, in bytes.
+    /// The largest datagram that every member with a log accepts, in bytes.
     #[must_use]
     pub fn smallest_datagram(&self) -> Option<u16> {
         let servers = self.members.iter().filter(|member| !member.is_witness());
         servers.map(|member| member.sizes.datagram).min()
     }
 
-    /// Whether a member votes without a log.
+    /// Whether any member is a witness.
     #[must_use]
     pub fn has_witness(&self) -> bool {
         self.members.iter().any(Member::is_witness)

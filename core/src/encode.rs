@@ -1,9 +1,9 @@
-//! postcard's encoding of serde's values, for all outputs in one: a buffer, a sink, bytes to compare
-//! with, or nothing but a length.
+//! A postcard-compatible encoder that is compiled once for all outputs: buffers, sinks, comparisons
+//! and length counts.
 //!
-//! postcard's own serialiser is compiled once for each kind of output, which takes a tenth of all
-//! the flash that a microcontroller needs. Whether it can panic depends on its version and on the
-//! level of optimisation. The tests below check that the bytes are the same.
+//! postcard's own serialiser is instantiated per output, which costs a tenth of a microcontroller's
+//! image, and whether it can panic depends on its version and the optimisation level. The tests
+//! check that both produce the same bytes.
 
 use core::fmt;
 
@@ -14,13 +14,13 @@ use crate::bytes::copy;
 use crate::machine::{Full, Sink};
 use crate::varint;
 
-/// Writes a value at the front of `into` and gives its length; `None` when it does not fit, or has
-/// no encoding.
+/// Encodes a value at the start of `into` and returns its length. `None` if it does not fit or
+/// cannot be encoded.
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, into: &mut [u8]) -> Option<usize> {
     run(value, Output::Buffer(into))
 }
 
-/// The same, compiled for this one output and type: for what every command does.
+/// Like [`encode`], but specialised for this output and type. For the hot path of commands.
 #[cfg_attr(target_pointer_width = "64", inline)]
 pub(crate) fn encode_fast<T: Serialize + ?Sized>(value: &T, into: &mut [u8]) -> Option<usize> {
     let capacity = into.len();
@@ -29,7 +29,7 @@ pub(crate) fn encode_fast<T: Serialize + ?Sized>(value: &T, into: &mut [u8]) -> 
     capacity.checked_sub(encoder.0.0.len())
 }
 
-/// Writes a value into a sink.
+/// Encodes a value into a sink.
 pub(crate) fn encode_into<T: Serialize + ?Sized>(
     value: &T,
     sink: &mut dyn Sink,
@@ -37,24 +37,24 @@ pub(crate) fn encode_into<T: Serialize + ?Sized>(
     run(value, Output::Sink(sink)).map(|_| ()).ok_or(Full)
 }
 
-/// How many bytes a value takes; `None` when it has no encoding.
+/// The encoded length of a value, or `None` if it cannot be encoded.
 pub(crate) fn encoded_length<T: Serialize + ?Sized>(value: &T) -> Option<usize> {
     run(value, Output::Nothing)
 }
 
-/// Whether these bytes are a value's encoding.
+/// Whether `bytes` is the encoding of `value`.
 pub(crate) fn is_encoding<T: Serialize + ?Sized>(bytes: &[u8], value: &T) -> bool {
     run(value, Output::Expected(bytes)) == Some(bytes.len())
 }
 
-/// Reads a derived body and accepts only the one encoding that its value has: postcard itself takes
-/// overlong varints and leaves trailing bytes.
+/// Decodes a derived body, accepting only its canonical encoding. postcard alone would accept
+/// overlong varints and trailing bytes.
 pub(crate) fn derived<'a, T: Serialize + Deserialize<'a>>(body: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes::<T>(body).ok()?;
     (rest.is_empty() && is_encoding(body, &value)).then_some(value)
 }
 
-/// Reads a whole value and nothing behind it.
+/// Decodes a value, rejecting trailing bytes.
 #[cfg_attr(target_pointer_width = "64", inline)]
 pub(crate) fn read_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
@@ -69,11 +69,11 @@ fn run<T: Serialize + ?Sized>(value: &T, output: Output<'_>) -> Option<usize> {
 
 struct Encoder<O>(O);
 
-/// The output takes no more, or expects other bytes, or the value has no length.
+/// The output is full or expects other bytes, or the value's length is unknown.
 #[derive(Debug)]
 pub(crate) struct CannotEncode;
 
-/// Takes bytes.
+/// An output for bytes.
 trait Put {
     fn put(&mut self, bytes: &[u8]) -> Result<(), CannotEncode>;
 
@@ -84,7 +84,7 @@ trait Put {
     }
 }
 
-/// What is left of a buffer.
+/// The unused part of a buffer.
 struct Buffer<'o>(&'o mut [u8]);
 
 impl Put for Buffer<'_> {
@@ -106,7 +106,7 @@ impl Put for Buffer<'_> {
     }
 }
 
-/// Any output, and how many bytes went there.
+/// A type-erased output that counts its bytes.
 struct Counted<'o> {
     output: Output<'o>,
     length: usize,
@@ -148,7 +148,7 @@ impl<O: Put> Encoder<O> {
         self.0.varint(value)
     }
 
-    /// The same of twice the width, which is rare.
+    /// Writes a 128-bit varint, which is rare.
     fn long_varint(&mut self, value: u128) -> Result<(), CannotEncode> {
         let mut rest = value;
         while rest > 0x7f {
@@ -166,7 +166,7 @@ impl<O: Put> Encoder<O> {
     }
 }
 
-/// Small integers of either sign are short: 0, -1, 1, -2 are 0, 1, 2, 3.
+/// Maps 0, -1, 1, -2 to 0, 1, 2, 3, so that small values of either sign are short.
 const fn zigzag(value: i64) -> u64 {
     (value.cast_unsigned() << 1) ^ (value >> 63).cast_unsigned()
 }
@@ -334,7 +334,7 @@ impl<O: Put> Serializer for &mut Encoder<O> {
         Ok(self)
     }
 
-    /// The text is written twice, since its length goes first.
+    /// Formats the text twice, because its length comes first.
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<(), CannotEncode> {
         let mut nothing = Encoder(Counted { output: Output::Nothing, length: 0 });
         fmt::write(&mut Text(&mut nothing), format_args!("{value}")).map_err(|_| CannotEncode)?;
@@ -343,7 +343,7 @@ impl<O: Put> Serializer for &mut Encoder<O> {
     }
 }
 
-/// Text is its bytes.
+/// Writes formatted text as raw bytes.
 struct Text<'t, O>(&'t mut Encoder<O>);
 
 impl<O: Put> fmt::Write for Text<'_, O> {

@@ -1,12 +1,10 @@
-//! Sealed datagrams: each datagram travels whole in an encrypted envelope, so that nobody without the key
-//! can read, change, forge or repeat one. `WIRE.md` has the bytes.
+//! Authenticated encryption of datagrams, with replay protection. `WIRE.md` specifies the format.
 //!
-//! A *process* is one start of a program. It draws a *salt* then, and is known by it: what is sealed for
-//! one process opens nowhere else. Two processes *meet* before they hear each other. One sends a greeting,
-//! the other one answers with a challenge, and the proof repeats that. So each knows that the other runs
-//! now, with nothing stored anywhere.
+//! A *process* is one run of a program, identified by a random *salt*. A datagram sealed for one
+//! process opens at no other. Two processes first *meet* in a handshake of greeting, challenge and
+//! proof, which shows each that the other is alive without any stored state.
 //!
-//! Time is counted in *beats*: the heartbeat interval of the cluster.
+//! Time is measured in *beats*, the cluster's heartbeat interval.
 
 mod aead;
 mod frame;
@@ -30,129 +28,130 @@ use process::Process;
 pub use frame::{ENVELOPE_BYTES, ENVELOPE_FRONT, MEETING_BYTES};
 pub use keys::{Key, KeyError, MAX_KEYS};
 
-/// Seals what one process sends, and opens what it receives.
+/// Seals a process's outgoing datagrams and opens its incoming ones.
 ///
-/// It has neither socket nor clock. Call [`tick`](Self::tick) before [`open`](Self::open). For each
-/// datagram that is to be sent, call [`greet`](Self::greet) and then [`seal`](Self::seal). If that gives
-/// `None`, the receiver was not met yet: keep the datagram until `open` says that it was met, or drop it,
-/// since the protocol sends it again.
+/// It performs no I/O. Call [`tick`](Self::tick) before [`open`](Self::open). For each outgoing
+/// datagram, call [`greet`](Self::greet) and then [`seal`](Self::seal). If `seal` returns `None`,
+/// the handshake is incomplete: keep the datagram until `open` reports the receiver as met, or drop
+/// it and let the protocol retransmit.
 ///
-/// `A` is the address of a client, or of a server where this process is a client. `MEMBERS` is the number
-/// of other members or of servers that there is room for, and `CLIENTS` that of clients. With the feature
-/// `alloc` the table of clients is on the heap, allocated once.
+/// `A` is the address of a client or, in a client, of a server. `MEMBERS` is the capacity for other
+/// members or servers, and `CLIENTS` the capacity for clients. With the `alloc` feature, the client
+/// table is allocated once on the heap.
 ///
-/// Never make two with one salt. A copy of a running machine has the same salt: stop the process before
-/// it is copied, and start it afterwards.
+/// Never use a salt twice. A clone of a running machine shares its salt, so stop the process before
+/// cloning.
 #[derive(Debug)]
 pub struct Envelope<A, const MEMBERS: usize, const CLIENTS: usize> {
     keys: Keys,
     salt: Salt,
-    /// None for clients.
+    /// `None` in a client.
     id: Option<NodeId>,
     beat: Ticks,
     now: Ticks,
     told: Told,
-    /// When old challenges were made void last.
+    /// When old challenges were last invalidated.
     swept: Ticks,
-    /// For the keys that only members have.
+    /// The counter for member-only keys.
     members: Counter,
-    /// For all other keys.
+    /// The counter for all other keys.
     others: Counter,
     peers: Vec<Peer<A>, MEMBERS>,
     guests: Guests<A, CLIENTS>,
     counters: EnvelopeCounters,
 }
 
-/// Numbers what is sealed, so that no two datagrams of a process have the same number and key.
+/// Numbers sealed datagrams, so that a process never reuses a nonce with a key.
 #[derive(Clone, Copy, Debug, Default)]
 struct Counter {
-    /// The last number.
+    /// The last number used.
     count: u64,
-    /// What answers this number or an earlier one is too late.
+    /// Answers to this number or earlier ones are too late.
     floor: u64,
-    /// What sealed the last of them.
+    /// The cached subkey of the last datagram.
     subkey: Option<Subkey>,
 }
 
 /// Another member, or a client's server.
 #[derive(Clone, Copy, Debug)]
 struct Peer<A> {
-    /// None for a server: a client knows it by its address.
+    /// `None` for a server, which a client identifies by address.
     id: Option<NodeId>,
-    /// Where it was heard last.
+    /// The address it was last heard from.
     address: Option<A>,
     greeted: Option<Ticks>,
     process: Option<Process>,
 }
 
-/// What came of a datagram.
+/// The result of opening a datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Opened<A> {
-    /// It holds a datagram of the protocol, at this place.
+    /// A protocol datagram, decrypted in this range of the buffer.
     Datagram(Range<usize>),
-    /// Its place has an answer now, which must go back to where it came from.
+    /// The buffer now holds a handshake reply, which must be sent back to the source.
     Answer {
-        /// The length of the answer.
+        /// The length of the reply.
         length: usize,
-        /// A process that was met by this: what waits for it can be sent, behind the answer.
+        /// A process whose handshake completed. Send its queued datagrams after the reply.
         met: Option<Destination<A>>,
     },
-    /// A process was met by this: what waits for it can be sent.
+    /// The handshake with this process completed. Send its queued datagrams.
     Met(Destination<A>),
 }
 
-/// Why a datagram is dropped. Nothing has changed, and nothing is answered.
+/// The reason a datagram was dropped. No state changed, and there is no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Refused {
-    /// It is no envelope, or too short for one.
+    /// Not an envelope, or too short.
     Malformed,
-    /// It is not sealed, and [`Key::Plain`] is not among the keys.
+    /// Unsealed, and [`Key::Plain`] is not among the keys.
     Plain,
-    /// It was sealed with a key that is not among ours. This is the [name](Key::name) of that key.
+    /// Sealed with an unknown key, whose [name](Key::name) is given.
     OtherKey(u8),
-    /// Its sender was not met, or is another process now.
+    /// The sender has not completed a handshake, or has restarted since.
     Unknown,
-    /// Its sender has not proved lately that it runs, or it answers something too old.
+    /// The sender has not proved recently that it is alive, or answers an expired message.
     Late,
-    /// It was heard before.
+    /// A replay.
     Repeated,
-    /// Its mark is wrong: it was changed, or its sender does not have the key.
+    /// Authentication failed: the datagram was modified, or its sender lacks the key.
     Forged,
-    /// Its sender's key does not allow this.
+    /// The sender's key does not permit this.
     NotAllowed,
-    /// There is no room for another client now.
+    /// The client table is full.
     Full,
 }
 
-/// What an envelope has seen since its start. Each counter stops at its largest value.
+/// Counters since the envelope was created. They saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct EnvelopeCounters {
-    /// Datagrams dropped: from a process that was not met, or under a key that is not ours.
+    /// Datagrams dropped for an unknown process or key.
     pub unknown: u32,
-    /// Datagrams dropped: their mark was wrong.
+    /// Datagrams dropped because authentication failed.
     pub forged: u32,
-    /// Datagrams dropped: heard before.
+    /// Datagrams dropped as replays.
     pub repeated: u32,
-    /// Datagrams dropped: from a process that has not proved lately that it runs.
+    /// Datagrams dropped because the sender had no recent proof of life.
     pub late: u32,
-    /// Processes met.
+    /// Handshakes completed.
     pub met: u32,
-    /// Datagrams taken that were sealed with another key than our first one, or not at all: while this
-    /// grows, an old key is still in use.
+    /// Datagrams accepted unsealed or under a key other than the first. While this grows, an old
+    /// key is still in use.
     pub other_key: u32,
 }
 
 impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMBERS, CLIENTS> {
-    /// An envelope for one start of a member with this id, or of a client. The first key seals, and all of
-    /// them open. The salt must come from a good source of random numbers, and be another one at each
-    /// start.
+    /// Creates the envelope for one run of a member with this id, or of a client.
+    ///
+    /// The first key seals, and all keys open. The salt must come from a good random source and
+    /// differ on every start.
     ///
     /// # Errors
-    /// [`KeyError`]: the keys cannot be used together.
+    /// [`KeyError`] if the keys cannot be used together.
     pub fn new(
         keys: &[Key],
         salt: [u8; 16],
@@ -175,13 +174,13 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         })
     }
 
-    /// Uses other keys from now on. Who was met stays met.
+    /// Replaces the keys. Completed handshakes remain valid.
     ///
     /// # Errors
-    /// [`KeyError`]: the old keys stay.
+    /// [`KeyError`] if the keys cannot be used together; the old ones stay in use.
     pub fn replace_keys(&mut self, keys: &[Key]) -> Result<(), KeyError> {
         self.keys = Keys::new(keys, self.id.is_some())?;
-        // Another secret may have the name of one that is gone.
+        // A new secret may have the same name as a removed one.
         (self.members.subkey, self.others.subkey) = (None, None);
         let peers = self.peers.iter_mut().filter_map(|peer| peer.process.as_mut());
         for process in peers.chain(self.guests.processes()) {
@@ -192,13 +191,13 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         Ok(())
     }
 
-    /// Tells the time, as [`Node::tell_time`](crate::Node::tell_time) does.
+    /// Sets the current time, like [`Node::tell_time`](crate::Node::tell_time).
     pub fn tell_time(&mut self, now: Ticks) {
         let elapsed = self.told.elapsed(now);
         self.tick(elapsed);
     }
 
-    /// Lets time pass.
+    /// Advances time by `elapsed` ticks.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);
         let (now, span) = (self.now, self.beat.times(TRUST));
@@ -212,13 +211,14 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         self.guests.retain(|guest| now.since(guest.process.proved) <= span);
     }
 
-    /// The [name](Key::name) of the key that seals what this process sends; zero if it is not sealed.
+    /// The [name](Key::name) of the key that seals outgoing datagrams, or zero if they are
+    /// unsealed.
     #[must_use]
     pub fn key_name(&self) -> u8 {
         self.own_key().map_or(0, |key| key.name)
     }
 
-    /// What it has seen.
+    /// The envelope's counters.
     #[must_use]
     pub const fn counters(&self) -> &EnvelopeCounters {
         &self.counters
@@ -235,7 +235,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         }
     }
 
-    /// Whether so many beats have passed since then.
+    /// Whether `beats` beats have passed since `since`.
     fn is_over(&self, beats: u64, since: Ticks) -> bool {
         self.now.since(since) > self.beat.times(beats)
     }
@@ -247,5 +247,5 @@ impl<A> Peer<A> {
     }
 }
 
-/// For so many beats after its last proof a process is believed to run.
+/// The number of beats for which a proof of life stays valid.
 const TRUST: u64 = 100;

@@ -1,7 +1,6 @@
-//! A 64-bit hash for names that must not meet by chance: tags and epochs. It resists accidents,
-//! not adversaries; the seal is there for those.
+//! A 64-bit hash for tags and epochs. It prevents accidental collisions, not attacks.
 
-/// Mixes 64-bit words into one, in order.
+/// An order-dependent hash of 64-bit words.
 pub(crate) struct Hash(u64);
 
 impl Hash {
@@ -12,7 +11,7 @@ impl Hash {
         hash
     }
 
-    /// Mixes one more word in, with the finaliser of splitmix64.
+    /// Mixes in a word, using the splitmix64 finaliser.
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) const fn add(&mut self, word: u64) {
         let mut mixed = (self.0.rotate_left(23) ^ word).wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -21,7 +20,7 @@ impl Hash {
         self.0 = mixed ^ (mixed >> 31);
     }
 
-    /// Mixes bytes in, eight at a time; the last word also holds how many there were.
+    /// Mixes in bytes, eight at a time. The last word includes their count.
     pub(crate) fn add_bytes(&mut self, bytes: &[u8]) {
         let words = bytes.chunks_exact(8);
         let rest = words.remainder();
@@ -41,7 +40,7 @@ impl Hash {
         self.0
     }
 
-    /// The hash, for a name of which zero means none.
+    /// The hash, avoiding zero, which means "none".
     pub(crate) const fn nonzero(&self) -> u64 {
         if self.0 == 0 { 1 } else { self.0 }
     }

@@ -1,8 +1,8 @@
-//! The log (section 5.3): a ring of encoded entries, and a slot for each that says where it starts.
+//! The log (section 5.3): a ring of encoded entries, with one slot per entry for its offset.
 //!
-//! An entry's bytes in the ring are its bytes on the wire and on the disk, and no entry straddles
-//! the ring's end. So what is sent or stored is a slice of the ring, and what is received is
-//! checked once and copied in.
+//! Entries have the same bytes in the ring, on the wire and on disk, and never wrap around the
+//! ring's end. Sending and storing therefore use slices of the ring, and received entries are
+//! validated once and copied in.
 
 mod entry;
 mod extend;
@@ -23,55 +23,54 @@ use crate::types::{EntryId, Index, Term};
 use ring::Ring;
 use room::Largest;
 
-/// The fewest bytes that a log may have.
+/// The minimum log size in bytes.
 pub const MIN_LOG_BYTES: usize = 256;
 
-/// The fewest slots that a member's log may have. A quarter of them is reserved for the first
-/// entries of leaders, of which several may follow each other before one is committed.
+/// The minimum number of log slots. A quarter are reserved for leaders' first entries, several of
+/// which may accumulate before one commits.
 pub const MIN_LOG_SLOTS: usize = 16;
 
-/// The fewest slots that the ring works with.
+/// The minimum number of slots for the ring itself.
 const FEWEST_SLOTS: usize = 4;
 
-/// The entries `(base, last]`; their terms never fall.
+/// The entries `(base, last]`. Their terms never decrease.
 ///
-/// The entries `(last.index - slots, last.index]` own the slots of their indices' low bits. Bytes
-/// and slots behind `last` are free: only raising `last` makes entries of what is written there.
+/// An entry's slot is given by the low bits of its index. Bytes and slots after `last` are free:
+/// data written there becomes an entry only when `last` is raised.
 #[derive(Clone, Debug)]
 pub(crate) struct Log<M> {
     memory: M,
-    /// The entry before the first one kept; it is gone, but its term is still known. Never above
-    /// the commit index.
+    /// The last dropped entry, whose term is still known. Never above the commit index.
     base: EntryId,
-    /// The last entry; equal to `base` exactly when no entry is kept.
+    /// The last entry; equal to `base` exactly when the log is empty.
     last: EntryId,
-    /// Which bytes the entries take; `EMPTY` when no entry is kept.
+    /// The bytes in use; `EMPTY` when the log is empty.
     ring: Ring,
-    /// No entry behind this one is anything but a command; it may be above `last`.
+    /// All entries after this index are commands. It may be above `last`.
     last_internal: Index,
-    /// The last entry that names members; zero if none is kept, or below the base if it is gone.
+    /// The last configuration entry: zero if there is none, or below the base if it was dropped.
     last_configuration: Index,
-    /// How much of the memory is used at most.
+    /// The usable part of the memory.
     capacity: LogCapacity,
-    /// What commands leave of that to other entries.
+    /// The part of the capacity that commands may not use.
     reserve: LogCapacity,
     largest: Largest,
-    /// An entry found no room since the log was compacted last.
+    /// Whether an entry has failed to fit since the last compaction.
     is_pressed: bool,
-    /// How many more bytes of entries the medium has room for.
+    /// Bytes of entries that the storage can still take.
     headroom: usize,
 }
 
-/// Why no log can be made of a memory.
+/// The reason a memory cannot hold a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum LogError {
-    /// The slots are fewer than four, or their number is not a power of two.
+    /// There are fewer than four slots, or their number is not a power of two.
     BadSlotCount,
-    /// The bytes are fewer than [`MIN_LOG_BYTES`].
+    /// There are fewer than [`MIN_LOG_BYTES`] bytes.
     TooFewBytes,
-    /// The bytes are more than a slot can address: `u32::MAX`.
+    /// There are more than `u32::MAX` bytes, which a slot cannot address.
     TooManyBytes,
 }
 
@@ -87,20 +86,20 @@ impl core::fmt::Display for LogError {
 
 impl core::error::Error for LogError {}
 
-/// Why an entry was not appended. Nothing has changed.
+/// The reason an append failed. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendError {
-    /// There is no room until entries are compacted.
+    /// The log is full until it is compacted.
     LogFull,
-    /// The entry is above the largest one, or above the caller's limit: it will never fit.
+    /// The entry exceeds the maximum size or the caller's limit, and will never fit.
     TooLarge,
 }
 
 impl<M: Memory> Log<M> {
-    /// An empty log in this memory.
+    /// Creates an empty log.
     ///
     /// # Errors
-    /// `LogError` when the memory has an unfit size.
+    /// `LogError` if the memory's size is unsuitable.
     pub(crate) fn new(memory: M) -> Result<Self, LogError> {
         let slots = memory.slots().len();
         if slots < FEWEST_SLOTS || !slots.is_power_of_two() {
@@ -129,13 +128,13 @@ impl<M: Memory> Log<M> {
         })
     }
 
-    /// The entry before the first one kept.
+    /// The last dropped entry.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn base(&self) -> EntryId {
         self.base
     }
 
-    /// Where the first entry stands, or would stand in an empty log.
+    /// The index of the first entry, or of the next one in an empty log.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn first(&self) -> Index {
         self.base.index.next()
@@ -147,19 +146,19 @@ impl<M: Memory> Log<M> {
         self.last
     }
 
-    /// Whether no entry is kept.
+    /// Whether the log holds no entries.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn is_empty(&self) -> bool {
         self.base.index == self.last.index
     }
 
-    /// How many encoded bytes one entry may take.
+    /// The maximum encoded size of an entry.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn largest_entry(&self) -> usize {
         self.capacity.largest_entry()
     }
 
-    /// The term of an entry, known for the base and for all that is kept.
+    /// The term of the base or of a retained entry.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.last.index {
@@ -171,41 +170,41 @@ impl<M: Memory> Log<M> {
         entry::read_term(self.memory.bytes().get(self.offset(index)?..)?)
     }
 
-    /// An entry that is kept.
+    /// Looks up a retained entry.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn entry(&self, index: Index) -> Option<Entry<'_>> {
         let bytes = self.memory.bytes().get(self.offset(index)?..)?;
         Some(entry::read(bytes)?.at(index))
     }
 
-    /// How many bytes of commands are sure to find room on the medium.
+    /// Bytes of commands that are sure to fit the storage.
     pub(crate) const fn headroom(&self) -> usize {
         self.headroom
     }
 
-    /// The medium has room for this many more bytes of entries: commands beyond find the log full.
+    /// Sets the storage's free space. Commands beyond it find the log full.
     #[inline]
     pub(crate) fn set_headroom(&mut self, bytes: usize) {
         self.headroom = bytes;
     }
 
-    /// Whether all entries behind `index` are commands, without looking at each.
+    /// Whether all entries after `index` are commands, in constant time.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn has_only_commands_behind(&self, index: Index) -> bool {
         self.last_internal <= index
     }
 
-    /// The last entry that names members, if it is kept.
+    /// The last configuration entry, if it is retained.
     #[inline]
     pub(crate) fn last_configuration(&self) -> Option<Index> {
         (self.last_configuration > self.base.index).then_some(self.last_configuration)
     }
 
-    /// The last kept entry that names members and is not behind `index`. It looks at each entry.
+    /// The last retained configuration entry at or before `index`. Scans the log.
     pub(crate) fn configuration_at(&self, index: Index) -> Option<Index> {
         let last = self.last_configuration()?;
         let mut at = index.min(last);
-        // It gets less each time.
+        // Terminates: `at` decreases.
         while at > self.base.index {
             if self.entry(at).is_some_and(|entry| entry.kind == EntryKind::Configuration) {
                 return Some(at);
@@ -215,10 +214,10 @@ impl<M: Memory> Log<M> {
         None
     }
 
-    /// Appends an entry with this data. The term is at least 1 and not below the last entry's.
+    /// Appends an entry. Its term must be at least 1, and not below the last entry's.
     ///
     /// # Errors
-    /// `AppendError` when there is no room; nothing has changed.
+    /// `AppendError` if it does not fit; nothing has changed.
     pub(crate) fn append(
         &mut self,
         term: Term,
@@ -231,14 +230,14 @@ impl<M: Memory> Log<M> {
         })
     }
 
-    /// Appends an entry of at most `limit` encoded bytes whose data `write` puts in place, giving
-    /// its length or `None` when the space is too small. The term is as in `append`.
+    /// Appends an entry of at most `limit` encoded bytes, serialised in place by `write`, which
+    /// returns the length or `None` if the space is too small. The term is as for `append`.
     ///
-    /// `write` may be called twice: when the bytes at the ring's end are too few, the ring's start
-    /// may have more.
+    /// `write` may be called twice: if the space at the ring's end is too small, its start may have
+    /// more.
     ///
     /// # Errors
-    /// `AppendError` when there is no room; nothing has changed.
+    /// `AppendError` if it does not fit; nothing has changed.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn append_with(
         &mut self,
@@ -255,7 +254,7 @@ impl<M: Memory> Log<M> {
         let id = EntryId { term, index: self.last.index.next() };
         let mut ring = self.ring;
         let (bytes, slots) = self.memory.parts_mut();
-        // First at the tail, then at the ring's start.
+        // Try the tail, then the start of the ring.
         for _place in 0..2 {
             let room = ring.room(bytes.len()).min(most);
             let space = bytes.get_mut(ring.tail..).and_then(|free| free.get_mut(..room));
@@ -289,7 +288,7 @@ impl<M: Memory> Log<M> {
         Err(AppendError::LogFull)
     }
 
-    /// Removes the entries from `from` to the last one; the base stays.
+    /// Removes the entries from `from` onwards. The base stays.
     pub(crate) fn truncate(&mut self, from: Index) {
         let from = from.max(self.first());
         let Some(offset) = self.offset(from) else {
@@ -308,7 +307,7 @@ impl<M: Memory> Log<M> {
         }
     }
 
-    /// Drops the entries up to and including `upto`, or all if it is behind the last one.
+    /// Drops the entries up to and including `upto`, or all if it is past the last one.
     pub(crate) fn compact(&mut self, upto: Index) {
         let index = upto.min(self.last.index);
         if index <= self.base.index {
@@ -327,19 +326,19 @@ impl<M: Memory> Log<M> {
         self.find_largest();
     }
 
-    /// Whether an entry found no room since the last compaction, although the log may be far from
-    /// full: what is free may be in pieces.
+    /// Whether an entry has failed to fit since the last compaction. Fragmentation can cause this
+    /// well before the log is full.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn is_pressed(&self) -> bool {
         self.is_pressed
     }
 
-    /// Notes that an entry found no room.
+    /// Records that an entry did not fit.
     pub(crate) fn press(&mut self) {
         self.is_pressed = true;
     }
 
-    /// Empties the log behind a snapshot that ends with the entry `base` (section 7).
+    /// Empties the log, to continue after a snapshot that ends at `base` (section 7).
     pub(crate) fn reset(&mut self, base: EntryId) {
         self.base = base;
         self.last = base;
@@ -349,22 +348,22 @@ impl<M: Memory> Log<M> {
         self.is_pressed = false;
     }
 
-    /// How many bytes of the ring the entries take.
+    /// The bytes that the entries occupy.
     pub(crate) fn used_bytes(&self) -> usize {
         self.bytes_between(self.base.index, self.last.index)
     }
 
-    /// How many more entries there are indices for.
+    /// The number of unused indices.
     pub(crate) fn free_indices(&self) -> u64 {
         LAST_INDEX.since(self.last.index)
     }
 
-    /// The last entry that is neither behind `index` nor of a later term than `term`; the base if
-    /// there is none. A leader backs `next` up by it (section 5.3).
+    /// The last entry at or before `index` whose term is at most `term`, or else the base. A leader
+    /// uses it to back up `next` (section 5.3).
     pub(crate) fn last_index_at_or_below(&self, index: Index, term: Term) -> EntryId {
         let mut found = self.base;
         let mut above = index.min(self.last.index).next();
-        // Halving: terms never fall, and a log has fewer than 2^32 entries.
+        // Binary search: terms never decrease, and a log has fewer than 2^32 entries.
         for _step in 0..usize::BITS {
             let count = above.since(found.index);
             if count <= 1 {
@@ -379,7 +378,7 @@ impl<M: Memory> Log<M> {
         found
     }
 
-    /// Where an entry starts; `None` when it is not kept.
+    /// An entry's offset, or `None` if it is not retained.
     #[cfg_attr(target_pointer_width = "64", inline)]
     fn offset(&self, index: Index) -> Option<usize> {
         if index <= self.base.index || index > self.last.index {
@@ -390,8 +389,8 @@ impl<M: Memory> Log<M> {
     }
 }
 
-/// Which slot is an entry's. A mask, since a division of a `u64` is a library call on small
-/// machines; `slots` is a power of two.
+/// An entry's slot. `slots` is a power of two, and masking avoids a 64-bit division, which is a
+/// library call on small machines.
 #[cfg_attr(target_pointer_width = "64", inline)]
 fn position(index: Index, slots: usize) -> usize {
     let mask = u64::try_from(slots.wrapping_sub(1)).unwrap_or(u64::MAX);
@@ -403,11 +402,10 @@ fn low(value: u64) -> usize {
     usize::try_from(value).unwrap_or(usize::MAX)
 }
 
-/// The last index that an entry may have. There is one behind it, so that `Index::next` of an entry
-/// is never the entry itself.
+/// The highest valid index. One is left over, so that `Index::next` of an entry always advances.
 const LAST_INDEX: Index = Index(u64::MAX - 1);
 
-/// What the length of an entry can say, or a little less.
+/// About the most that an entry's length field can express.
 const ENTRY_BYTES_MAX: usize = 65_535;
 
 #[cfg(test)]

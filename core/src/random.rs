@@ -1,14 +1,14 @@
-//! Random numbers from a function.
+//! Adapts a function into a random number generator.
 
 use core::convert::Infallible;
 
 use rand_core::TryRng;
 
-/// A generator of random numbers that asks a function for each 64 bits: where a board's hardware, or a generator
-/// with another interface, is the source.
+/// A random number generator that calls a function for every 64 bits. Use it for a hardware source,
+/// or a generator with a different interface.
 ///
-/// The numbers must differ from node to node and from start to start. A node draws a few when it starts, and
-/// one for each election timeout.
+/// The numbers must differ between nodes and between starts. A node draws a few at startup, and one
+/// per election timeout.
 ///
 /// ```
 /// use coracle::{RandomFn, rand_core::Rng};

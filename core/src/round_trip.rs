@@ -1,21 +1,21 @@
-//! How long an answer takes, smoothed as RFC 6298 does.
+//! Round-trip time estimation, following RFC 6298.
 
 use crate::types::Ticks;
 
-/// The smoothed round trip and its variation, once one was measured.
+/// A smoothed round-trip time and its variation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RoundTrip {
-    /// Eight times the round trip; zero while none was measured.
+    /// Eight times the round trip, or zero before the first sample.
     smoothed: u64,
     /// Four times its variation.
     variation: u64,
 }
 
 impl RoundTrip {
-    /// Nothing was measured yet.
+    /// The state before the first sample.
     pub(crate) const UNKNOWN: Self = Self { smoothed: 0, variation: 0 };
 
-    /// An answer took this long.
+    /// Adds a sample.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn measured(&mut self, span: Ticks) {
         let sample = span.0.max(1);
@@ -29,12 +29,12 @@ impl RoundTrip {
         self.smoothed = (self.smoothed - self.smoothed / 8).saturating_add(sample);
     }
 
-    /// The smoothed round trip, if one was measured.
+    /// The smoothed round trip, if there has been a sample.
     pub(crate) fn smoothed(&self) -> Option<Ticks> {
         (self.smoothed != 0).then_some(Ticks(self.smoothed / 8))
     }
 
-    /// `SRTT + 4 RTTVAR`: an answer that takes longer was probably lost. Zero while nothing was measured.
+    /// `SRTT + 4 RTTVAR`, after which an answer is probably lost. Zero before the first sample.
     #[inline]
     pub(crate) fn patience(&self) -> Ticks {
         Ticks((self.smoothed / 8).saturating_add(self.variation))

@@ -1,34 +1,31 @@
-//! The seal at a datagram's end, by which damaged and forged datagrams are recognised. `WIRE.md`
-//! says what it covers.
+//! The integrity check at the end of each datagram. `WIRE.md` specifies what it covers.
 
 use crc::{CRC_32_ISO_HDLC, Crc, Table};
 
-/// Makes and checks the last bytes of each datagram. Both ends of a link must use the same kind.
+/// Computes and verifies a datagram's trailer. Both ends of a link must use the same algorithm.
 pub trait Seal {
     /// The length of the seal in bytes.
     const BYTES: usize;
 
-    /// The key that makes the seal; its number is in the header. Zero is the checksum.
+    /// The key number for the header. Zero means the plain checksum.
     fn key(&self) -> u8;
 
-    /// Writes the seal of `datagram`, everything that stands before the seal, into the `BYTES` of
-    /// `seal`.
+    /// Computes the seal of `datagram` (all preceding bytes) into `seal`, which has `BYTES` bytes.
     fn seal(&self, datagram: &[u8], seal: &mut [u8]);
 
-    /// Whether `seal` is the seal of `datagram`.
+    /// Whether `seal` is valid for `datagram`.
     fn is_genuine(&self, datagram: &[u8], seal: &[u8]) -> bool;
 }
 
-/// CRC-32 (ISO HDLC) with a table of 1 KiB, or of 16 KiB on 64-bit machines. It detects damage, but
-/// no forgery.
+/// CRC-32 (ISO HDLC), with a 1 KiB table (16 KiB on 64-bit targets). It detects corruption, but not
+/// forgery.
 ///
-/// A faster implementation of the same CRC-32 may take its place: the bytes are the same.
+/// Any faster implementation of the same CRC-32 is compatible.
 #[derive(Clone, Copy, Debug, Default)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Checksum;
 
-/// Sixteen tables take sixteen bytes at once: a snapshot of many megabytes is summed up while its node
-/// does nothing else.
+/// Slicing-by-16, since checksumming a large snapshot blocks the node.
 #[cfg(target_pointer_width = "64")]
 pub(crate) type Tables = Table<16>;
 #[cfg(not(target_pointer_width = "64"))]

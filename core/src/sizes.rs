@@ -1,32 +1,32 @@
-//! The sizes that a node tells the others: of its datagrams and of its log.
+//! The datagram and log capacities that a node announces.
 
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::log::{LogCapacity, MIN_LOG_BYTES, MIN_LOG_SLOTS};
 
-/// A member whose log is small states a smaller datagram, but never below this, in bytes.
+/// The lower bound, in bytes, on the datagram size that a member with a small log announces.
 pub(crate) const MIN_STATED_DATAGRAM: u16 = 128;
 
-/// What a member has room for.
+/// A member's capacities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Sizes {
-    /// The largest datagram that the member takes, in bytes.
+    /// The largest datagram that the member accepts, in bytes.
     pub datagram: u16,
     /// The size of its log.
     pub log: LogSize,
 }
 
 impl Sizes {
-    /// No member has room for less.
+    /// The minimum capacities.
     pub(crate) const SMALLEST: Self =
         Self { datagram: MIN_STATED_DATAGRAM, log: LogSize { bytes: 256, slots: 4 } };
 
-    /// How many bytes it takes in the encoded members.
+    /// The encoded size.
     pub(crate) const BYTES: usize = 5;
 
-    /// Little-endian: the datagram's two bytes, two of the log's bytes and one of its entries.
+    /// Little-endian: two bytes for the datagram, two for the log's bytes and one for its slots.
     pub(crate) fn encode(self) -> [u8; Self::BYTES] {
         let ([d0, d1], [b0, b1]) = (self.datagram.to_le_bytes(), self.log.bytes.to_le_bytes());
         [d0, d1, b0, b1, self.log.slots]
@@ -37,20 +37,20 @@ impl Sizes {
         Self { datagram: u16::from_le_bytes([d0, d1]), log }
     }
 
-    /// Those of a [witness](Self::is_witness) that takes datagrams of this length.
+    /// The sizes of a [witness](Self::is_witness) that accepts datagrams of this length.
     #[must_use]
     pub const fn witness(datagram: u16) -> Self {
         Self { datagram, log: LogSize::NONE }
     }
 
-    /// Whether the member votes without a log: it keeps only which entry was last held by all servers that
-    /// were there.
+    /// Whether the member is a witness. It keeps no log, only the id of the last entry that all
+    /// available servers held.
     #[must_use]
     pub const fn is_witness(self) -> bool {
         self.log.bytes == 0 && self.log.slots == 0
     }
 
-    /// All of it in one number.
+    /// All fields packed into one number.
     pub(crate) fn word(self) -> u64 {
         let [d0, d1, b0, b1, slots] = self.encode();
         u64::from_le_bytes([d0, d1, b0, b1, slots, 0, 0, 0])
@@ -62,25 +62,26 @@ impl Sizes {
     }
 }
 
-/// The size of a log: the number of its entries, a power of two, and of their bytes, rounded down
-/// to twelve significant bits. A cluster uses as much of each voter's log as the smallest one has,
-/// so an entry that fits the log of one voter fits all of them.
+/// The capacity of a log: a power of two of entries, and bytes rounded down to twelve significant
+/// bits.
+///
+/// Every voter uses only as much as the smallest voter has, so an entry that fits one log fits all.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct LogSize {
-    /// Up to 2047 itself; above it 5 bits that say how far the others, behind a leading 1, are shifted
-    /// to the left, plus one.
+    /// A small float: values up to 2047 are exact. Above that, the top 5 bits are one more than the
+    /// left shift of the mantissa, which has an implicit leading 1.
     bytes: u16,
     /// The exponent.
     slots: u8,
 }
 
 impl LogSize {
-    /// What a witness has instead of a log.
+    /// A witness's empty log.
     const NONE: Self = Self { bytes: 0, slots: 0 };
 
-    /// The size of a log of `bytes` and `slots`, rounded down to a power of two. No node has fewer
-    /// than [`MIN_LOG_BYTES`] and [`MIN_LOG_SLOTS`].
+    /// Encodes a log of `bytes` and `slots`, rounding down. Nodes have at least [`MIN_LOG_BYTES`]
+    /// and [`MIN_LOG_SLOTS`].
     #[must_use]
     pub fn new(bytes: usize, slots: usize) -> Self {
         let (bytes, slots) = (bytes.max(MIN_LOG_BYTES), slots.max(MIN_LOG_SLOTS));
@@ -95,7 +96,7 @@ impl LogSize {
         }
     }
 
-    /// How many bytes of entries it holds.
+    /// The capacity in bytes.
     #[must_use]
     pub fn bytes(self) -> usize {
         let digits = u64::from(self.bytes) & DIGITS;
@@ -106,18 +107,18 @@ impl LogSize {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
-    /// How many entries it holds.
+    /// The capacity in entries.
     #[must_use]
     pub fn slots(self) -> usize {
         1_usize.checked_shl(u32::from(self.slots)).unwrap_or(usize::MAX)
     }
 
-    /// Whether it has all the room that another one has.
+    /// Whether this is at least as large as `other` in both respects.
     pub(crate) const fn covers(self, other: Self) -> bool {
         self.bytes >= other.bytes && self.slots >= other.slots
     }
 
-    /// Whether a node may have such a log, or is a witness.
+    /// Whether this is a valid size for a node or a witness.
     pub(crate) fn is_sound(self) -> bool {
         self == Self::NONE || self.bytes() >= MIN_LOG_BYTES && self.slots() >= MIN_LOG_SLOTS
     }
@@ -135,7 +136,7 @@ impl<'de> Deserialize<'de> for LogSize {
     }
 }
 
-/// The numbers and not their codes.
+/// Prints the decoded numbers.
 impl core::fmt::Debug for LogSize {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         let (bytes, slots) = (self.bytes(), self.slots());
@@ -143,7 +144,7 @@ impl core::fmt::Debug for LogSize {
     }
 }
 
-/// The bits behind the leading one.
+/// The bits after the leading one.
 const DIGIT_BITS: u32 = 11;
 const DIGITS: u64 = (1 << DIGIT_BITS) - 1;
 const SIGNIFICANT_BITS: u32 = DIGIT_BITS + 1;

@@ -1,4 +1,4 @@
-//! Snapshots (section 7): their names, and the head that stands before sessions and state.
+//! Snapshot identifiers, and the header that precedes sessions and state (section 7).
 
 use crc::Digest;
 use serde::{Deserialize, Serialize};
@@ -12,16 +12,16 @@ use crate::types::{EntryId, Epoch, Index, Term};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct SnapshotName {
-    /// The last entry that is applied in it.
+    /// The last entry that it covers.
     pub last: EntryId,
-    /// How many bytes it has.
+    /// Its length in bytes.
     pub length: u64,
-    /// Their CRC-32 (ISO HDLC).
+    /// Its CRC-32 (ISO HDLC).
     pub checksum: u32,
 }
 
 impl SnapshotName {
-    /// Where a chunk begins and how many bytes it has; none if the snapshot has no such chunk.
+    /// The offset and length of a chunk. The length is zero past the end.
     pub(crate) fn chunk_extent(&self, chunk_bytes: u16, chunk: u32) -> (u64, usize) {
         let chunk_bytes = u64::from(chunk_bytes);
         let offset = u64::from(chunk).saturating_mul(chunk_bytes);
@@ -30,15 +30,15 @@ impl SnapshotName {
     }
 }
 
-/// A snapshot that is to become the one that a node keeps.
+/// A snapshot to be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Snapshot<'a> {
-    /// The last entry that is applied in it.
+    /// The last entry that it covers.
     pub applied: EntryId,
-    /// The last entry that the log drops once this snapshot is durable; not above `applied`.
+    /// The last entry to drop from the log once this is durable; at most `applied`.
     pub base: EntryId,
-    /// The entry that names the members; not above `applied`.
+    /// The index of its configuration entry; at most `applied`.
     pub configuration: Index,
     /// The members of that configuration.
     pub members: Members<'a>,
@@ -50,18 +50,18 @@ pub struct Snapshot<'a> {
 pub struct Summary {
     /// Its length in bytes.
     pub length: u64,
-    /// Their CRC-32 (ISO HDLC).
+    /// Its CRC-32 (ISO HDLC).
     pub checksum: u32,
 }
 
-/// Writes a snapshot's bytes into a sink, the same ones each time.
+/// A callback that writes a snapshot's bytes into a sink, identically on every call.
 pub type Contents<'a> = &'a dyn Fn(&mut dyn Sink) -> Result<(), Full>;
 
 impl Summary {
-    /// Writes contents into a sink, and computes their length and checksum.
+    /// Writes the contents into a sink, and returns their length and checksum.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more; the snapshot is incomplete.
+    /// `Full` if the sink runs out of space; the snapshot is then incomplete.
     pub fn of(contents: Contents<'_>, sink: &mut dyn Sink) -> Result<Self, Full> {
         let mut meter = Meter { sink, length: 0, digest: CRC.digest() };
         contents(&mut meter)?;
@@ -69,7 +69,7 @@ impl Summary {
     }
 }
 
-/// Counts and sums up what goes through it.
+/// A sink adapter that tracks length and checksum.
 struct Meter<'k> {
     sink: &'k mut dyn Sink,
     length: u64,
@@ -85,27 +85,27 @@ impl Sink for Meter<'_> {
     }
 }
 
-/// The head of a snapshot: the protocol's part of the state.
+/// A snapshot's header: the protocol's part of the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Head<const N: usize> {
     /// The epoch that it belongs to.
     pub epoch: Epoch,
-    /// The last entry that is applied in it.
+    /// The last entry that it covers.
     pub last: EntryId,
     /// The configuration at that entry.
     pub configuration: Configuration<N>,
 }
 
-/// The form of the head.
+/// The header's format version.
 const VERSION: u8 = 1;
 
 impl<const N: usize> Head<N> {
-    /// The most bytes that one of them has: those of fixed width, and the members'.
+    /// The maximum size of a header, including its members.
     pub(crate) const BYTES_MAX: usize = 1 + 4 * 8 + 2 + N * MEMBER_BYTES_MAX;
 
-    /// Writes version, epoch, last entry and configuration, each little-endian and of fixed width;
-    /// before the members' bytes stands how many they are.
+    /// Writes the version, epoch, last entry and configuration as fixed-width little-endian fields.
+    /// The members are length-prefixed.
     pub(crate) fn write<K: Sink + ?Sized>(&self, sink: &mut K) -> Result<(), Full> {
         sink.write(&[VERSION])?;
         let Self { epoch, last, configuration } = self;
@@ -118,10 +118,10 @@ impl<const N: usize> Head<N> {
         sink.write(bytes)
     }
 
-    /// Reads the head of a snapshot. The source then continues with the sessions.
+    /// Reads a snapshot's header, leaving the source at the sessions.
     ///
     /// # Errors
-    /// `BadSnapshot` when the bytes are not a head, or name more than `N` members.
+    /// `BadSnapshot` if the header is malformed or lists more than `N` members.
     pub fn read<K: Source + ?Sized>(source: &mut K) -> Result<Self, BadSnapshot> {
         let mut version = [0];
         source.read(&mut version)?;

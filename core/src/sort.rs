@@ -1,8 +1,8 @@
-//! Sorting of a handful: the library's sort brings kilobytes of code and a panic.
+//! A tiny sort for a few items. The standard one adds kilobytes of code and a panic.
 
 use core::cell::Cell;
 
-/// Sorts in place by exchanging neighbours; members are few, and mostly in order.
+/// Bubble sort: members are few and mostly in order.
 #[inline]
 pub(crate) fn sort<T: Copy + Ord>(items: &mut [T]) {
     let cells = Cell::from_mut(items).as_slice_of_cells();

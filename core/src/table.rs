@@ -1,10 +1,10 @@
-//! A list of fixed capacity on the heap. With room for thousands of clients inside it, a node or an
-//! envelope would overflow the stack of the thread that builds it.
+//! A fixed-capacity list on the heap. With thousands of clients inline, a node or an envelope would
+//! overflow the stack during construction.
 
 use alloc::vec::Vec;
 use core::ops::{Deref, DerefMut};
 
-/// Takes the place of a `heapless::Vec`. It allocates once, when it is made.
+/// A replacement for `heapless::Vec` that allocates once, on creation.
 #[derive(Clone, Debug)]
 pub(crate) struct Table<T, const CAPACITY: usize>(Vec<T>);
 
@@ -17,7 +17,7 @@ impl<T, const CAPACITY: usize> Table<T, CAPACITY> {
         self.0.len() >= CAPACITY
     }
 
-    /// Gives the item back if there is no room for it.
+    /// Returns the item if the table is full.
     pub(crate) fn push(&mut self, item: T) -> Result<(), T> {
         if self.is_full() {
             return Err(item);

@@ -1,4 +1,4 @@
-//! The quantities of the protocol, each a type of its own.
+//! Newtypes for the protocol's quantities.
 
 use postcard::fixint;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ macro_rules! quantity {
     };
 }
 
-/// The same for values drawn at random: their encoding has a fixed width, and people read hex.
+/// Defines a newtype for random values, with a fixed-width encoding and hexadecimal formatting.
 macro_rules! random_quantity {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -41,75 +41,75 @@ macro_rules! random_quantity {
 }
 
 quantity! {
-    /// A term of office (section 5.1). Term 0 precedes every election.
+    /// An election term (section 5.1). Term 0 precedes every election.
     Term(u64)
 }
 
 quantity! {
-    /// A position in the log. The first entry is at 1; 0 stands before it.
+    /// A position in the log. The first entry has index 1.
     Index(u64)
 }
 
 quantity! {
-    /// A span or point of time, in a unit that the embedder chooses (a host uses microseconds).
+    /// A duration or an instant, in a unit that the embedder chooses. Hosts use microseconds.
     Ticks(u64)
 }
 
 quantity! {
-    /// A node, as its operator names it: any number.
+    /// A node's id: any number that its operator chooses.
     NodeId(u32)
 }
 
 quantity! {
-    /// A client's session: the index of the log entry that opened it (thesis 6.3). Zero is none.
+    /// A client session: the index of the entry that opened it (thesis 6.3). Zero means none.
     SessionId(u64)
 }
 
 random_quantity! {
-    /// One start of a node without stored data, which draws this number at random. A node that has
-    /// lost its data is another incarnation. Zero is none.
+    /// A random number that a node draws when it starts without stored data, so that a node which
+    /// lost its data is a different member. Zero means none.
     ///
-    /// The number also says whether the node stores its state: see
+    /// It also encodes whether the node stores its state; see
     /// [`is_stored`](Incarnation::is_stored).
     Incarnation
 }
 
 random_quantity! {
-    /// One formation of the cluster: a hash of the members that formed it. Zero is none.
+    /// One formation of the cluster: a hash of its founding members. Zero means none.
     Epoch
 }
 
 random_quantity! {
-    /// The cluster that a datagram belongs to, so that clusters on one network do not mix.
+    /// A cluster's id, which keeps clusters on the same network apart.
     ClusterId
 }
 
 random_quantity! {
-    /// A client: a number that it draws at random. It is not a member and has no vote.
+    /// A client's randomly drawn id. Clients are not members and do not vote.
     ClientId
 }
 
 random_quantity! {
-    /// A random number that an answer must repeat to count.
+    /// A random number that a valid answer must echo.
     Nonce
 }
 
 impl Incarnation {
-    /// The upper 16 bits of an incarnation that stores its state. The other 48 are random, so two of
-    /// one node are the same once in 2^48.
+    /// The upper 16 bits of a durable incarnation. The other 48 are random, so two collide with
+    /// probability 2^-48.
     const STORED: u64 = 0xd15c;
 
-    /// Whether the node is known to store its state in this incarnation: if it is started again with
-    /// its storage, it continues. [`Node::new`](crate::Node::new) sees to that.
+    /// Whether this incarnation is known to store its state, and so survives a restart.
+    /// [`Node::new`](crate::Node::new) sets this.
     ///
-    /// A [`Raft`](crate::Raft) without a [`Node`](crate::Node) never says so, whether it stores its state
-    /// or not. Of the incarnations that an earlier version has drawn, one in 65,536 says so by chance.
+    /// It is always false for a [`Raft`](crate::Raft) without a [`Node`](crate::Node). For
+    /// incarnations drawn by earlier versions, it is true by chance once in 65,536.
     #[must_use]
     pub const fn is_stored(self) -> bool {
         self.0 >> 48 == Self::STORED
     }
 
-    /// The same random number, which says whether the state is stored.
+    /// The same random bits, marked as durable or not.
     #[must_use]
     pub(crate) const fn of_kind(self, is_stored: bool) -> Self {
         let random = self.0 & (u64::MAX >> 16);
@@ -122,7 +122,7 @@ impl Incarnation {
 }
 
 impl Term {
-    /// The term after this one; the last term is followed by itself.
+    /// The next term, saturating.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -133,25 +133,25 @@ impl Index {
     /// The position before the first entry.
     pub const ZERO: Self = Self(0);
 
-    /// The position after this one; the last position is followed by itself.
+    /// The next index, saturating.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The position before this one; zero is preceded by itself.
+    /// The previous index, saturating at zero.
     #[must_use]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
-    /// The position `count` entries further on, saturating.
+    /// Adds `count`, saturating.
     #[must_use]
     pub const fn plus(self, count: u64) -> Self {
         Self(self.0.saturating_add(count))
     }
 
-    /// How many entries lie in `(base, self]`, zero if `base` is not below.
+    /// The number of entries in `(base, self]`, or zero if `base` is not lower.
     #[must_use]
     pub const fn since(self, base: Self) -> u64 {
         self.0.saturating_sub(base.0)
@@ -159,36 +159,36 @@ impl Index {
 }
 
 impl Ticks {
-    /// A time that never comes.
+    /// An instant that is never reached.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// This time and `span` more, saturating.
+    /// Adds `span`, saturating.
     #[must_use]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn plus(self, span: Self) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// This span `factor` times over, saturating.
+    /// Multiplies by `factor`, saturating.
     #[must_use]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn times(self, factor: u64) -> Self {
         Self(self.0.saturating_mul(factor))
     }
 
-    /// How long ago `earlier` was, zero if it is still to come.
+    /// The time since `earlier`, or zero if that is in the future.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self(self.0.saturating_sub(earlier.0))
     }
 }
 
-/// The last point of time that a driver has told, by its own clock.
+/// The last clock reading that the driver supplied.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Told(Option<Ticks>);
 
 impl Told {
-    /// How much time has passed since the call before; none at the first, and none if the clock was set back.
+    /// The time since the previous call. Zero on the first call, or if the clock went back.
     pub(crate) const fn elapsed(&mut self, now: Ticks) -> Ticks {
         match self.0.replace(now) {
             Some(before) => now.since(before),
@@ -197,33 +197,33 @@ impl Told {
     }
 }
 
-/// Names one entry of one epoch: no two different entries share it (section 5.3).
+/// Uniquely identifies an entry within an epoch (section 5.3).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct EntryId {
-    /// The term of the leader that created the entry. Compared first: section 5.4.1's order.
+    /// The term of the leader that created the entry. It is compared first, as in section 5.4.1.
     pub term: Term,
-    /// Where the entry stands.
+    /// The entry's position in the log.
     pub index: Index,
 }
 
-/// One incarnation of one node: votes and acknowledgements are counted by it.
+/// One incarnation of one node. Votes and acknowledgements are counted per `MemberId`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct MemberId {
-    /// The operator's name for the node.
+    /// The id that the operator chose.
     pub id: NodeId,
     /// Its incarnation.
     pub incarnation: Incarnation,
 }
 
 impl MemberId {
-    /// Whether the incarnation is known. It is not for a member that was absent when a majority
-    /// formed the cluster, until the member joins.
+    /// Whether the incarnation is known. It is unknown for a member that was absent at a first
+    /// start, until it joins.
     #[must_use]
     pub const fn has_incarnation(self) -> bool {
         self.incarnation.0 != 0
@@ -237,21 +237,20 @@ impl MemberId {
     }
 }
 
-/// What a node must never forget, beside its log (figure 2, "persistent state").
+/// The persistent state other than the log (figure 2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct HardState {
-    /// The incarnation of the node; zero only before it is drawn.
+    /// The node's incarnation; zero only before it is drawn.
     pub incarnation: Incarnation,
     /// The epoch that the node has joined; zero while it is blank.
     pub epoch: Epoch,
-    /// The latest term that the node has seen.
+    /// The latest term seen.
     pub term: Term,
-    /// The candidate that the node has voted for in that term.
+    /// The candidate voted for in that term.
     pub vote: Option<MemberId>,
-    /// The last entry that was known to be committed when this was written. It may be behind, since
-    /// it is only written together with the rest. With it a full log can be compacted after all
-    /// nodes were restarted.
+    /// The commit index known when this was written. It may lag, since it is only saved along with
+    /// the other fields. It lets a full log be compacted after all nodes restart.
     pub commit: Index,
 }
 

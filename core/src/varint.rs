@@ -1,11 +1,9 @@
-//! postcard's variable-width integers, written by hand because deriving them per field costs more
-//! than the rest of a message. Only the shortest form of a number is taken, so that a number has
-//! one encoding and two runs of equal entries are equal bytes.
+//! postcard's varints, handwritten for speed. Only the shortest form is accepted, so each number
+//! has one encoding and equal entries have equal bytes.
 
-/// Reads one number, and gives what follows it.
+/// Reads a number, and returns it with the remaining bytes.
 ///
-/// `None` when the bytes end inside the number, when it does not fit 64 bits, or when a shorter
-/// form of it exists.
+/// Returns `None` if it is truncated, exceeds 64 bits, or is not in its shortest form.
 #[cfg_attr(target_pointer_width = "64", inline(always))]
 pub(crate) fn read_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (&first, rest) = bytes.split_first()?;
@@ -14,7 +12,7 @@ pub(crate) fn read_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     }
     let low = u64::from(first & !MORE);
     match rest.split_first() {
-        // Two bytes reach 16,383; a second byte of zero would be one too many.
+        // Two bytes reach 16,383. A zero second byte would be an overlong form.
         Some((&second, rest)) if second < MORE && second != 0 => {
             Some((low | u64::from(second) << 7, rest))
         }
@@ -22,11 +20,11 @@ pub(crate) fn read_u64(bytes: &[u8]) -> Option<(u64, &[u8])> {
     }
 }
 
-/// Writes `value` at the front of `out` and gives its length; `None` when it does not fit, and
-/// then `out` may hold a part of it.
+/// Writes `value` at the start of `out` and returns its length. Returns `None` if it does not fit;
+/// `out` may then be partly overwritten.
 #[cfg_attr(target_pointer_width = "64", inline)]
 pub(crate) fn write_u64(value: u64, out: &mut [u8]) -> Option<usize> {
-    // Shifted by one, its bits from the eighth on are a byte of their own.
+    // After a shift by one, bits 7 to 14 form a whole byte.
     let [low, high, ..] = (value << 1).to_le_bytes();
     if value < 1 << 7 {
         *out.first_mut()? = low >> 1;
@@ -62,7 +60,8 @@ pub(crate) const MAX_BYTES: usize = 10;
 /// Set in every byte but the last.
 const MORE: u8 = 0x80;
 
-/// Terms and lengths are nearly always short, so this stays out of line. It is not cold: indices come here.
+/// Out of line, since terms and lengths are nearly always short. Not cold, since indices take this
+/// path.
 #[inline(never)]
 fn read_long(first: u64, bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = first;

@@ -1,4 +1,4 @@
-//! The datagram, byte by byte: header, body, seal. `WIRE.md` is its description.
+//! Encodes and decodes datagrams: header, body and seal. `WIRE.md` specifies the format.
 
 pub(crate) mod body;
 mod header;
@@ -18,51 +18,51 @@ use crate::types::ClientId;
 use body::Kind;
 use writer::Writer;
 
-/// Why bytes are not a datagram of this format. Nothing has changed.
+/// The reason a datagram could not be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// Shorter than the fixed parts.
+    /// Shorter than the fixed fields.
     TooShort,
-    /// Another version of the format.
+    /// An unsupported format version.
     Version,
-    /// A kind or form of message that this version does not have.
+    /// An unknown kind or form of message.
     Kind,
     /// The tag is not the hash of the address in the header.
     Tag,
-    /// The seal does not match the bytes, or was made with an unknown key.
+    /// The seal is invalid, or uses an unknown key.
     Seal,
     /// The body is not exactly one message of its kind.
     Body,
 }
 
-/// Whether this looks like a node's reply to a client. Only the header is checked. A driver needs
-/// it that has a node and a client on one socket.
+/// Whether the header is that of a reply to a client. Use it to demultiplex a node and a client
+/// that share a socket.
 #[must_use]
 pub fn is_reply(datagram: &[u8]) -> bool {
     Header::read(datagram).is_ok_and(|(_, kind, _)| kind == Kind::Reply)
 }
 
-/// Whether this looks like a client's request. Only the header is checked.
+/// Whether the header is that of a client's request.
 #[must_use]
 pub fn is_request(datagram: &[u8]) -> bool {
     Header::read(datagram).is_ok_and(|(_, kind, _)| kind == Kind::Request)
 }
 
-/// Whether this looks like a request that only operators may make. Whatever a client may ask is known, so
-/// that anything else counts as one.
+/// Whether this request needs an operator's key. Client requests are allow-listed, and anything
+/// else does.
 #[cfg(feature = "envelope")]
 pub(crate) fn is_request_of_operator(datagram: &[u8]) -> bool {
     match Header::read(datagram) {
-        // Wishes are `Want`s: the last of them is an operator's, but for the list of members.
+        // The first byte is the `Want`. Admin requests are for operators, except for listing the
+        // members.
         Ok((_, Kind::Request, body)) => !matches!(body, [0..=4, ..] | [5, 2, ..]),
         Ok(_) | Err(_) => false,
     }
 }
 
-/// The client that a datagram comes from or goes to; `None` between members. Only the header is
-/// checked.
+/// The client named in the header, or `None` for a datagram between members.
 #[must_use]
 pub fn client_of(datagram: &[u8]) -> Option<ClientId> {
     match Header::read(datagram).ok()?.0.route {
@@ -71,8 +71,8 @@ pub fn client_of(datagram: &[u8]) -> Option<ClientId> {
     }
 }
 
-/// Writes a whole datagram and returns its length, or `None` when the buffer is too small. Its
-/// content is undefined then.
+/// Encodes a datagram and returns its length. Returns `None` if the buffer is too small, leaving
+/// its contents undefined.
 pub fn encode<S: Seal>(
     header: &Header,
     message: &Message<'_>,
@@ -82,7 +82,7 @@ pub fn encode<S: Seal>(
     encode_with(header, message.kind(), seal, buffer, |writer| body::write(message, writer))
 }
 
-/// As [`encode`], with a body of this kind that `write` writes.
+/// Like [`encode`], with a body of this kind produced by `write`.
 #[inline]
 pub(crate) fn encode_with<S: Seal>(
     header: &Header,
@@ -100,10 +100,10 @@ pub(crate) fn encode_with<S: Seal>(
     written.checked_add(S::BYTES)
 }
 
-/// Reads a whole datagram: the header, then the seal, then the body.
+/// Decodes a datagram, checking the header, the seal and the body in that order.
 ///
 /// # Errors
-/// `DecodeError` unless the bytes are exactly one datagram, in the one encoding of its values.
+/// `DecodeError` unless the bytes are exactly one canonically encoded datagram.
 pub fn decode<'a, S: Seal>(
     datagram: &'a [u8],
     seal: &S,
@@ -113,7 +113,7 @@ pub fn decode<'a, S: Seal>(
     Ok((header, body::read(kind, body)?))
 }
 
-/// Checks the seal and takes it off `rest`, which is the datagram behind its header.
+/// Verifies the seal and strips it from `rest`, the datagram after its header.
 pub(crate) fn open<'a, S: Seal>(
     datagram: &[u8],
     rest: &'a [u8],

@@ -1,7 +1,7 @@
-//! ChaCha20-Poly1305 (RFC 8439), put together of its two halves.
+//! ChaCha20-Poly1305 (RFC 8439), composed from its two primitives.
 //!
-//! The crate that does the same takes a block of the cipher at a time. Where a processor has vectors, four
-//! blocks take as long as one, and most datagrams are no longer: so sealing one takes 40 % less time.
+//! The ready-made crate generates one cipher block at a time. With SIMD, four blocks cost the same
+//! as one and cover most datagrams, which makes sealing 40 % faster.
 
 use chacha20::ChaCha20;
 use chacha20::cipher::{KeyIvInit, StreamCipher};
@@ -12,23 +12,23 @@ pub(super) type Nonce = [u8; 12];
 pub(super) type Mark = [u8; 16];
 
 const BLOCK: usize = 64;
-/// Without vectors each block costs its own time, and only the first is always needed.
+/// Without SIMD every block costs extra, and only the first is always needed.
 const AT_ONCE: usize = if cfg!(target_pointer_width = "64") { 4 * BLOCK } else { BLOCK };
 
-/// The cipher's first blocks. Their first half block is the key of the mark, and from the second block on
-/// they cover the text.
+/// The first keystream blocks. The first half block is the MAC key, and encryption starts at the
+/// second block.
 type First = [u8; AT_ONCE];
 
-/// Covers a text, and gives its mark. The key and the nonce are never used together for another one.
+/// Encrypts in place and returns the tag. A key and nonce must never be used together twice.
 ///
-/// None never happens: the cipher has 256 GB for a nonce.
+/// Never `None`: the keystream has 256 GB per nonce.
 pub(super) fn seal(key: &[u8; 32], nonce: &Nonce, context: &[u8], text: &mut [u8]) -> Option<Mark> {
     let (mut cipher, first) = begin(key, nonce)?;
     cover(&mut cipher, &first, text)?;
     Some(mark(&first, context, text)?.finalize().into())
 }
 
-/// Uncovers a text. None if this is not its mark; then it has not changed.
+/// Decrypts in place. Returns `None`, leaving the text unchanged, if the tag is wrong.
 pub(super) fn open(
     key: &[u8; 32],
     nonce: &Nonce,

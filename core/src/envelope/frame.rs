@@ -1,4 +1,4 @@
-//! The bytes of an envelope, and what seals them.
+//! The envelope's wire format and its sealing.
 
 use chacha20::{R20, hchacha};
 use heapless::Vec;
@@ -9,26 +9,26 @@ use crate::types::NodeId;
 use crate::wire::MAX_NUMBER;
 use crate::wire::writer::Writer;
 
-/// What a process draws at its start, and is known by.
+/// A random value that identifies one run of a process.
 pub(super) type Salt = [u8; 16];
 
-/// How much longer a datagram is in its envelope, in bytes.
+/// The bytes that an envelope adds to a datagram.
 pub const ENVELOPE_BYTES: usize = ENVELOPE_FRONT + MARK_BYTES;
-/// How many bytes of the envelope stand before the datagram.
+/// The length of the envelope's header, which precedes the datagram.
 pub const ENVELOPE_FRONT: usize = 16;
-/// The length of a greeting, a challenge and a proof, in bytes.
+/// The length of a handshake message (greeting, challenge or proof), in bytes.
 pub const MEETING_BYTES: usize = CLEAR_BYTES + MARK_BYTES;
 
 const MARK_BYTES: usize = 16;
 const CLEAR_BYTES: usize = 34;
 
-/// The first byte of an envelope; that of a plain datagram is its version, 1.
+/// The first byte of an envelope. A plain datagram starts with its version, 1.
 pub(super) const SEALED: u8 = 2;
 pub(super) const GREETING: u8 = 3;
 pub(super) const CHALLENGE: u8 = 4;
 pub(super) const PROOF: u8 = 5;
 
-/// What stands before a sealed datagram.
+/// The header of a sealed datagram.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Front {
     pub(super) key: KeyName,
@@ -38,7 +38,7 @@ pub(super) struct Front {
 }
 
 impl Front {
-    /// None unless there is room for a whole envelope.
+    /// Returns `None` if the datagram is too short for an envelope.
     pub(super) fn read(datagram: &[u8]) -> Option<Self> {
         if datagram.len() < ENVELOPE_BYTES {
             return None;
@@ -57,8 +57,8 @@ impl Front {
     }
 }
 
-/// What seals the datagrams that one process sends under one key. XChaCha20 makes it of the secret and the
-/// first 16 bytes of its nonce, which here are the sender's salt: so it is made once for many datagrams.
+/// The key for one process's datagrams under one secret. XChaCha20 derives it from the secret and
+/// the first 16 nonce bytes, which here are the sender's salt, so it can be cached.
 #[derive(Clone, Copy)]
 pub(super) struct Subkey {
     pub(super) key: KeyName,
@@ -71,14 +71,14 @@ impl Subkey {
     }
 }
 
-/// Its bytes are as secret as the key.
+/// Hides the bytes, which are as secret as the key.
 impl core::fmt::Debug for Subkey {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         self.key.fmt(f)
     }
 }
 
-/// Between whom something is sealed, and by what.
+/// The receiver and subkey of a sealed message.
 #[derive(Clone, Copy)]
 pub(super) struct Line<'a> {
     pub(super) subkey: &'a Subkey,
@@ -94,16 +94,16 @@ impl Line<'_> {
         aead::open(&self.subkey.bytes, &nonce(count), &self.context(clear), text, mark)
     }
 
-    /// What the mark covers beside the text: the clear bytes, and for whom they are.
+    /// The associated data: the cleartext header and the receiver's salt.
     fn context(&self, clear: &[u8]) -> Vec<u8, { CLEAR_BYTES + 16 }> {
         let mut context = Vec::new();
-        // Nothing longer than the clear bytes of a meeting is ever given.
+        // The cleartext is never longer than that of a handshake message.
         let _fits =
             context.extend_from_slice(clear).and_then(|()| context.extend_from_slice(self.to));
         context
     }
 
-    /// Seals the datagram that stands behind the room for the front, and has room behind it.
+    /// Seals a datagram in place, between the space for the header and for the tag.
     pub(super) fn seal(&self, from: &Salt, count: u64, envelope: &mut [u8]) -> Option<()> {
         let (front, rest) = envelope.split_first_chunk_mut::<ENVELOPE_FRONT>()?;
         let (text, mark) = rest.split_last_chunk_mut::<MARK_BYTES>()?;
@@ -112,7 +112,7 @@ impl Line<'_> {
         Some(())
     }
 
-    /// Opens a sealed datagram where it stands. None if the mark is not that of its bytes.
+    /// Opens a datagram in place. Returns `None` if the tag is wrong.
     pub(super) fn open(&self, count: u64, envelope: &mut [u8]) -> Option<()> {
         let (front, rest) = envelope.split_first_chunk_mut::<ENVELOPE_FRONT>()?;
         let (text, mark) = rest.split_last_chunk_mut::<MARK_BYTES>()?;
@@ -120,7 +120,7 @@ impl Line<'_> {
     }
 }
 
-/// A greeting, a challenge or a proof.
+/// A handshake message: greeting, challenge or proof.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Meeting {
     pub(super) kind: u8,
@@ -129,7 +129,7 @@ pub(super) struct Meeting {
     pub(super) salt: Salt,
     /// The sender; 0 in a greeting, and for clients.
     pub(super) id: NodeId,
-    /// The count of what it answers; 0 in a greeting.
+    /// The count of the message being answered; 0 in a greeting.
     pub(super) echo: u64,
 }
 
@@ -150,7 +150,7 @@ impl Meeting {
         })
     }
 
-    /// Writes it, with its mark.
+    /// Writes the message and its tag.
     pub(super) fn seal(&self, line: &Line<'_>, datagram: &mut [u8]) -> Option<()> {
         let mut writer = Writer::new(datagram);
         writer.byte(self.kind)?;
@@ -164,14 +164,14 @@ impl Meeting {
         Some(())
     }
 
-    /// Whether the datagram that it was read of has the right mark.
+    /// Verifies the tag of the datagram that this was read from.
     pub(super) fn is_genuine(&self, line: &Line<'_>, datagram: &[u8]) -> bool {
         let Some((clear, mark)) = datagram.split_last_chunk::<MARK_BYTES>() else { return false };
         line.uncover(self.count, clear, &mut [], mark).is_some()
     }
 }
 
-/// The rest of XChaCha20's nonce, behind the salt.
+/// The part of XChaCha20's nonce that follows the salt.
 fn nonce(count: u64) -> Nonce {
     let [a, b, c, d, e, f, ..] = count.min(MAX_NUMBER).to_le_bytes();
     [0, 0, 0, 0, a, b, c, d, e, f, 0, 0]

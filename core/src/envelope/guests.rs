@@ -1,4 +1,4 @@
-//! The clients that a member has met: as many as there is room for, found by salt and by address.
+//! A member's fixed-capacity table of clients, indexed by salt and by address.
 
 #[cfg(test)]
 mod tests;
@@ -11,8 +11,8 @@ use super::frame::Salt;
 use super::process::Process;
 use crate::Table;
 
-/// A client, and where it was heard last. None if somebody has spoken from there without sealing since: what
-/// was heard from it must be remembered all the same, or it would be taken twice.
+/// A client and its last address. The address is `None` once unsealed traffic has come from there;
+/// the replay window must be kept regardless.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Guest<A> {
     pub(super) process: Process,
@@ -21,9 +21,9 @@ pub(super) struct Guest<A> {
 
 #[derive(Debug)]
 pub(super) struct Guests<A, const N: usize> {
-    /// Only those that were ever taken.
+    /// Only the slots that were ever used.
     places: Table<Option<Guest<A>>, N>,
-    /// The taken places, ordered by salt, and by address.
+    /// The occupied slots, sorted by salt and by address.
     by_salt: Vec<u16, N>,
     by_address: Vec<u16, N>,
 }
@@ -33,14 +33,14 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
         Self { places: Table::new(), by_salt: Vec::new(), by_address: Vec::new() }
     }
 
-    /// The place of the one whose salt begins like this.
+    /// Finds the slot whose salt has this prefix.
     pub(super) fn find(&self, sender: [u8; 8]) -> Option<u16> {
         let salt = |at: &u16| self.get(*at).map(|guest| guest.process.sender());
         let first = self.by_salt.partition_point(|at| salt(at) < Some(sender));
         self.by_salt.get(first).copied().filter(|at| salt(at) == Some(sender))
     }
 
-    /// The one at this address that was met last.
+    /// The most recently met client at this address.
     pub(super) fn at_address(&self, address: A) -> Option<&Guest<A>> {
         let place = |at: &u16| self.get(*at)?.address;
         let first = self.by_address.partition_point(|at| place(at) < Some(address));
@@ -62,7 +62,7 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
         self.places.iter_mut().flatten().map(|guest| &mut guest.process)
     }
 
-    /// Takes a client in. Says whether there was room.
+    /// Adds a client. Returns false if the table is full.
     pub(super) fn insert(&mut self, guest: Guest<A>) -> bool {
         let free = self.places.iter().position(Option::is_none).unwrap_or(self.places.len());
         if free == self.places.len() && self.places.push(None).is_err() {
@@ -72,14 +72,14 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
             return false;
         };
         *place = Some(guest);
-        // There is room for as many as there are places.
+        // The index has the same capacity as the table.
         let _room = self.by_salt.push(at);
         settle(&mut self.by_salt, |at| salt_at(&self.places, at));
         self.list_address(at);
         true
     }
 
-    /// Notes where one was heard.
+    /// Updates a client's address.
     pub(super) fn move_to(&mut self, at: u16, address: A) {
         let Some(Some(guest)) = self.places.get_mut(usize::from(at)) else { return };
         if guest.address.replace(address) != Some(address) {
@@ -88,7 +88,7 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
         }
     }
 
-    /// Nobody is at this address any more.
+    /// Detaches all clients from this address.
     pub(super) fn leave(&mut self, address: A) {
         if self.at_address(address).is_none() {
             return;
@@ -99,7 +99,7 @@ impl<A: Copy + Ord, const N: usize> Guests<A, N> {
         self.by_address.retain(|at| place_of(places, *at).is_some());
     }
 
-    /// Forgets all that do not stay.
+    /// Removes the clients for which `stays` is false.
     pub(super) fn retain(&mut self, stays: impl Fn(&Guest<A>) -> bool) {
         for place in self.places.iter_mut() {
             *place = place.take().filter(|guest| stays(guest));
@@ -125,7 +125,7 @@ fn place_of<A: Copy>(places: &[Option<Guest<A>>], at: u16) -> Option<A> {
     places.get(usize::from(at))?.as_ref()?.address
 }
 
-/// Moves the last item to where it belongs among the others, which are in order.
+/// Moves the last item into position among the others, which are sorted.
 fn settle<K: Ord>(items: &mut [u16], key: impl Fn(u16) -> K) {
     for pair in Cell::from_mut(items).as_slice_of_cells().windows(2).rev() {
         let [before, after] = pair else { return };

@@ -1,37 +1,37 @@
-//! Secrets, what is derived from them, and what their holders may do.
+//! Secrets, derived keys and their permissions.
 
 use chacha20::{R20, hchacha};
 use heapless::Vec;
 
-/// A secret, by what its holder may do; or none.
+/// A secret with its permissions, or the absence of encryption.
 ///
 /// A secret is 32 random bytes, never a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Key {
-    /// Datagrams that are not sealed: anybody may send and read them. While this is among the keys of a
-    /// node nothing is protected.
+    /// Allows unsealed datagrams, which anyone can send and read. A node with this among its keys
+    /// is unprotected.
     Plain,
-    /// May do everything that a member does.
+    /// Permits everything.
     Member([u8; 32]),
-    /// May change members, transfer leadership and start a new cluster alone, and use the cluster.
+    /// Permits membership changes, leadership transfers and recovery, plus client operations.
     Operator([u8; 32]),
-    /// May use the cluster: commands, queries, status, and the list of members.
+    /// Permits commands, queries, and reading the status and the member list.
     Client([u8; 32]),
 }
 
-/// Why keys cannot be used together.
+/// The reason a set of keys is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum KeyError {
-    /// There is none.
+    /// The set is empty.
     NoKey,
     /// There are more than [`MAX_KEYS`] secrets.
     TooMany,
-    /// Two secrets have the same [name](Key::name), or are the same.
+    /// Two secrets are equal, or have the same [name](Key::name).
     SameName,
-    /// A member needs members' keys, and one of these may do less.
+    /// A member was given a key with fewer permissions.
     NotForMembers,
 }
 
@@ -52,11 +52,11 @@ impl core::fmt::Display for KeyError {
 
 impl core::error::Error for KeyError {}
 
-/// How many secrets a process may have at once: the one that it uses, and those that are replaced.
+/// The maximum number of secrets per process: the current one and those being rotated.
 pub const MAX_KEYS: usize = 3;
 
 impl Key {
-    /// What an operator gets: this key, or one that is made of it. None for keys that may do less.
+    /// Derives the operator key. Returns `None` if this key has fewer permissions.
     #[must_use]
     pub fn operator(&self) -> Option<Self> {
         match self {
@@ -66,7 +66,7 @@ impl Key {
         }
     }
 
-    /// What a client gets: this key, or one that is made of it.
+    /// Derives the client key.
     #[must_use]
     pub fn client(&self) -> Option<Self> {
         match self.operator() {
@@ -77,16 +77,15 @@ impl Key {
         }
     }
 
-    /// Checks whether a member, or a client, can use these keys together.
+    /// Checks that a member, or a client, can use these keys together.
     ///
     /// # Errors
-    /// [`KeyError`], as [`Envelope::new`](crate::Envelope::new) gives it.
+    /// The [`KeyError`] that [`Envelope::new`](crate::Envelope::new) would return.
     pub fn check_all(keys: &[Self], is_member: bool) -> Result<(), KeyError> {
         Keys::new(keys, is_member).map(drop)
     }
 
-    /// A number from 1 to 63 that says which key was used; a key and those made of it share it. Zero is
-    /// that of datagrams that are not sealed.
+    /// The key's public identifier, from 1 to 63, which derived keys share. Zero means unsealed.
     #[must_use]
     pub fn name(&self) -> u8 {
         match self.client() {
@@ -107,7 +106,7 @@ impl Key {
         }
     }
 
-    /// What seals datagrams under this key itself.
+    /// The secret that seals datagrams at this key's own scope.
     fn sealing(&self) -> [u8; 32] {
         match self {
             Self::Plain => [0; 32],
@@ -118,7 +117,7 @@ impl Key {
     }
 }
 
-/// Its secret is nobody's business.
+/// Hides the secret.
 impl core::fmt::Debug for Key {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self.scope() {
@@ -139,7 +138,7 @@ fn derive(secret: &[u8; 32], label: &[u8; 16]) -> [u8; 32] {
     hchacha::<R20>(&(*secret).into(), &(*label).into()).into()
 }
 
-/// For whom a datagram is sealed.
+/// The audience that a datagram is sealed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
     Member,
@@ -147,7 +146,7 @@ pub(super) enum Scope {
     Client,
 }
 
-/// Which key seals a datagram, as one byte of it says.
+/// The header byte that identifies a datagram's key and scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct KeyName {
     pub(super) name: u8,
@@ -179,12 +178,12 @@ impl KeyName {
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
     secrets: Vec<Secret, MAX_KEYS>,
-    /// Whether datagrams that are not sealed are taken, and whether the own ones are not.
+    /// Whether unsealed datagrams are accepted, and whether ours are sent unsealed.
     pub(super) takes_plain: bool,
     is_plain: bool,
 }
 
-/// A secret as what seals under it, in each scope that its holder may use.
+/// The sealing keys of a secret, for each scope that its holder may use.
 #[derive(Clone)]
 struct Secret {
     name: u8,
@@ -230,10 +229,10 @@ impl Keys {
         Ok(Self { secrets, takes_plain, is_plain })
     }
 
-    /// Which key seals what this process sends first; none while that is not sealed.
+    /// The key for messages that this process initiates; `None` while those are unsealed.
     pub(super) fn own(&self, is_member: bool) -> Option<KeyName> {
         let secret = self.secrets.first().filter(|_| !self.is_plain)?;
-        // A member's key makes nobody a member.
+        // Holding a member key does not make a client a member.
         let scope = if is_member { secret.scope } else { secret.scope.max(Scope::Operator) };
         Some(KeyName { name: secret.name, scope })
     }

@@ -1,7 +1,6 @@
-//! What arrives: sealed datagrams, and the three steps by which processes meet.
+//! The receive path: sealed datagrams and the three-step handshake.
 //!
-//! All that can be refused without the mark is refused first, and nothing changes before the mark was
-//! checked.
+//! Cheap checks come before authentication, and no state changes until it succeeds.
 
 use super::frame::{
     CHALLENGE, ENVELOPE_BYTES, ENVELOPE_FRONT, Front, GREETING, Line, MEETING_BYTES, Meeting,
@@ -18,7 +17,7 @@ use crate::status::count;
 use crate::types::NodeId;
 use crate::wire::{VERSION, is_request, is_request_of_operator};
 
-/// Where a process that was met is kept.
+/// The table slot of a known process.
 #[derive(Clone, Copy)]
 enum Place {
     Peer(usize),
@@ -26,10 +25,10 @@ enum Place {
 }
 
 impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMBERS, CLIENTS> {
-    /// Opens a datagram that has come from this address, where it stands.
+    /// Opens a datagram from `from` in place.
     ///
     /// # Errors
-    /// [`Refused`]: it must be dropped. What is in its place is undefined then.
+    /// [`Refused`] if the datagram must be dropped. The buffer's contents are then undefined.
     pub fn open(&mut self, from: A, datagram: &mut [u8]) -> Result<Opened<A>, Refused> {
         let opened = match datagram.first() {
             Some(&VERSION) => self.open_plain(from, datagram),
@@ -55,7 +54,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         if self.own_key().is_some() {
             count(&mut self.counters.other_key);
         }
-        // Whoever speaks like this now is answered like this.
+        // The sender at this address now speaks plain, so answer it that way.
         self.guests.leave(from);
         if self.id.is_some() {
             let there = self.peers.iter_mut().filter(|peer| peer.address == Some(from));
@@ -85,7 +84,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         self.hear(place, from, front.count, subkey);
         let text = ENVELOPE_FRONT..datagram.len().saturating_sub(ENVELOPE_BYTES - ENVELOPE_FRONT);
         let inner = datagram.get(text.clone()).unwrap_or_default();
-        // A client takes nothing but answers, and the protocol sees to that.
+        // A client accepts only answers, which the protocol enforces.
         let may = match front.key.scope {
             Scope::Member => true,
             Scope::Operator => self.id.is_none() || is_request(inner),
@@ -96,7 +95,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         may.then_some(Opened::Datagram(text)).ok_or(Refused::NotAllowed)
     }
 
-    /// Leaves nothing behind but the answer: whoever only listens can send a greeting again.
+    /// Answers without keeping state, since an eavesdropper can replay a greeting.
     fn on_greeting(&mut self, datagram: &mut [u8]) -> Result<Opened<A>, Refused> {
         let greeting = Meeting::read(datagram).ok_or(Refused::Malformed)?;
         let key = greeting.key;
@@ -113,11 +112,11 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         Ok(Opened::Answer { length: MEETING_BYTES, met: None })
     }
 
-    /// A challenge or a proof: it answers something of ours, so its sender runs now.
+    /// Handles a challenge or a proof. It answers one of our messages, so its sender is alive.
     fn on_answer(&mut self, from: A, datagram: &mut [u8]) -> Result<Opened<A>, Refused> {
         let answer = Meeting::read(datagram).ok_or(Refused::Malformed)?;
         let (key, is_challenge) = (answer.key, answer.kind == CHALLENGE);
-        // Members greet members, and clients greet members.
+        // Greetings go from members or clients to members.
         let is_expected = match (self.id, key.scope) {
             (Some(_), Scope::Member) => true,
             (Some(_), Scope::Operator | Scope::Client) => !is_challenge,
@@ -145,7 +144,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         Ok(Opened::Answer { length: MEETING_BYTES, met: Some(met) })
     }
 
-    /// Writes the answer in the place of what it answers.
+    /// Overwrites the received message with its reply.
     fn answer(
         &mut self,
         kind: u8,
@@ -153,7 +152,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         to: &Meeting,
         datagram: &mut [u8],
     ) -> Result<(), Refused> {
-        // Once the numbers are used up nobody is met any more.
+        // Once the counter is exhausted, no handshake completes.
         let count = self.next_count(to.key.scope).ok_or(Refused::Full)?;
         let answer = Meeting { kind, key: to.key, count, salt: self.salt, id, echo: to.count };
         let subkey = self.own_subkey(to.key).ok_or(Refused::OtherKey(to.key.name))?;
@@ -161,8 +160,8 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         answer.seal(&line, datagram).ok_or(Refused::Malformed)
     }
 
-    /// Notes that this process runs now. Of two processes at one place it replaces the other one only if
-    /// it answers something that was sent after that one was met.
+    /// Records that this process is alive. It replaces another in the same slot only if it answers
+    /// a message sent after that one was met.
     fn meet(
         &mut self,
         from: A,
@@ -182,7 +181,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         } else if self.id.is_some() {
             Some(Place::Peer(self.place(to).ok_or(Refused::Full)?))
         } else {
-            // A server is where it was greeted.
+            // A server is identified by the address we greeted.
             Some(Place::Peer(self.peer(to).ok_or(Refused::Unknown)?))
         };
         if let Some(Place::Peer(at)) = place {
@@ -219,8 +218,8 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         Ok(to)
     }
 
-    /// A client knows its servers by their addresses, and one server may be at two of them. It takes what it was
-    /// heard to say along, or that would be taken twice.
+    /// Moves a server to another slot. A client identifies servers by address, and one server may
+    /// have two. Its replay window must move with it.
     fn follow(&mut self, answer: &Meeting, at: usize) -> Result<(), Refused> {
         let there = self.process(Place::Peer(at)).copied();
         let stays = |there: Process| there.salt == answer.salt || answer.echo <= there.floor;
@@ -233,7 +232,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         let Some(found) = self.peers.iter_mut().map(|peer| &mut peer.process).find(is_it) else {
             return Ok(());
         };
-        // What was heard before moves nothing.
+        // A replay must not move anything.
         let process = found.take_if(|process| process.admits(answer.count));
         let process = process.ok_or(Refused::Repeated)?;
         if let Some(peer) = self.peers.get_mut(at) {
@@ -245,7 +244,8 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         Ok(())
     }
 
-    /// A server lost its place: an old answer of it must not have it met again, as if it had said nothing.
+    /// Invalidates pending greetings after a server lost its slot. An old answer must not restore
+    /// it with an empty replay window.
     const fn forget_greetings(&mut self) {
         self.others.floor = self.others.count;
     }
@@ -273,7 +273,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         }
     }
 
-    /// Notes what was proved to be of this process, and where it is.
+    /// Records an authenticated datagram and its source address.
     fn hear(&mut self, place: Place, from: A, number: u64, subkey: Subkey) {
         let now = self.now;
         if self.own_key().is_none_or(|own| own.name != subkey.key.name) {
@@ -288,14 +288,14 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
                     peer.address = Some(from);
                 }
             }
-            // A client knows its servers by where it asks them.
+            // A client identifies servers by the address it sends to.
             Place::Peer(_) => {}
             Place::Guest(at) => self.guests.move_to(at, from),
         }
     }
 }
 
-/// From clients only what is newer counts: nothing of theirs depends on the order.
+/// Clients' counts must strictly increase: dropping a reordered request is harmless.
 const fn admits(place: Place, process: &Process, count: u64) -> bool {
     match place {
         Place::Peer(_) => process.admits(count),

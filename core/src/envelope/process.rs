@@ -1,28 +1,28 @@
-//! What is known of another process.
+//! Handshake and replay state of a remote process.
 
 use super::frame::{Salt, Subkey};
 use crate::types::Ticks;
 
-/// A process that was met.
+/// A process that completed a handshake.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Process {
     pub(super) salt: Salt,
-    /// What sealed what it sent last.
+    /// The cached subkey of its last datagram.
     pub(super) subkey: Subkey,
-    /// The highest count that was heard from it.
+    /// The highest count received.
     newest: u64,
-    /// Which of the 64 counts up to there were heard, the newest in the lowest bit.
+    /// A bitmap of the last 64 counts, with the newest in the lowest bit.
     seen: u64,
-    /// Our own count when it was met first: what answers anything earlier does not replace it.
+    /// Our own count at the first handshake. Answers to earlier messages cannot replace it.
     pub(super) floor: u64,
-    /// When it proved last that it runs.
+    /// The time of its last proof of life.
     pub(super) proved: Ticks,
-    /// When it was heard last.
+    /// The time of its last datagram.
     pub(super) heard: Ticks,
 }
 
 impl Process {
-    /// One that is met now, by what has this count. Nothing that it has sent before is taken.
+    /// A process just met through a message with this count. Anything it sent earlier is rejected.
     pub(super) const fn new(
         salt: Salt,
         subkey: Subkey,
@@ -33,13 +33,13 @@ impl Process {
         Self { salt, subkey, newest: count, seen: u64::MAX, floor, proved: now, heard: now }
     }
 
-    /// What names it in each sealed datagram: the first half of its salt.
+    /// Its identifier in sealed datagrams: the first half of its salt.
     pub(super) const fn sender(&self) -> [u8; 8] {
         let [a, b, c, d, e, f, g, h, ..] = self.salt;
         [a, b, c, d, e, f, g, h]
     }
 
-    /// Whether this count was not heard, and is not so old that nobody knows.
+    /// Whether this count is new and within the replay window.
     pub(super) const fn admits(&self, count: u64) -> bool {
         if self.is_next(count) {
             return true;
@@ -48,12 +48,12 @@ impl Process {
         age < WINDOW && self.seen >> age & 1 == 0
     }
 
-    /// Whether it is above all that was heard.
+    /// Whether this count exceeds all received so far.
     pub(super) const fn is_next(&self, count: u64) -> bool {
         count > self.newest
     }
 
-    /// Notes a count that was admitted, and proved to be its own.
+    /// Records an admitted and authenticated count.
     pub(super) fn hear(&mut self, count: u64, subkey: Subkey, now: Ticks) {
         if self.is_next(count) {
             let step = u32::try_from(count - self.newest).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! Greeting and sealing.
+//! The send path: greetings and sealing.
 
 use core::ops::Range;
 
@@ -12,7 +12,7 @@ use crate::node::Destination;
 use crate::types::NodeId;
 use crate::wire::MAX_NUMBER;
 
-/// How a datagram goes to its receiver.
+/// How to send to a receiver.
 #[derive(Clone, Copy)]
 enum Way {
     Sealed { to: Salt, key: KeyName },
@@ -20,8 +20,11 @@ enum Way {
 }
 
 impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMBERS, CLIENTS> {
-    /// Writes a greeting, if one is to go to this receiver beside what is sent to it now: it was not met,
-    /// was silent for two beats, or has proved nothing for long. Says whether it wrote one.
+    /// Writes a greeting if one should accompany the next datagram to `to`, and returns whether it
+    /// did.
+    ///
+    /// A greeting is due if the receiver is unknown, has been silent for two beats, or has no
+    /// recent proof of life.
     pub fn greet(&mut self, to: Destination<A>, space: &mut [u8; MEETING_BYTES]) -> bool {
         self.write_greeting(to, space).is_some()
     }
@@ -32,7 +35,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         space: &mut [u8; MEETING_BYTES],
     ) -> Option<()> {
         let key = self.own_key()?;
-        // Clients come to members, and not the other way round.
+        // Members never greet clients.
         if self.id.is_some() && matches!(to, Destination::Client(_)) {
             return None;
         }
@@ -52,11 +55,12 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         greeting.seal(&Line { subkey: &self.own_subkey(key)?, to: &NOBODY }, space)
     }
 
-    /// Seals the datagram of this length that stands in the buffer from [`ENVELOPE_FRONT`] on, for this
-    /// receiver. What is to be sent then is the given part of the buffer, which needs room for
-    /// [`ENVELOPE_BYTES`] more than the datagram.
+    /// Seals a datagram in place and returns the part of the buffer to send.
     ///
-    /// None if the receiver was not met yet.
+    /// The datagram must start at [`ENVELOPE_FRONT`], and the buffer must be [`ENVELOPE_BYTES`]
+    /// longer than it.
+    ///
+    /// Returns `None` if the handshake with the receiver is incomplete.
     pub fn seal(
         &mut self,
         to: Destination<A>,
@@ -83,7 +87,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
             }
             Destination::Client(_) | Destination::Peer(..) => None,
         };
-        // Of a member and a client at one address, the one that was met last is meant.
+        // If a member and a client share an address, use the one met last.
         if let Some(guest) = guest.filter(|it| peer.is_none_or(|peer| peer.proved < it.proved)) {
             let way = Way::Sealed { to: guest.salt, key: guest.subkey.key };
             return (!self.is_over(TRUST, guest.proved)).then_some(way);
@@ -93,7 +97,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         match self.own_key() {
             Some(key) => match peer {
                 Some(peer) => Some(sealed(peer, key)),
-                // A client is answered as it has asked; whoever was met has a place.
+                // An unknown client asked in plain, so answer in plain.
                 None if self.id.is_some() && matches!(to, Destination::Client(_)) => {
                     self.keys.takes_plain.then_some(Way::Plain)
                 }
@@ -106,7 +110,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         }
     }
 
-    /// What seals what this process sends under this key.
+    /// The subkey for this process's outgoing datagrams under `key`.
     pub(super) fn own_subkey(&mut self, key: KeyName) -> Option<Subkey> {
         let secret = self.keys.find(key)?;
         let salt = self.salt;
@@ -120,14 +124,14 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         Some(subkey)
     }
 
-    /// The number of the next thing that is sealed. None when there is no other one left.
+    /// The next message number, or `None` if they are exhausted.
     pub(super) fn next_count(&mut self, scope: Scope) -> Option<u64> {
         let counter = self.counter(scope);
         counter.count = counter.count.checked_add(1).filter(|count| *count <= MAX_NUMBER)?;
         Some(counter.count)
     }
 
-    /// The place of a member or a server. Of two members at one address it is that of the one met last.
+    /// The slot of a member or server. If two members share an address, the one met last.
     pub(super) fn peer(&self, to: Destination<A>) -> Option<usize> {
         let is_meant = |peer: &Peer<A>| match to {
             Destination::Peer(id, _) => peer.id == Some(id),
@@ -138,7 +142,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         meant.max_by_key(|(_, peer)| proved(peer)).map(|(at, _)| at)
     }
 
-    /// The same; one that is new takes the place of one that can never be believed again.
+    /// Like `peer`, but assigns a new peer the slot of one that has expired for good.
     pub(super) fn place(&mut self, to: Destination<A>) -> Option<usize> {
         if let Some(at) = self.peer(to) {
             return Some(at);
@@ -148,10 +152,10 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
             Destination::Client(address) => Peer::new(None, Some(address)),
         };
         if self.peers.push(new).is_err() {
-            // Members meet members, and a client meets servers.
+            // Members meet members, and clients meet servers.
             let floor = if self.id.is_some() { self.members.floor } else { self.others.floor };
             let is_gone = |peer: &Peer<A>| match &peer.process {
-                // What an earlier process at this place has proved is void by then.
+                // By then, the proofs of this slot's previous process have expired.
                 Some(process) => self.is_over(TRUST, process.proved) && process.floor <= floor,
                 None => peer.greeted.is_none_or(|greeted| self.is_over(TRUST, greeted)),
             };
@@ -163,12 +167,12 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
     }
 }
 
-/// The receiver of a greeting is not known yet.
+/// The receiver's salt in a greeting, which is not known yet.
 pub(super) const NOBODY: Salt = [0; 16];
-/// After so many beats without a word, or without a proof, a greeting goes beside what is sent.
+/// Beats without a datagram, or without a proof, after which we greet again.
 const SILENCE: u64 = 2;
 const RENEWAL: u64 = 50;
-/// After so many beats without a proof a receiver may not believe us any more.
+/// Beats without a proof after which the receiver may no longer trust us.
 const FAITH: u64 = 90;
-/// For so many beats after it was heard sealed a receiver gets sealed datagrams, where the own key is none.
+/// With `plain` as the first key: beats for which we still seal to a peer that sealed to us.
 const SPEAKS_SEALED: u64 = 4;

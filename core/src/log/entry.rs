@@ -1,20 +1,20 @@
-//! The one encoding of an entry: in the log, on the wire and on the disk.
+//! The entry encoding shared by the log, the wire and the disk.
 //!
 //! ```text
 //! length: u16 little-endian, of all that follows it | term: varint | kind: u8 | data: the rest
 //! ```
 //!
-//! Commands of level 1 are of kind 2, those of level 2 of kind 3, and so on. Members are of kind 1, and with a
-//! witness among them of kind 64. A node of the first version takes the kinds 0 to 2 alone: what it cannot
-//! apply it does not acknowledge either.
+//! Commands of level 1 have kind 2, those of level 2 kind 3, and so on. Configurations have kind 1,
+//! or 64 if they include a witness. Level 1 nodes accept only kinds 0 to 2, so they never
+//! acknowledge an entry that they cannot apply.
 //!
-//! The length has a fixed width, so that a command is encoded straight into its place before its
-//! length is known.
+//! The length has a fixed width, so that a command can be encoded in place before its length is
+//! known.
 
 use crate::types::{EntryId, Index, Term};
 use crate::varint;
 
-/// One entry of the log (section 5.3). It borrows its bytes from the log.
+/// A log entry (section 5.3), borrowed from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Entry<'a> {
@@ -22,16 +22,16 @@ pub struct Entry<'a> {
     pub id: EntryId,
     /// Its kind.
     pub kind: EntryKind,
-    /// Its data: a configuration, a command, or nothing. Before a command of level 2 or above stands the
-    /// cluster's time.
+    /// A configuration, a command, or nothing. From level 2 on, a command is prefixed with the
+    /// cluster time.
     pub data: &'a [u8],
-    /// The level of a command (see [`StateMachine::level_of`](crate::StateMachine::level_of)); 1 for all else.
+    /// The command's level (see [`StateMachine::level_of`](crate::StateMachine::level_of)); 1 for
+    /// other entries.
     pub level: u8,
 }
 
 impl<'a> Entry<'a> {
-    /// An entry of the kind that this code stands for, as it is on the wire and on disks; `None` if there is no
-    /// such kind.
+    /// Creates an entry from its encoded kind. Returns `None` for an unknown kind.
     #[must_use]
     pub const fn of_code(id: EntryId, code: u8, data: &'a [u8]) -> Option<Self> {
         let tag = Tag(code);
@@ -42,7 +42,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// The data without the time that stands before a command of level 2 or above.
+    /// The data without the time prefix of level 2 and above.
     #[must_use]
     pub fn content(&self) -> &'a [u8] {
         if self.level == 1 {
@@ -56,8 +56,7 @@ impl<'a> Entry<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum EntryKind {
-    /// The first entry of a leader. With it the leader commits entries of earlier terms (section
-    /// 5.4.2).
+    /// A leader's first entry, which lets it commit entries of earlier terms (section 5.4.2).
     Noop,
     /// The configuration from this entry on (thesis 4.3).
     Configuration,
@@ -65,17 +64,17 @@ pub enum EntryKind {
     Command,
 }
 
-/// An entry's kind, and the level of a command, as the byte that stands for both.
+/// The byte that encodes an entry's kind and a command's level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tag(u8);
 
 impl Tag {
     const COMMAND: u8 = 2;
-    /// No command has a level above that of this kind.
+    /// The kind of the highest command level.
     const LAST_COMMAND: u8 = 63;
     const WITNESSED: u8 = 64;
 
-    /// An entry that names members, with a witness among them or not.
+    /// The tag of a configuration entry.
     pub(crate) const fn members(has_witness: bool) -> Self {
         Self(if has_witness { Self::WITNESSED } else { 1 })
     }
@@ -85,7 +84,7 @@ impl Tag {
         self.0 <= Self::WITNESSED
     }
 
-    /// A command of this level, which is 1 at least.
+    /// The tag of a command. `level` is at least 1.
     #[inline]
     pub(crate) const fn command(level: u8) -> Self {
         Self(level.saturating_add(Self::COMMAND - 1))
@@ -121,25 +120,25 @@ impl From<EntryKind> for Tag {
     }
 }
 
-/// What an entry takes at most beside its data.
+/// The maximum size of an entry's header.
 pub(crate) const ENTRY_OVERHEAD_MAX: usize = LENGTH_BYTES + varint::MAX_BYTES + KIND_BYTES;
 
-/// The fewest bytes that an entry takes.
+/// The minimum size of an entry.
 pub(super) const ENTRY_BYTES_MIN: usize = LENGTH_BYTES + 1 + KIND_BYTES;
 
 const LENGTH_BYTES: usize = 2;
 const KIND_BYTES: usize = 1;
 
-/// An encoded entry, taken apart.
+/// A parsed entry.
 #[derive(Clone, Copy)]
 pub(super) struct Encoded<'a> {
     pub(super) term: Term,
     pub(super) kind: EntryKind,
     pub(super) tag: Tag,
     pub(super) data: &'a [u8],
-    /// Of the whole entry.
+    /// The length including the header.
     pub(super) length: usize,
-    /// What follows the entry.
+    /// The bytes after the entry.
     pub(super) rest: &'a [u8],
 }
 
@@ -151,7 +150,7 @@ impl<'a> Encoded<'a> {
     }
 }
 
-/// Takes the first entry of a run apart; `None` when it is not one.
+/// Parses the first entry of a run. Returns `None` if it is malformed.
 #[inline]
 pub(super) fn read(run: &[u8]) -> Option<Encoded<'_>> {
     let [low, high, rest @ ..] = run else {
@@ -167,7 +166,7 @@ pub(super) fn read(run: &[u8]) -> Option<Encoded<'_>> {
     is_one.then_some(Encoded { term: Term(term), kind, tag, data, length, rest })
 }
 
-/// The term of an entry already known to be one.
+/// Reads the term of an entry that is known to be valid.
 #[inline]
 pub(super) fn read_term(entry: &[u8]) -> Option<Term> {
     let [_, _, body @ ..] = entry else {
@@ -176,9 +175,9 @@ pub(super) fn read_term(entry: &[u8]) -> Option<Term> {
     varint::read_u64(body).map(|(term, _)| Term(term))
 }
 
-/// Encodes an entry at the front of `space`, its data by `write`, and gives its length.
+/// Encodes an entry at the start of `space`, with data from `write`, and returns its length.
 ///
-/// `None` when it does not fit; `space` may then hold a part of it.
+/// Returns `None` if it does not fit; `space` may then be partly overwritten.
 #[inline]
 pub(super) fn write(
     space: &mut [u8],

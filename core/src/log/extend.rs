@@ -1,51 +1,50 @@
-//! How a follower appends a run of entries from its leader (section 5.3), and a restarted node
-//! those from its storage.
+//! Appends runs of entries from a leader (section 5.3), or from storage after a restart.
 
 use super::entry::Encoded;
 use super::{EntryKind, Log, Memory, Slot, entry, position};
 use crate::bytes::copy;
 use crate::types::{EntryId, Index, Term};
 
-/// What became of a run.
+/// The result of appending a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Extended {
-    /// Up to here our entries are known to equal the run's: `prev` and what was taken or skipped.
+    /// Our entries are known to match the run up to here: `prev`, plus those appended or skipped.
     pub(crate) verified: Index,
-    /// The first of our entries that had to go, if any.
+    /// The first entry that was truncated, if any.
     pub(crate) truncated: Option<Index>,
 }
 
-/// Why a run was not taken. Nothing has changed.
+/// The reason a run was rejected. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BadRun {
-    /// It is not a run of entries whose terms never fall nor exceed the leader's, or it leaves a
-    /// gap behind our last entry.
+    /// Its entries are malformed, their terms decrease or exceed the leader's, or it leaves a gap
+    /// after our last entry.
     Malformed,
-    /// It contradicts an entry that is committed, which no correct leader does (section 5.4.3).
+    /// It contradicts a committed entry, which no correct leader does (section 5.4.3).
     ConflictsWithCommitted,
 }
 
-/// What a walk over entries that we have found out.
+/// The result of comparing a run with the entries that we already hold.
 struct Overlap<'a> {
-    /// The last entry of the run that we have, too.
+    /// The last entry that both have.
     verified: Index,
     /// The last term of the run so far.
     term: Term,
-    /// What of the run is left.
+    /// The remainder of the run.
     rest: &'a [u8],
     /// Whether the next entry of the run contradicts ours.
     is_conflict: bool,
 }
 
 impl<M: Memory> Log<M> {
-    /// Takes the entries of `run`, which follow `prev`; the caller has seen that `prev` matches.
+    /// Appends `run`, which follows `prev`. The caller has checked that `prev` matches.
     ///
-    /// Skips what we have. Only an entry of another term than ours truncates, so that a duplicate
-    /// or a shorter stale run removes nothing (section 5.3). When the log fills up, it takes as
-    /// many whole entries as fit. What lies below the base counts as matching.
+    /// Entries that we already hold are skipped. Only a conflicting term truncates, so a duplicate
+    /// or a shorter stale run removes nothing (section 5.3). If the log fills up, as many whole
+    /// entries as fit are taken. Entries below the base count as matching.
     ///
     /// # Errors
-    /// `BadRun` when any part of the run is wrong; nothing has changed.
+    /// `BadRun` if any part of the run is invalid; nothing has changed.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn extend(
         &mut self,
@@ -60,7 +59,7 @@ impl<M: Memory> Log<M> {
         self.merge(prev, run, committed, max_term)
     }
 
-    /// As `extend`, for any run.
+    /// The general case of `extend`.
     #[cfg_attr(target_pointer_width = "64", inline(never))]
     fn merge(
         &mut self,
@@ -78,7 +77,7 @@ impl<M: Memory> Log<M> {
         }
         let mut truncated = None;
         if overlap.is_conflict {
-            // A second walk, which is rare: nothing may be lost to a run that is bad further on.
+            // Validate the rest first, so that a run that turns out bad truncates nothing.
             check(overlap.rest, overlap.term, max_term)?;
             if overlap.verified < committed.max(self.base.index) {
                 return Err(BadRun::ConflictsWithCommitted);
@@ -91,13 +90,13 @@ impl<M: Memory> Log<M> {
         Ok(Extended { verified: self.last.index, truncated })
     }
 
-    /// Passes over the entries of a run for as long as we have the same.
+    /// Skips the leading entries of a run that we already hold.
     #[inline]
     fn skip<'a>(&self, prev: Index, run: &'a [u8], max_term: Term) -> Result<Overlap<'a>, BadRun> {
         let mut verified = prev;
         let mut rest = run;
         if prev < self.last.index {
-            // What equals our bytes equals our entries, and those were checked when they came.
+            // Equal bytes mean equal entries, and ours were validated on arrival.
             let (ours, last) = self.run(prev.next(), run.len());
             if let Some((_, after)) =
                 run.split_at_checked(ours.len()).filter(|(theirs, _)| *theirs == ours)
@@ -109,11 +108,11 @@ impl<M: Memory> Log<M> {
         if term > max_term && !run.is_empty() {
             return Err(BadRun::Malformed);
         }
-        // The run gets shorter each time.
+        // Terminates: `rest` shrinks.
         while verified < self.last.index && !rest.is_empty() {
             let next = read_next(rest, term, max_term)?;
             let index = verified.next();
-            // Below the base we know no terms, but all there is committed, and so matches.
+            // Terms below the base are unknown, but those entries are committed and so match.
             if self.term_at(index).is_some_and(|ours| ours != next.term) {
                 return Ok(Overlap { verified, term, rest, is_conflict: true });
             }
@@ -124,8 +123,8 @@ impl<M: Memory> Log<M> {
         Ok(Overlap { verified, term, rest, is_conflict: false })
     }
 
-    /// Checks a run that starts right behind the last entry, and copies it in, in one walk: nothing
-    /// of it exists before `last` is raised.
+    /// Validates and copies, in one pass, a run that starts right after the last entry. None of it
+    /// is visible until `last` is raised.
     fn take(&mut self, run: &[u8], max_term: Term) -> Result<(), BadRun> {
         let mut left = self.room();
         let mut ring = self.ring;
@@ -134,11 +133,11 @@ impl<M: Memory> Log<M> {
         let mut room = ring.room(bytes.len());
         let mut last_internal = self.last_internal;
         let mut last_configuration = self.last_configuration;
-        // What is found to fit is copied in one go, `from` to the offset `to`.
+        // Entries that fit are copied together, from `from` to the offset `to`.
         let mut from = run;
         let mut to = ring.tail;
         let mut rest = run;
-        // The run gets shorter each time.
+        // Terminates: `rest` shrinks.
         while !rest.is_empty() {
             let next = read_next(rest, term, max_term)?;
             let is_placed = room >= next.length;
@@ -146,7 +145,7 @@ impl<M: Memory> Log<M> {
             let wrapped = wrapped.filter(|ring| ring.room(bytes.len()) >= next.length);
             let is_full = next.length > left.of_next(next.kind);
             if is_full || !is_placed && wrapped.is_none() {
-                // What follows does not fit, but it must be well-formed all the same.
+                // The rest does not fit, but must still be well-formed.
                 check(next.rest, next.term, max_term)?;
                 self.is_pressed = true;
                 break;
@@ -181,8 +180,8 @@ impl<M: Memory> Log<M> {
         Ok(())
     }
 
-    /// As `take`, for the runs that are the most frequent: commands that would fit where the last entry ends even if
-    /// they were one entry. False if it is another one, and then nothing has changed.
+    /// The fast path of `take`: a run of commands that fits at the tail even as a single entry.
+    /// Returns false, changing nothing, for any other run.
     #[inline]
     fn take_commands(&mut self, run: &[u8], max_term: Term) -> bool {
         let mut left = self.room();
@@ -191,7 +190,7 @@ impl<M: Memory> Log<M> {
             return false;
         }
         let (mut last, mut tail, mut rest) = (self.last, self.ring.tail, run);
-        // The run gets shorter each time.
+        // Terminates: `rest` shrinks.
         while !rest.is_empty() {
             let Ok(next) = read_next(rest, last.term, max_term) else { return false };
             last = EntryId { term: next.term, index: last.index.next() };
@@ -210,7 +209,7 @@ impl<M: Memory> Log<M> {
     }
 }
 
-/// The next entry of a run, whose term is not below the one before.
+/// Parses the next entry of a run, checking that its term does not decrease.
 #[inline]
 fn read_next(run: &[u8], floor: Term, max_term: Term) -> Result<Encoded<'_>, BadRun> {
     match entry::read(run) {
@@ -219,11 +218,11 @@ fn read_next(run: &[u8], floor: Term, max_term: Term) -> Result<Encoded<'_>, Bad
     }
 }
 
-/// Checks a run without taking it.
+/// Validates a run without appending it.
 fn check(run: &[u8], floor: Term, max_term: Term) -> Result<(), BadRun> {
     let mut term = floor;
     let mut rest = run;
-    // The run gets shorter each time.
+    // Terminates: `rest` shrinks.
     while !rest.is_empty() {
         let next = read_next(rest, term, max_term)?;
         term = next.term;

@@ -1,29 +1,27 @@
-//! The memory of a log, which the caller provides: arrays, boxed slices or borrowed slices.
+//! Caller-provided log memory: arrays, boxed slices or borrowed slices.
 
-/// The memory of one log: a ring of bytes and, beside it, one slot for each entry it may hold.
+/// Memory for a log: a ring of bytes, and one slot per entry.
 ///
-/// Both slices must keep their lengths for as long as a log uses them, and nobody else may write
-/// to them. What they hold at first does not matter.
+/// Both slices must keep their lengths while the log uses them, and nothing else may write to them.
+/// Their initial contents do not matter.
 pub trait Memory {
     /// The ring.
     fn bytes(&self) -> &[u8];
-    /// The slots, which say where each entry starts in the ring.
+    /// The slots, which hold each entry's offset in the ring.
     fn slots(&self) -> &[Slot];
-    /// The ring and the slots, to be written.
+    /// Mutable access to the ring and the slots.
     fn parts_mut(&mut self) -> (&mut [u8], &mut [Slot]);
 }
 
-/// Where one entry starts in the ring.
+/// The offset of an entry in the ring.
 ///
-/// It is only the offset, because an entry's term can be read from the entry: a slot with a term
-/// would take 16 bytes.
+/// The term is read from the entry itself, since storing it here would make a slot 16 bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Slot(u32);
 
 impl Slot {
-    /// What a slot holds before its first use. It is all zero, so that a static of slots takes no
-    /// flash.
+    /// An unused slot. It is all zero, so a static array of slots takes no flash.
     pub const ZERO: Self = Self(0);
 
     #[inline]
@@ -37,7 +35,7 @@ impl Slot {
     }
 }
 
-/// The memory of a log in slices: arrays, boxed slices or `&mut` slices.
+/// Log memory in arrays, boxed slices or `&mut` slices.
 ///
 /// On a host, `vec![0; bytes].into_boxed_slice()` never passes through the stack.
 ///
@@ -58,7 +56,7 @@ pub struct Buffers<B, S> {
     slots: S,
 }
 
-/// The memory of a log in two arrays, whose sizes the compiler knows, for microcontrollers.
+/// Log memory in two fixed-size arrays, for microcontrollers.
 ///
 /// ```
 /// // 4 KiB of entries, and 128 of them: in `.bss`, since it is all zero.
@@ -68,14 +66,14 @@ pub struct Buffers<B, S> {
 pub type Array<const BYTES: usize, const SLOTS: usize> = Buffers<[u8; BYTES], [Slot; SLOTS]>;
 
 impl<B, S> Buffers<B, S> {
-    /// Memory with these bytes and slots. Their sizes are checked when a log is made of them.
+    /// Wraps these bytes and slots. Their sizes are checked when the log is created.
     pub const fn new(bytes: B, slots: S) -> Self {
         Self { bytes, slots }
     }
 }
 
 impl<const BYTES: usize, const SLOTS: usize> Array<BYTES, SLOTS> {
-    /// Memory that is all zero. As a static it is in `.bss`, and takes no flash.
+    /// Zeroed memory. As a static it goes into `.bss` and takes no flash.
     #[must_use]
     pub const fn zeroed() -> Self {
         Self::new([0; BYTES], [Slot::ZERO; SLOTS])

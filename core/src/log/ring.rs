@@ -1,24 +1,24 @@
-//! Which bytes of the ring are in use. Entries never straddle its end: one that does not fit there
-//! goes to the start, and the bytes it left over are wasted until the ring comes round.
+//! Tracks the ring's used bytes. An entry that does not fit at the end goes to the start, and the
+//! gap is wasted until the head passes it.
 
 use crate::types::Index;
 
 /// The bytes in use: `head..tail`, or `head..wrap.end` and then `0..tail`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ring {
-    /// Where the first entry starts. Zero in an empty ring, so that all of it is free at one piece.
+    /// The offset of the first entry. Zero in an empty ring, so that its free space is contiguous.
     pub(super) head: usize,
-    /// Where the last entry ends and the next one may start.
+    /// The end of the last entry.
     pub(super) tail: usize,
-    /// Present exactly while an entry before the last one lies at a higher offset. Then `tail` is
-    /// never above `head`, and both are equal only when the ring is full.
+    /// Set exactly while the entries wrap around. Then `tail <= head`, with equality only when the
+    /// ring is full.
     pub(super) wrap: Option<Wrap>,
 }
 
-/// Where the entries go on at the ring's start.
+/// The point at which the entries continue at the ring's start.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wrap {
-    /// Where the entries before it end; behind that is waste.
+    /// The end of the entries before the wrap.
     pub(super) end: usize,
     /// The entry at offset zero.
     pub(super) first: Index,
@@ -27,14 +27,14 @@ pub(super) struct Wrap {
 impl Ring {
     pub(super) const EMPTY: Self = Self { head: 0, tail: 0, wrap: None };
 
-    /// How many bytes are free at the tail, at one piece.
+    /// The contiguous free bytes at the tail.
     #[inline]
     pub(super) const fn room(&self, capacity: usize) -> usize {
         let end = if self.wrap.is_some() { self.head } else { capacity };
         end.saturating_sub(self.tail)
     }
 
-    /// How many bytes the entries take.
+    /// The bytes that the entries occupy.
     #[inline]
     pub(super) const fn used(&self) -> usize {
         match self.wrap {
@@ -43,7 +43,7 @@ impl Ring {
         }
     }
 
-    /// The same ring with its tail at the start, for the entry `first`; `None` when nothing is
+    /// The ring with its tail moved to the start for the entry `first`, or `None` if nothing is
     /// free there.
     #[inline]
     pub(super) const fn wrapped(self, first: Index) -> Option<Self> {
@@ -53,7 +53,7 @@ impl Ring {
         Some(Self { head: self.head, tail: 0, wrap: Some(Wrap { end: self.tail, first }) })
     }
 
-    /// The same ring without the entries from `from`, which starts at `offset`.
+    /// The ring without the entries from `from` onwards, which starts at `offset`.
     pub(super) fn cut_behind(self, from: Index, offset: usize) -> Self {
         match self.wrap {
             Some(wrap) if from == wrap.first => Self { tail: wrap.end, wrap: None, ..self },
@@ -62,7 +62,7 @@ impl Ring {
         }
     }
 
-    /// The same ring without the entries before `first`, which starts at `offset`.
+    /// The ring without the entries before `first`, which starts at `offset`.
     pub(super) fn cut_before(self, first: Index, offset: usize) -> Self {
         let wrap = self.wrap.filter(|wrap| first < wrap.first);
         Self { head: offset, wrap, ..self }

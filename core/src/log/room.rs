@@ -1,14 +1,13 @@
-//! How much room a log has for one more entry.
+//! Free space accounting for the log.
 //!
-//! The answer depends only on the entries, not on their places in the ring. So a log of the same
-//! capacity with the same entries, or only the first or the last of them, has room for whatever
-//! this one had room for. The bytes that may be wasted at the ring's end are therefore always
-//! reserved.
+//! Free space depends only on the entries, not on their positions in the ring. Any log of equal
+//! capacity that holds the same entries, or a prefix or suffix of them, can therefore accept
+//! whatever this one did. To ensure that, the bytes that a wrap might waste are always reserved.
 
 use super::{ENTRY_BYTES_MAX, EntryKind, Log, Memory, low};
 use crate::types::Index;
 
-/// How much of a log's memory is used at most.
+/// The usable bytes and slots of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogCapacity {
     pub(crate) bytes: usize,
@@ -18,8 +17,8 @@ pub(crate) struct LogCapacity {
 impl LogCapacity {
     pub(super) const NONE: Self = Self { bytes: 0, slots: 0 };
 
-    /// How many encoded bytes one entry may take: as much as the largest one is held back for the
-    /// ring's end, and the rest has room for two.
+    /// The maximum encoded size of an entry. That much is reserved for the wrap, and the rest holds
+    /// at least two.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn largest_entry(self) -> usize {
         (self.bytes / 4).min(ENTRY_BYTES_MAX)
@@ -29,13 +28,13 @@ impl LogCapacity {
         Self { bytes: self.bytes / 2, slots: self.slots / 2 }
     }
 
-    /// The smaller of both, each for itself.
+    /// The field-wise minimum.
     pub(crate) fn min(self, other: Self) -> Self {
         Self { bytes: self.bytes.min(other.bytes), slots: self.slots.min(other.slots) }
     }
 }
 
-/// How large the largest entry is that is kept, and the last one that is as large.
+/// The size of the largest retained entry, and the last entry of that size.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Largest {
     length: usize,
@@ -51,19 +50,19 @@ impl Largest {
     }
 }
 
-/// What is left for entries.
+/// The free space for entries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     bytes: usize,
     slots: usize,
     reserve: LogCapacity,
-    /// How many more bytes of commands the medium has room for.
+    /// Bytes of commands that the storage can still take.
     headroom: usize,
     largest: Largest,
 }
 
 impl Room {
-    /// How many bytes the next entry may have, if it is of this kind.
+    /// The maximum size of the next entry of this kind.
     #[inline]
     pub(super) fn of_next(&self, kind: EntryKind) -> usize {
         let (kept, most) = match kind {
@@ -75,17 +74,17 @@ impl Room {
             return 0;
         }
         let free = self.bytes.saturating_sub(kept.bytes);
-        // The ring's end wastes less than the largest entry, which may be this one.
+        // A wrap wastes less than the largest entry, which may be this one.
         most.min(free / 2).min(free.saturating_sub(self.largest.length))
     }
 
-    /// Whether a command would find a slot.
+    /// Whether a slot is free for a command.
     #[inline]
     pub(super) const fn has_slot_for_command(&self) -> bool {
         self.slots > self.reserve.slots
     }
 
-    /// An entry was appended.
+    /// Accounts for an appended entry.
     #[inline]
     pub(super) fn take(&mut self, length: usize, index: Index) {
         self.bytes = self.bytes.saturating_sub(length);
@@ -96,38 +95,38 @@ impl Room {
 }
 
 impl<M: Memory> Log<M> {
-    /// All of the memory.
+    /// The capacity of the whole memory.
     pub(crate) fn memory_capacity(&self) -> LogCapacity {
         LogCapacity { bytes: self.memory.bytes().len(), slots: self.memory.slots().len() }
     }
 
-    /// From now on no more than this is used, and of it commands leave a quarter of the slots and an
-    /// eighth of the bytes to the entries with which new leaders begin: a log full of uncommitted
-    /// commands could never be committed without one of those (section 5.4.2).
+    /// Limits the capacity. Commands leave a quarter of its slots and an eighth of its bytes for
+    /// new leaders' first entries, without which a log full of uncommitted commands could never
+    /// commit (section 5.4.2).
     pub(crate) fn limit(&mut self, capacity: LogCapacity) {
         self.capacity = capacity.min(self.memory_capacity());
         let LogCapacity { bytes, slots } = self.capacity;
         self.reserve = LogCapacity { bytes: bytes / 8, slots: slots / 4 };
     }
 
-    /// How much is used at most.
+    /// The usable capacity.
     pub(crate) const fn capacity(&self) -> LogCapacity {
         self.capacity
     }
 
-    /// How many bytes are used at most.
+    /// The usable bytes.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn capacity_bytes(&self) -> usize {
         self.capacity.bytes
     }
 
-    /// How many entries are kept at most.
+    /// The maximum number of entries.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn slot_count(&self) -> usize {
         self.capacity.slots
     }
 
-    /// How many bytes are left beside what the ring's end may waste.
+    /// The free bytes, less the reserve for a wrap.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn free_bytes(&self) -> usize {
         let taken = self.ring.used().saturating_add(self.largest.length);
@@ -139,24 +138,25 @@ impl<M: Memory> Log<M> {
         self.capacity.slots.saturating_sub(low(self.last.index.since(self.base.index)))
     }
 
-    /// How many more entries there are slots and indices for.
+    /// The number of entries for which slots and indices are left.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn free_entries(&self) -> usize {
         self.free_slots().min(low(self.free_indices()))
     }
 
-    /// Whether more than half of the reserve is left, so that a leader may begin its term though
-    /// nobody has answered it yet. The rest is for leaders that a quorum follows, whose entry commits.
+    /// Whether over half of the reserve is left, so that a leader may append its first entry before
+    /// anyone has answered. The rest is for leaders with a quorum, whose entry will commit.
     pub(crate) fn has_room_for_terms(&self) -> bool {
         self.free_slots() > self.reserve.slots / 2 && self.free_bytes() > self.reserve.bytes / 2
     }
 
-    /// Whether what is kept, if it were commands, would find room in an empty log of this capacity.
+    /// Whether the retained entries, if they were commands, would fit an empty log of this
+    /// capacity.
     pub(crate) fn leaves_reserve(&self) -> bool {
         self.free_slots() >= self.reserve.slots && self.free_bytes() >= self.reserve.bytes
     }
 
-    /// What is left for entries.
+    /// The free space for entries.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn room(&self) -> Room {
         Room {
@@ -168,14 +168,14 @@ impl<M: Memory> Log<M> {
         }
     }
 
-    /// Entries were appended until only this is left.
+    /// Accounts for appended entries, given the space that is left.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn take_room(&mut self, left: Room) {
         self.headroom = left.headroom;
         self.largest = left.largest;
     }
 
-    /// Entries are gone. Only when the largest one was among them it looks at all that are left.
+    /// Updates the largest entry after a removal. Scans the log only if that entry was removed.
     pub(super) fn find_largest(&mut self) {
         if self.largest.index > self.base.index && self.largest.index <= self.last.index {
             return;

@@ -1,11 +1,11 @@
-//! The log as slices of the ring: what an `AppendEntries` carries and what a disk writes.
+//! Contiguous slices of the log, for `AppendEntries` and for storage.
 
 use super::{Log, Memory, entry};
 use crate::types::Index;
 
 impl<M: Memory> Log<M> {
-    /// The longest slice of whole entries that starts at `from`, lies at one piece and has at most
-    /// `limit` bytes, and the last entry in it: the one before `from` when the slice is empty.
+    /// The longest contiguous slice of whole entries from `from` within `limit` bytes, and its last
+    /// index (the one before `from` if the slice is empty).
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn run(&self, from: Index, limit: usize) -> (&[u8], Index) {
         let bytes = self.memory.bytes();
@@ -23,7 +23,7 @@ impl<M: Memory> Log<M> {
         }
     }
 
-    /// How many bytes of the ring the entries `(after, upto]` take.
+    /// The bytes occupied by the entries `(after, upto]`.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn bytes_between(&self, after: Index, upto: Index) -> usize {
         let after = after.max(self.base.index);
@@ -39,13 +39,13 @@ impl<M: Memory> Log<M> {
         }
     }
 
-    /// The first of the last entries that take at most `limit` bytes together; one behind the last if
-    /// none does.
+    /// The start of the longest suffix within `limit` bytes; one past the last entry if that is
+    /// empty.
     pub(crate) fn first_within(&self, limit: usize) -> Index {
         let last = self.last.index;
         let mut first = last.next();
         let mut below = self.base.index;
-        // Halving; the entries from `first` on fit, those from `below.next()` on need not.
+        // Binary search: entries from `first` on fit, those from `below.next()` on may not.
         for _step in 0..usize::BITS {
             let count = first.since(below.next());
             if count == 0 {
@@ -62,8 +62,8 @@ impl<M: Memory> Log<M> {
         first
     }
 
-    /// The entries from `from` (or the first one kept) to the last one, for the disk: one slice,
-    /// and a second one that is not empty only at a wrap. Each is a run of whole entries.
+    /// The entries from `from` (or the first retained one) to the end, as two runs of whole
+    /// entries. The second is empty unless the ring wraps.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn slices(&self, from: Index) -> [&[u8]; 2] {
         let (first, last) = self.run(from.max(self.first()), usize::MAX);
@@ -71,8 +71,8 @@ impl<M: Memory> Log<M> {
         [first, second]
     }
 
-    /// The part of a stretch, which starts at the offset `start` and holds `from` to `last`, that
-    /// fits `limit`, which is less than the stretch.
+    /// The prefix that fits `limit` of a longer stretch, which starts at offset `start` and holds
+    /// `from` to `last`.
     fn run_within<'a>(
         &self,
         stretch: &'a [u8],
@@ -83,7 +83,7 @@ impl<M: Memory> Log<M> {
     ) -> (&'a [u8], Index) {
         let most = u64::try_from(limit / entry::ENTRY_BYTES_MIN).unwrap_or(u64::MAX);
         let mut end = start;
-        // The entry `next` is known to start at `end`, and `above` to start behind the limit.
+        // Invariant: `next` starts at `end`, and `above` starts beyond the limit.
         let mut next = from;
         let mut above = last.min(from.plus(most)).next();
         for _step in 0..usize::BITS {
