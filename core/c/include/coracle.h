@@ -1,118 +1,119 @@
-/* coracle: Raft for datagrams and small machines. docs/embed/c.md explains how to use this.
+/* coracle: Raft for datagrams and small machines. See docs/embed/c.md for a guide.
  *
- * A node is one member of a cluster. It has no socket, clock, disk or thread: the program hands it
- * datagrams and the time, and does what coracle_poll() says. All its memory is in its coracle_node.
+ * A node is one member of a cluster. It has no socket, clock, disk or thread: you pass it
+ * datagrams and the time, and act on the events from coracle_poll(). All its memory is in its
+ * coracle_node.
  *
- * Functions that return an int return zero, or a negative CORACLE_ERROR_..., unless they say otherwise;
- * coracle_error_text() explains it. After an error nothing has changed, unless the text says that the node
+ * Unless noted, functions that return an int return zero or a negative CORACLE_ERROR_..., which
+ * coracle_error_text() explains. An error changes nothing, unless its text says that the node
  * has stopped.
  *
- * One thread at a time may use a node. Callbacks must return, and must not use the node that calls them.
+ * Only one thread at a time may use a node. Callbacks must return normally, and must not use the
+ * node that calls them.
  *
- * What programs can rely on: functions, numbers and fields stay as they are. New fields come at the end of
- * a struct, and each struct is passed with its size, so that a program goes on working with a library that
- * is newer than its header. Make options with coracle_options_default(), and pass over events that you do
- * not know. */
+ * Functions, constants and fields are stable. Structs grow only at the end and are passed with
+ * their size, so a program keeps working with a newer library. Initialise options with
+ * coracle_options_default(), and ignore unknown events. */
 #ifndef CORACLE_H
 #define CORACLE_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* The capacities and sizes of the library that is installed with this header. */
+/* The capacities and sizes of the library installed with this header. */
 #include "coracle_build.h"
 
 #ifdef __cplusplus
 extern "C" {
 #endif
 
-/* A node: a static of this type, or memory of coracle_node_size() bytes from malloc(). */
+/* A node. Use a static of this type, or coracle_node_size() bytes from malloc(). */
 typedef struct coracle_node {
     uint64_t words[CORACLE_NODE_SIZE / 8];
 } coracle_node;
 
-/* ---- How a node is set up ---- */
+/* ---- Setup ---- */
 
-/* Takes the bytes of a snapshot, and gives them back: only for the callbacks below. */
+/* Byte streams of a snapshot, valid only inside the callbacks below. */
 typedef struct coracle_sink coracle_sink;
 typedef struct coracle_source coracle_source;
 
 typedef struct coracle_options {
     size_t size;  /* set by coracle_options_default() */
-    size_t build; /* the same */
+    size_t build; /* likewise */
 
-    /* The same number on every member, so that clusters on one network do not mix. By default that of
-     * the program `coracle`: its status, member and transfer work with this one then. */
+    /* Equal on all members; keeps clusters on one network apart. The default matches the
+     * `coracle` program, so that its status, member and transfer commands work. */
     uint64_t cluster;
     uint32_t id;       /* this member: any number */
     uint32_t datagram; /* the largest datagram, in bytes; CORACLE_DATAGRAM_BYTES or less */
-    const uint32_t *others; /* the ids of the other members of the first start */
+    const uint32_t *others; /* the ids of the other founding members */
     size_t others_count;
 
-    /* Spans of time, in the unit that coracle_tell_time() has. By default that is a millisecond,
-     * and the heartbeat 50 of them. What is zero follows from the heartbeat. */
+    /* Durations in the unit of coracle_tell_time(). The defaults assume milliseconds, with a
+     * heartbeat of 50. Fields left at zero are derived from the heartbeat. */
     uint64_t heartbeat;
     uint64_t election_min; /* at least several round trips, and several of the slowest writes */
     uint64_t election_max;
     uint64_t retransmit_min;
 
-    uint32_t priority;   /* 0 to 100: with less, others lead rather than this member */
-    uint32_t is_joining; /* not zero: waits until a cluster that exists takes it in */
-    const void *address; /* what others are told as its address; at most 18 bytes, or none */
+    uint32_t priority;   /* 0 to 100; lower values are less likely to lead */
+    uint32_t is_joining; /* nonzero: wait to be added to an existing cluster */
+    const void *address; /* the address to advertise: up to 18 bytes, or none */
     size_t address_length;
 
-    /* Random numbers of 64 bits. They must differ from member to member and from start to start. */
+    /* Returns 64 random bits. They must differ between members and between starts. */
     uint64_t (*random)(void *context);
     void *random_context;
 
-    /* The state that all members share. Each applies the same commands in the same order, and must
-     * come to the same state and the same responses. */
+    /* The replicated state machine. All members apply the same commands in the same order, and
+     * must reach the same state and responses. */
     void *context; /* the first argument of the functions below */
-    /* Applies a command. It writes a response of at most `room` bytes, which is
-     * CORACLE_RESPONSE_BYTES, and returns its length. */
+    /* Applies a command, writes a response of at most `room` (CORACLE_RESPONSE_BYTES) bytes, and
+     * returns its length. */
     size_t (*apply)(void *context, const void *command, size_t length, void *response, size_t room);
-    /* Answers a client's query in the same way, with CORACLE_ANSWER_BYTES, and changes nothing. May
+    /* Answers a query likewise, in up to CORACLE_ANSWER_BYTES, without changing the state. May
      * be null. */
     size_t (*query)(void *context, const void *query, size_t length, void *answer, size_t room);
-    /* Writes the whole state with coracle_write(), and returns what that has returned if it is not
-     * zero. The same state must give the same bytes on every member. */
+    /* Writes the whole state with coracle_write(), and returns its first error or zero. Equal
+     * states must give equal bytes on every member. */
     int (*snapshot)(void *context, coracle_sink *sink);
-    /* Replaces the whole state by what coracle_take() gives, and returns zero. If that is not a
-     * snapshot, the state must be the initial one, and the result not zero. */
+    /* Replaces the whole state with the bytes from coracle_take(), and returns zero. If they are
+     * invalid, it must reset to the initial state and return nonzero. */
     int (*restore)(void *context, coracle_source *source);
 
-    /* Memory for two snapshots, from which a member catches up that was away for long. Without it
-     * and without flash, the others take no more commands when their logs are full, until the
-     * member is back. It must stay as long as the node. */
+    /* Memory for two snapshots, which let a member catch up after a long absence. Without this
+     * or flash, commands stop once the logs fill, until that member returns. It must outlive the
+     * node. */
     void *snapshots;
     size_t snapshots_size;
 } coracle_options;
 
-/* Flash, or a file that is used like it. The functions return zero when it is done, and durable. A
- * node that is started with the same flash goes on as the same member. */
+/* Flash, or a file used like flash. The callbacks return zero once the operation is durable. A
+ * node restarted with the same flash resumes as the same member. */
 typedef struct coracle_flash {
     size_t size; /* set by coracle_flash_default() */
 
     void *context; /* the first argument of the functions below */
     int (*read)(void *context, uint32_t from, void *into, size_t length);
-    /* Whole words of CORACLE_FLASH_WORD_BYTES, each once after an erase, or a second time with
-     * zeros. */
+    /* Writes whole words of CORACLE_FLASH_WORD_BYTES. A word is written once per erase, and
+     * possibly a second time with zeros. */
     int (*write)(void *context, uint32_t at, const void *bytes, size_t length);
-    /* Whole pages of CORACLE_FLASH_PAGE_BYTES, which read as 0xff then. */
+    /* Erases whole pages of CORACLE_FLASH_PAGE_BYTES to 0xff. */
     int (*erase)(void *context, uint32_t from, uint32_t length);
 
-    /* The node uses two logs and two snapshots from `offset` on. All are whole pages. */
+    /* Two logs and two snapshot areas, starting at `offset`. All are whole pages. */
     uint32_t offset;
     uint32_t log_bytes;
     uint32_t snapshot_bytes;
     uint32_t reserved;
 
-    /* Only for the start: as many bytes as a datagram has, such as the buffer of coracle_poll(). */
+    /* A datagram-sized scratch buffer, used only during the start. coracle_poll()'s will do. */
     void *buffer;
     size_t buffer_size;
 } coracle_flash;
 
-/* The same as CORACLE_NODE_SIZE and CORACLE_NODE_ALIGN, unless the library is newer than the
+/* Equal to CORACLE_NODE_SIZE and CORACLE_NODE_ALIGN, unless the library is newer than this
  * header. */
 size_t coracle_node_size(void);
 size_t coracle_node_align(void);
@@ -125,43 +126,41 @@ static inline void coracle_options_default(coracle_options *options) {
     coracle_options_fill(options, sizeof *options, CORACLE_BUILD);
 }
 
-/* Sets the sizes that suit the log. Then set the functions, and the buffer. */
+/* Sets sizes that suit the log. Then set the callbacks and the buffer. */
 static inline void coracle_flash_default(coracle_flash *flash) {
     coracle_flash_fill(flash, sizeof *flash);
 }
 
-/* Starts a node in `size` bytes of memory, which must stay where it is as long as the node is used.
- * A node that has ended needs no call: its memory can be used again. The options are not needed any
- * more. */
+/* Starts a node in `size` bytes of memory, which must not move while it is in use. The options
+ * need not outlive the call. There is no destructor: simply reuse the memory. */
 int coracle_start(void *node, size_t size, const coracle_options *options);
 
-/* Starts a node with what its flash holds, or as a new one if that is nothing. */
+/* Resumes a node from its flash, or starts a new one if the flash is empty. */
 int coracle_start_with_flash(void *node, size_t size, const coracle_options *options,
                              const coracle_flash *flash);
 
 /* ---- The loop ---- */
 
-/* Tells the time, by any clock that never goes back. Call it before coracle_receive(). */
+/* Sets the current time from any monotonic clock. Call it before coracle_receive(). */
 int coracle_tell_time(coracle_node *node, uint64_t now);
 
-/* Takes a datagram. `from` is where its sender can be answered, such as a sockaddr: at most
- * CORACLE_ADDRESS_BYTES, which come back in an event. It may be null if there are no clients, and
- * no member calls coracle_command(). A datagram that is dropped is an error that needs no
- * attention. */
+/* Handles a datagram. `from` is the sender's address, such as a sockaddr, of up to
+ * CORACLE_ADDRESS_BYTES; replies carry it in their event. It may be null if there are no clients
+ * and no member calls coracle_command(). The error for a dropped datagram can be ignored. */
 int coracle_receive(coracle_node *node, const void *from, size_t from_length, const void *datagram,
                     size_t length);
 
 enum coracle_event_kind {
-    CORACLE_SEND_TO_PEER = 1,   /* send data to the member `peer`; its address, if it has told one */
+    CORACLE_SEND_TO_PEER = 1,   /* send data to `peer`; includes its address, if known */
     CORACLE_SEND_TO_CLIENT = 2, /* send data to the address */
-    CORACLE_APPLIED = 3,        /* the command of this term and index took effect; data is its response */
-    CORACLE_READS_READY = 4,    /* the reads up to `read` may look at the state now */
-    CORACLE_READS_FAILED = 5,   /* the leader was lost: begin the reads up to `read` again */
+    CORACLE_APPLIED = 3,        /* the command at term and index took effect; data is its response */
+    CORACLE_READS_READY = 4,    /* reads up to `read` may now use the local state */
+    CORACLE_READS_FAILED = 5,   /* the leader was lost; retry reads up to `read` */
     CORACLE_RESTORED = 6,       /* a snapshot has replaced the state, up to this term and index */
-    CORACLE_LEFT_EPOCH = 7,     /* the cluster begins anew; nothing that was proposed before is applied */
-    CORACLE_CHANGED = 8,        /* the leader, role, term or condition: see coracle_status_of() */
-    CORACLE_DONE = 9,           /* the command of coracle_command() has taken effect; data is its response */
-    CORACLE_FAILED = 10         /* it has not, or that is not known: `error` says which */
+    CORACLE_LEFT_EPOCH = 7,     /* the cluster starts over; earlier proposals are lost */
+    CORACLE_CHANGED = 8,        /* leader, role, term or condition changed: see coracle_status_of() */
+    CORACLE_DONE = 9,           /* coracle_command() succeeded; data is the response */
+    CORACLE_FAILED = 10         /* it failed, or its outcome is unknown: see `error` */
 };
 
 typedef struct coracle_event {
@@ -169,7 +168,7 @@ typedef struct coracle_event {
     uint32_t peer;
     const void *address;
     size_t address_length;
-    const void *data; /* this and the address stay until the next call for this node */
+    const void *data; /* data and address are valid until the next call on this node */
     size_t length;
     uint64_t term;
     uint64_t index;
@@ -181,56 +180,56 @@ typedef struct coracle_event {
 int coracle_poll_into(coracle_node *node, void *buffer, size_t size, coracle_event *event,
                       size_t event_size);
 
-/* Gives the next thing to be done, and returns 1, or returns 0 if nothing is left. Call it until
- * then after anything else. The buffer has room for a datagram. */
+/* Writes the next event and returns 1, or returns 0 if there is none. Drain it after every other
+ * call. The buffer must hold a datagram. */
 static inline int coracle_poll(coracle_node *node, void *buffer, size_t size, coracle_event *event) {
     return coracle_poll_into(node, buffer, size, event, sizeof *event);
 }
 
-/* After how much time something is due, if no datagram arrives; UINT64_MAX if nothing is. */
+/* The time until the next timer, or UINT64_MAX if none is running. */
 uint64_t coracle_next_timeout(coracle_node *node);
 
 /* ---- Commands and reads ---- */
 
-/* What sends commands to the leader: as coracle_node, a static or memory of this size. */
+/* Forwards commands to the leader. Use a static, or other memory of this size. */
 typedef struct coracle_caller {
     uint64_t words[(CORACLE_CALLER_SIZE + 7) / 8];
 } coracle_caller;
 
-/* Puts a caller beside a node that was started, for coracle_command(). Its memory must stay as long
- * as the node. A command is sent again after `repeat_after`, which is longer than an answer usually
- * takes, such as 20 ms. */
+/* Attaches a caller to a started node, enabling coracle_command(). Its memory must outlive the
+ * node. `repeat_after` is the retry timeout, which should exceed a typical round trip: 20 ms,
+ * for example. */
 int coracle_caller_start(void *caller, size_t size, coracle_node *node, uint64_t repeat_after);
 
-/* Has a command take effect once, whichever member leads, however long that takes. CORACLE_DONE or
- * CORACLE_FAILED is its end, and until then there is no other one. It has at most
- * CORACLE_COMMAND_BYTES, less some bytes. */
+/* Runs a command exactly once through whichever member leads, without a timeout. It ends with
+ * CORACLE_DONE or CORACLE_FAILED, and only one can be in progress. It must be a few bytes
+ * shorter than CORACLE_COMMAND_BYTES. */
 int coracle_command(coracle_node *node, const void *command, size_t length);
 
-/* Proposes a command without a caller, on the leader only. It has taken effect when CORACLE_APPLIED
- * names its term and index. Both pointers may be null. */
+/* Proposes a command on the leader, without a caller. It has taken effect when CORACLE_APPLIED
+ * reports its term and index. Both pointers may be null. */
 int coracle_propose(coracle_node *node, const void *command, size_t length, uint64_t *term,
                     uint64_t *index);
 
 enum coracle_fate_kind {
-    CORACLE_FATE_PENDING = 0, /* not known yet: a leader decides it */
+    CORACLE_FATE_PENDING = 0, /* undecided */
     CORACLE_FATE_APPLIED = 1,
     CORACLE_FATE_LOST = 2,    /* it will never take effect: propose it again */
-    CORACLE_FATE_UNKNOWN = 3  /* too long ago */
+    CORACLE_FATE_UNKNOWN = 3  /* too old to tell */
 };
 
-/* Returns what has become of a proposal, or a negative error. A leader that loses office does not
- * know it, until the next one has committed something. */
+/* Returns a proposal's fate, or a negative error. After a leader change, it is pending until the
+ * new leader has committed an entry. */
 int coracle_fate(coracle_node *node, uint64_t term, uint64_t index);
 
-/* Begins a read on any member: when CORACLE_READS_READY names it or a later one, this member's own
- * state has everything that was committed before. */
+/* Starts a linearizable read on any member. Once CORACLE_READS_READY reports it or a later one,
+ * the local state includes everything committed before this call. */
 int coracle_read(coracle_node *node, uint64_t *read);
 
-/* ---- What a node says of itself ---- */
+/* ---- Status ---- */
 
 enum coracle_role {
-    CORACLE_BLANK = 0, /* it waits for the others */
+    CORACLE_BLANK = 0, /* waiting for the others */
     CORACLE_FOLLOWER = 1,
     CORACLE_PRE_CANDIDATE = 2,
     CORACLE_CANDIDATE = 3,
@@ -242,7 +241,7 @@ enum coracle_condition {
     CORACLE_CATCHING_UP = 1,
     CORACLE_READY = 2,
     CORACLE_HOPELESS = 3, /* too many members have lost their data */
-    CORACLE_HALTED = 4    /* there can be no leader again; the node keeps its data */
+    CORACLE_HALTED = 4    /* no leader is possible; the node keeps its data */
 };
 
 typedef struct coracle_status {
@@ -251,15 +250,15 @@ typedef struct coracle_status {
     uint32_t condition;
     uint32_t has_leader; /* whether `leader` is known */
     uint32_t leader;
-    uint32_t members; /* how many there are; more than at the start while one takes the place of another */
+    uint32_t members; /* the member count, which grows during a replacement */
     uint64_t incarnation;
     uint64_t term;
-    uint64_t commit;  /* the last entry that is committed */
-    uint64_t applied; /* the last one that has taken effect here */
-    uint64_t last;    /* the last one of the log */
+    uint64_t commit;  /* the last committed entry */
+    uint64_t applied; /* the last entry applied here */
+    uint64_t last;    /* the last entry of the log */
     uint32_t log_used; /* bytes */
     uint32_t log_bytes;
-    /* How often this leader had no room for a member that came back: build with more CORACLE_MEMBERS. */
+    /* Returning members that this leader had no capacity for. Raise CORACLE_MEMBERS. */
     uint32_t turned_away;
     uint32_t reserved;
 } coracle_status;
@@ -270,15 +269,15 @@ static inline int coracle_status_of(coracle_node *node, coracle_status *status) 
     return coracle_status_into(node, status, sizeof *status);
 }
 
-/* Hands leadership over to a member, on the leader only: before it is switched off, for example. */
+/* Transfers leadership to a member, such as before a shutdown. Leader only. */
 int coracle_transfer(coracle_node *node, uint32_t to);
 
 /* ---- For the callbacks `snapshot` and `restore` ---- */
 
-/* Writes the next bytes. Not zero: there is no room, and the callback returns that. */
+/* Writes the next bytes. Nonzero means out of space; return that from the callback. */
 int coracle_write(coracle_sink *sink, const void *bytes, size_t length);
 
-/* Fills `into` with the next bytes. Not zero: fewer are left. */
+/* Fills `into` with the next bytes. Nonzero means too few remain. */
 int coracle_take(coracle_source *source, void *into, size_t length);
 
 /* ---- Errors ---- */
@@ -320,10 +319,10 @@ enum coracle_error {
     CORACLE_ERROR_FAULT = -53
 };
 
-/* An error in English. */
+/* The English message for an error code. */
 const char *coracle_error_text(int error);
 
-/* These do not compile if the header is not the library's own. */
+/* These fail to compile if the header does not match the library. */
 typedef char coracle_options_fit[sizeof(coracle_options) == CORACLE_OPTIONS_SIZE ? 1 : -1];
 typedef char coracle_flash_fits[sizeof(coracle_flash) == CORACLE_FLASH_SIZE ? 1 : -1];
 typedef char coracle_event_fits[sizeof(coracle_event) == CORACLE_EVENT_SIZE ? 1 : -1];

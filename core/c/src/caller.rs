@@ -1,4 +1,4 @@
-//! Commands from any member: a client beside the node, in memory of its own.
+//! Commands from any member, through a client that lives next to the node in its own memory.
 
 use core::ffi::c_void;
 use core::mem::MaybeUninit;
@@ -18,14 +18,14 @@ pub struct CallerMemory(MaybeUninit<Inner>);
 
 type Inner = Caller<Parts, Random, COMMAND_BYTES>;
 
-/// How a command has ended.
+/// The outcome of a command.
 pub(crate) enum Ended {
     Applied { term: u64, index: u64, response: Short<RESPONSE_BYTES> },
     Failed(Error),
 }
 
-/// What stands between the program and a node. A node names it by this trait only. So a program that never
-/// starts a caller is linked without the code for it.
+/// The layer between the program and a node. The node uses it only through this trait, so programs
+/// without a caller do not link its code.
 pub(crate) trait Calls {
     fn command(&mut self, command: &[u8]) -> Result<(), Error>;
     fn receive(
@@ -83,10 +83,10 @@ impl Calls for Inner {
     }
 }
 
-/// Puts a caller beside a node.
+/// Attaches a caller to a node.
 ///
 /// # Safety
-/// As `coracle_caller_start` in the header says.
+/// As documented for `coracle_caller_start` in the header.
 pub(crate) unsafe fn start(
     memory: *mut c_void,
     size: usize,
@@ -100,7 +100,7 @@ pub(crate) unsafe fn start(
     let act = |member: &mut Member, beside: &mut Beside| {
         let made = Inner::new(member, OWN, Checksum, beside.random, repeat_after);
         let made = made.map_err(|_| Error::Heartbeat)?;
-        // SAFETY: it is large enough and aligned, and nobody else uses it as long as the node.
+        // SAFETY: it is large enough, aligned, and exclusively ours for the node's lifetime.
         beside.caller = Some(unsafe { (*caller).0.write(made) });
         Ok(())
     };
@@ -108,11 +108,11 @@ pub(crate) unsafe fn start(
     unsafe { NodeMemory::enter(node, act) }
 }
 
-/// What a node's program has beside it.
+/// Per-node state outside the `Node` itself.
 pub(crate) struct Beside {
     pub(crate) random: Random,
     pub(crate) caller: Option<&'static mut dyn Calls>,
 }
 
-/// The address of the caller for its own node. No network has it.
+/// The caller's address at its own node. It matches no network address.
 const OWN: Short<ADDRESS_BYTES> = Short::full(0xff);

@@ -1,4 +1,4 @@
-//! The functions that C calls. `include/coracle.h` says what each does, and what it expects.
+//! The exported functions. `include/coracle.h` documents their behaviour and requirements.
 
 use core::ffi::{c_char, c_int, c_void};
 
@@ -16,24 +16,24 @@ use crate::start;
 use crate::status::Status;
 use crate::values::{Command, Short};
 
-/// Zero, or the number of the error.
+/// Converts a result to zero or an error code.
 fn code(result: Result<(), Error>) -> c_int {
     result.map_or_else(Error::code, |()| 0)
 }
 
-/// How many bytes a node has.
+/// The size of a node in bytes.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_node_size() -> usize {
     size_of::<NodeMemory>()
 }
 
-/// What its address must be a multiple of.
+/// The alignment of a node.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_node_align() -> usize {
     align_of::<NodeMemory>()
 }
 
-/// What an error means.
+/// The message for an error code.
 #[unsafe(no_mangle)]
 pub extern "C" fn coracle_error_text(error: c_int) -> *const c_char {
     Error::text(error).as_ptr()
@@ -42,17 +42,17 @@ pub extern "C" fn coracle_error_text(error: c_int) -> *const c_char {
 /// Writes the default options.
 ///
 /// # Safety
-/// `options` has `size` bytes.
+/// `options` must point to `size` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_options_fill(options: *mut Options, size: usize, build: usize) {
-    // SAFETY: as for this function. What is too small for options stays as it is, and is refused later.
+    // SAFETY: as for this function. An undersized struct is left unchanged, and refused later.
     let _refused = unsafe { give(&Options::new(size, build), options, size) };
 }
 
-/// Writes the default options of flash.
+/// Writes the default flash options.
 ///
 /// # Safety
-/// `flash` has `size` bytes.
+/// `flash` must point to `size` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_flash_fill(flash: *mut FlashOptions, size: usize) {
     // SAFETY: as above.
@@ -62,8 +62,8 @@ pub unsafe extern "C" fn coracle_flash_fill(flash: *mut FlashOptions, size: usiz
 /// Starts a node without storage.
 ///
 /// # Safety
-/// `node` has `size` bytes, which nobody else uses until the node is not used any more. The options are
-/// as the header says.
+/// `node` must point to `size` bytes that nothing else uses while the node lives. The options must
+/// be as the header describes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_start(
     node: *mut c_void,
@@ -74,10 +74,10 @@ pub unsafe extern "C" fn coracle_start(
     code(unsafe { start::start(node, size, options) })
 }
 
-/// Starts a node with what its flash holds.
+/// Starts a node from its flash.
 ///
 /// # Safety
-/// As [`coracle_start`].
+/// As for [`coracle_start`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_start_with_flash(
     node: *mut c_void,
@@ -89,10 +89,10 @@ pub unsafe extern "C" fn coracle_start_with_flash(
     code(unsafe { start::start_with_flash(node, size, options, flash) })
 }
 
-/// Tells a node the time.
+/// Sets the current time.
 ///
 /// # Safety
-/// `node` is null or memory for a node, and no other thread uses it. So it is below.
+/// `node` must be null or a node's memory, and no other thread may use it.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_tell_time(node: *mut NodeMemory, now: u64) -> c_int {
     let act = |member: &mut Member, _: &mut Beside| {
@@ -103,10 +103,10 @@ pub unsafe extern "C" fn coracle_tell_time(node: *mut NodeMemory, now: u64) -> c
     code(unsafe { NodeMemory::enter(node, act) })
 }
 
-/// How long nothing is due.
+/// The time until the next timer.
 ///
 /// # Safety
-/// As [`coracle_tell_time`].
+/// As for [`coracle_tell_time`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_next_timeout(node: *mut NodeMemory) -> u64 {
     // SAFETY: as for this function.
@@ -121,10 +121,10 @@ pub unsafe extern "C" fn coracle_next_timeout(node: *mut NodeMemory) -> u64 {
     timeout.ok().flatten().unwrap_or(Ticks::NEVER).0
 }
 
-/// Takes a datagram.
+/// Handles a datagram.
 ///
 /// # Safety
-/// As [`coracle_tell_time`]; the pointers have as many bytes as their lengths say. So it is below.
+/// As for [`coracle_tell_time`]. Each pointer must be valid for its length.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_receive(
     node: *mut NodeMemory,
@@ -150,10 +150,10 @@ pub unsafe extern "C" fn coracle_receive(
     code(receive())
 }
 
-/// The next thing to be done: 1 if there is one, and 0 if not.
+/// Writes the next event and returns 1, or returns 0 if there is none.
 ///
 /// # Safety
-/// As [`coracle_receive`]; `event` has `event_size` bytes.
+/// As for [`coracle_receive`]. `event` must point to `event_size` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_poll_into(
     node: *mut NodeMemory,
@@ -177,7 +177,7 @@ pub unsafe extern "C" fn coracle_poll_into(
     poll().map_or_else(Error::code, c_int::from)
 }
 
-/// What is to be done next, or what has changed since that was asked last.
+/// The next event, or a change since the last call.
 fn next(
     member: &mut Member,
     beside: &mut Beside,
@@ -189,7 +189,7 @@ fn next(
         None => member.poll(buffer),
     }?;
     if let Some(polled) = polled {
-        // SAFETY: this node is being called, and nobody refers to what events are in.
+        // SAFETY: we are inside a call to this node, and nothing refers to its event buffer.
         return Ok(Some(unsafe { Event::of(&polled, node) }));
     }
     if let Some(ended) = beside.caller.as_mut().and_then(|caller| caller.ended(buffer)) {
@@ -199,10 +199,11 @@ fn next(
     Ok(member.news().map(|_| Event::new(Kind::Changed)))
 }
 
-/// Puts a caller beside a node.
+/// Attaches a caller to a node.
 ///
 /// # Safety
-/// As [`coracle_tell_time`]; `caller` has `size` bytes, which nobody else uses as long as the node.
+/// As for [`coracle_tell_time`]. `caller` must point to `size` bytes that nothing else uses while
+/// the node lives.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_caller_start(
     caller: *mut c_void,
@@ -214,10 +215,10 @@ pub unsafe extern "C" fn coracle_caller_start(
     code(unsafe { caller::start(caller, size, node, Ticks(repeat_after)) })
 }
 
-/// Has a command take effect once, whichever member leads.
+/// Runs a command exactly once, through whichever member leads.
 ///
 /// # Safety
-/// As [`coracle_receive`].
+/// As for [`coracle_receive`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_command(
     node: *mut NodeMemory,
@@ -239,7 +240,7 @@ pub unsafe extern "C" fn coracle_command(
 /// Proposes a command.
 ///
 /// # Safety
-/// As [`coracle_receive`]; `term` and `index` are null or can be written.
+/// As for [`coracle_receive`]. `term` and `index` must be null or writable.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_propose(
     node: *mut NodeMemory,
@@ -263,10 +264,10 @@ pub unsafe extern "C" fn coracle_propose(
     code(propose())
 }
 
-/// What has become of a proposal.
+/// The fate of a proposal.
 ///
 /// # Safety
-/// As [`coracle_tell_time`].
+/// As for [`coracle_tell_time`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_fate(node: *mut NodeMemory, term: u64, index: u64) -> c_int {
     let entry = EntryId { term: Term(term), index: Index(index) };
@@ -280,10 +281,10 @@ pub unsafe extern "C" fn coracle_fate(node: *mut NodeMemory, term: u64, index: u
     })
 }
 
-/// Begins a read.
+/// Starts a read.
 ///
 /// # Safety
-/// As [`coracle_tell_time`]; `read` is null or can be written.
+/// As for [`coracle_tell_time`]. `read` must be null or writable.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_read(node: *mut NodeMemory, read: *mut u64) -> c_int {
     // SAFETY: as for this function.
@@ -293,7 +294,7 @@ pub unsafe extern "C" fn coracle_read(node: *mut NodeMemory, read: *mut u64) -> 
 }
 
 /// # Safety
-/// `to` is null or can be written.
+/// `to` must be null or writable.
 unsafe fn tell(value: u64, to: *mut u64) {
     if !to.is_null() {
         // SAFETY: as for this function.
@@ -304,7 +305,7 @@ unsafe fn tell(value: u64, to: *mut u64) {
 /// Writes the status.
 ///
 /// # Safety
-/// As [`coracle_tell_time`]; `status` has `size` bytes.
+/// As for [`coracle_tell_time`]. `status` must point to `size` bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_status_into(
     node: *mut NodeMemory,
@@ -317,10 +318,10 @@ pub unsafe extern "C" fn coracle_status_into(
     code(seen.and_then(|seen| unsafe { give(&seen, status, size) }))
 }
 
-/// Hands leadership over.
+/// Transfers leadership.
 ///
 /// # Safety
-/// As [`coracle_tell_time`].
+/// As for [`coracle_tell_time`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_transfer(node: *mut NodeMemory, to: u32) -> c_int {
     let act = |member: &mut Member, _: &mut Beside| {
@@ -330,10 +331,10 @@ pub unsafe extern "C" fn coracle_transfer(node: *mut NodeMemory, to: u32) -> c_i
     code(unsafe { NodeMemory::enter(node, act) })
 }
 
-/// Takes bytes of a snapshot.
+/// Writes bytes to a snapshot.
 ///
 /// # Safety
-/// The sink is that of a callback that has not returned; `bytes` has as many as `length` says.
+/// The sink must belong to a running callback, and `bytes` must be valid for `length`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_write(
     sink: *mut SnapshotSink<'_>,
@@ -348,10 +349,10 @@ pub unsafe extern "C" fn coracle_write(
     }
 }
 
-/// Gives bytes of a snapshot.
+/// Reads bytes from a snapshot.
 ///
 /// # Safety
-/// As [`coracle_write`].
+/// As for [`coracle_write`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_take(
     source: *mut SnapshotSource<'_>,

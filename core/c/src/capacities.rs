@@ -1,4 +1,4 @@
-//! The capacities, which are chosen when the library is built, and how its header learns them.
+//! Build-time capacities, and their export to the header.
 
 use crate::caller::CallerMemory;
 use crate::event::Event;
@@ -14,13 +14,14 @@ macro_rules! capacities {
             pub const $name: usize = number(option_env!($variable), $default);
         )*
 
-        /// Tells the header of one library from that of another. A later version must count what it adds
-        /// only where that is not the default, so that programs compiled before go on working.
+        /// A fingerprint that matches a header to its library. Later versions must include new
+        /// capacities only when they differ from the default, so that existing programs keep
+        /// working.
         pub const BUILD: usize = {
             let mut sum = 0x811c_9dc5_u32;
             $( sum = mix(sum, $name); )*
             let sum = mix(mix(sum, size_of::<usize>()), align_of::<u64>());
-            // A positive `int` everywhere.
+            // Positive as an `int` on every platform.
             (sum >> 1) as usize
         };
 
@@ -32,15 +33,15 @@ macro_rules! capacities {
 }
 
 capacities! {
-    /// How many members there may be: those of the cluster, and one that takes the place of another.
+    /// Maximum members: the cluster's, plus one for a replacement.
     MEMBERS = 4, "CORACLE_MEMBERS";
-    /// The bytes of the log. A command may have a quarter of them, less some bytes.
+    /// The log size in bytes. A command may take slightly less than a quarter.
     LOG_BYTES = 4096, "CORACLE_LOG_BYTES";
-    /// How many entries the log may have: a power of two.
+    /// Maximum log entries; a power of two.
     LOG_SLOTS = 128, "CORACLE_LOG_SLOTS";
-    /// How many clients' sessions are remembered; the same number on every member.
+    /// Maximum client sessions; equal on every member.
     SESSIONS = 4, "CORACLE_SESSIONS";
-    /// How many clients may wait for an answer at one time.
+    /// Maximum clients waiting for an answer.
     PENDING = 4, "CORACLE_PENDING";
     /// The longest command that a member sends to the leader.
     COMMAND_BYTES = 256, "CORACLE_COMMAND_BYTES";
@@ -50,18 +51,18 @@ capacities! {
     QUERY_BYTES = 32, "CORACLE_QUERY_BYTES";
     /// The longest answer to a query.
     ANSWER_BYTES = 128, "CORACLE_ANSWER_BYTES";
-    /// The largest datagram, unless the options say less.
+    /// The largest datagram, unless the options lower it.
     DATAGRAM_BYTES = 1200, "CORACLE_DATAGRAM_BYTES";
-    /// The longest address of a client: that of a `sockaddr_in6`.
+    /// The longest client address; by default a `sockaddr_in6`.
     ADDRESS_BYTES = 28, "CORACLE_ADDRESS_BYTES";
-    /// What the flash erases at once.
+    /// The flash's erase size.
     FLASH_PAGE_BYTES = 4096, "CORACLE_FLASH_PAGE_BYTES";
-    /// What the flash writes at once.
+    /// The flash's write size.
     FLASH_WORD_BYTES = 8, "CORACLE_FLASH_WORD_BYTES";
 }
 
-/// The lines of the header that depend on this build, to be found in the library itself: `grep -a
-/// '^#define CORACLE_'` prints them. So they cannot be those of another library.
+/// The build-dependent header lines, embedded in the library so that they always match it.
+/// `grep -a '^#define CORACLE_'` extracts them.
 #[unsafe(no_mangle)]
 pub(crate) static CORACLE_DEFINES: [u8; TEXT_BYTES] = with_capacities(Text::EMPTY)
     .define("CORACLE_NODE_SIZE", size_of::<NodeMemory>())
@@ -76,7 +77,7 @@ pub(crate) static CORACLE_DEFINES: [u8; TEXT_BYTES] = with_capacities(Text::EMPT
 
 const TEXT_BYTES: usize = 1024;
 
-/// Text that is written while the crate is compiled.
+/// A string built at compile time.
 struct Text {
     bytes: [u8; TEXT_BYTES],
     length: usize,
@@ -84,7 +85,7 @@ struct Text {
 
 #[allow(clippy::indexing_slicing, reason = "it runs in the compiler, which would refuse the crate")]
 impl Text {
-    /// It begins with the end of a line, so that its first one stands alone.
+    /// Starts with a newline, so that `grep` sees the first line on its own.
     const EMPTY: Self = Self { bytes: [b'\n'; TEXT_BYTES], length: 1 };
 
     const fn define(self, name: &str, value: usize) -> Self {

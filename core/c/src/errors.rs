@@ -1,4 +1,4 @@
-//! The errors, as C sees them: negative numbers with a text.
+//! Error codes for C: negative numbers with messages.
 
 use core::ffi::{CStr, c_int};
 
@@ -9,22 +9,22 @@ use crate::flash::DriverFailed;
 
 macro_rules! errors {
     ($($name:ident = $number:literal, $text:literal;)*) => {
-        /// Why a call has failed. The numbers are those of `coracle.h`, and never change.
+        /// The reason a call failed. The codes match `coracle.h` and never change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(i32)]
         pub enum Error { $(#[doc = $text] $name = $number),* }
 
         impl Error {
-            /// All of them.
+            /// Every error.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// The number that C gets.
+            /// The code returned to C.
             #[must_use]
             pub const fn code(self) -> c_int {
                 self as c_int
             }
 
-            /// What it means.
+            /// The message for a code.
             #[must_use]
             pub const fn text(code: c_int) -> &'static CStr {
                 match code {

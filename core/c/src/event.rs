@@ -1,4 +1,4 @@
-//! What a node wants done, or tells, as C sees it.
+//! A node's events in their C representation.
 
 use core::ffi::c_void;
 use core::ptr;
@@ -11,13 +11,13 @@ use crate::memory::{NodeMemory, Told};
 use crate::sized::Shared;
 use crate::values::Short;
 
-/// What an event is. A later version may have more; programs pass over what they do not know.
+/// The kind of an event. Programs must ignore unknown kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Kind {
-    /// A datagram is to be sent to a member.
+    /// Send a datagram to a member.
     SendToPeer = 1,
-    /// A datagram is to be sent to a client.
+    /// Send a datagram to a client.
     SendToClient = 2,
     /// A command has taken effect.
     Applied = 3,
@@ -27,17 +27,17 @@ pub enum Kind {
     ReadsFailed = 5,
     /// A leader's snapshot has replaced the state.
     Restored = 6,
-    /// The node has left a dead epoch, and holds nothing.
+    /// The node has left a dead epoch and is blank.
     LeftEpoch = 7,
-    /// Its role, leader, term or condition is another one.
+    /// The role, leader, term or condition has changed.
     Changed = 8,
-    /// A command of this member's own has taken effect, whichever member leads.
+    /// This member's command has taken effect.
     Done = 9,
-    /// It has not, or that is not known.
+    /// This member's command failed, or its outcome is unknown.
     Failed = 10,
 }
 
-/// `coracle_event`. The header says what each field means.
+/// `coracle_event`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
 #[allow(missing_docs, reason = "the header has them")]
@@ -63,13 +63,13 @@ unsafe impl Shared for Event {
 pub(crate) type CoreEvent<'b> = coracle::Event<'b, Short<ADDRESS_BYTES>, Short<RESPONSE_BYTES>>;
 
 impl Event {
-    /// An event of the core. What it holds itself is left in the node's memory, where C may read it until
-    /// the next call.
+    /// Converts a core event. Its owned data is kept in the node's memory, where C may read it
+    /// until the next call.
     ///
     /// # Safety
-    /// `node` holds a node.
+    /// `node` must hold a node.
     pub(crate) unsafe fn of(event: &CoreEvent<'_>, node: *mut NodeMemory) -> Self {
-        // SAFETY: the node's memory has it, and nobody refers to it but C between two calls.
+        // SAFETY: it is part of the node's memory, and only C refers to it, between calls.
         let told = unsafe { &mut (*node).told };
         match *event {
             coracle::Event::Send { to, datagram } => told.send(to).with(datagram),
@@ -86,10 +86,10 @@ impl Event {
         }
     }
 
-    /// The end of a command.
+    /// Converts the outcome of a command.
     ///
     /// # Safety
-    /// As [`of`](Self::of).
+    /// As for [`of`](Self::of).
     pub(crate) unsafe fn ended(ended: &Ended, node: *mut NodeMemory) -> Self {
         match *ended {
             Ended::Failed(error) => Self { error: error.code(), ..Self::new(Kind::Failed) },

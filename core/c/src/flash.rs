@@ -1,4 +1,4 @@
-//! Flash, or a file that is used like flash: functions of the C program that read, write and erase.
+//! A flash driver built from the C program's read, write and erase callbacks.
 
 use core::ffi::{c_int, c_void};
 
@@ -16,7 +16,7 @@ type ReadCall = unsafe extern "C" fn(*mut c_void, u32, *mut c_void, usize) -> c_
 type WriteCall = unsafe extern "C" fn(*mut c_void, u32, *const c_void, usize) -> c_int;
 type EraseCall = unsafe extern "C" fn(*mut c_void, u32, u32) -> c_int;
 
-/// `coracle_flash`. The header says what each field means.
+/// `coracle_flash`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
 #[allow(missing_docs, reason = "the header has them")]
@@ -40,7 +40,8 @@ unsafe impl Shared for FlashOptions {
 }
 
 impl FlashOptions {
-    /// What `coracle_flash_default` sets: logs of twice what they must hold, and snapshots of a page.
+    /// The defaults of `coracle_flash_default`: logs of twice the required size, and one-page
+    /// snapshots.
     pub(crate) const fn new(size: usize) -> Self {
         #[allow(clippy::cast_possible_truncation, reason = "flash has less than 4 GiB")]
         let (page, log) = (FLASH_PAGE_BYTES as u32, (2 * LOG_BYTES + 512) as u32);
@@ -65,13 +66,13 @@ impl FlashOptions {
     }
 }
 
-/// Which node the flash belongs to.
+/// The identity of the flash's owner.
 pub(crate) const fn identity(options: &coracle::Options) -> Identity {
     let (cluster, id): (ClusterId, NodeId) = (options.cluster, options.id);
     Identity { cluster, id }
 }
 
-/// The functions of the C program.
+/// The C program's callbacks.
 #[derive(Debug)]
 pub(crate) struct Driver {
     context: *mut c_void,
@@ -81,7 +82,7 @@ pub(crate) struct Driver {
     capacity: usize,
 }
 
-/// What a function has returned instead of zero.
+/// A callback returned nonzero.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DriverFailed;
 
@@ -103,7 +104,7 @@ impl ReadNorFlash for Driver {
     const READ_SIZE: usize = 1;
 
     fn read(&mut self, offset: u32, into: &mut [u8]) -> Result<(), DriverFailed> {
-        // SAFETY: the function is one of the options', and there is room for as many bytes.
+        // SAFETY: the callback comes from the options, and the buffer has this length.
         done(unsafe { (self.read)(self.context, offset, into.as_mut_ptr().cast(), into.len()) })
     }
 
@@ -117,12 +118,12 @@ impl NorFlash for Driver {
     const ERASE_SIZE: usize = FLASH_PAGE_BYTES;
 
     fn erase(&mut self, from: u32, to: u32) -> Result<(), DriverFailed> {
-        // SAFETY: the function is one of the options'.
+        // SAFETY: the callback comes from the options.
         done(unsafe { (self.erase)(self.context, from, to.saturating_sub(from)) })
     }
 
     fn write(&mut self, offset: u32, bytes: &[u8]) -> Result<(), DriverFailed> {
-        // SAFETY: the function is one of the options', and there are as many bytes.
+        // SAFETY: the callback comes from the options, and the slice has this length.
         done(unsafe { (self.write)(self.context, offset, bytes.as_ptr().cast(), bytes.len()) })
     }
 }

@@ -1,8 +1,8 @@
-//! coracle for programs in C and C++, which `docs/embed/c.md` explains.
+//! The C and C++ bindings of coracle; see `docs/embed/c.md`.
 //!
-//! This crate becomes `libcoracle.a`, for `include/coracle.h`. `CMakeLists.txt` builds it. It is the
-//! only crate of the core with `unsafe`: it turns pointers into references and calls C's functions. A
-//! C program can break Rust's rules only by breaking those in the header.
+//! `CMakeLists.txt` builds this crate into `libcoracle.a`, which implements `include/coracle.h`. It
+//! is the core's only library with `unsafe`, which it needs for raw pointers and callbacks. It is
+//! sound for any C program that follows the header's rules.
 #![no_std]
 #![allow(unsafe_code, reason = "C hands over pointers and functions")]
 #![deny(

@@ -1,4 +1,4 @@
-//! The state machine: functions of the C program.
+//! A state machine built from the C program's callbacks.
 
 use core::ffi::{c_int, c_void};
 
@@ -7,27 +7,27 @@ use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use crate::capacities::{ANSWER_BYTES, QUERY_BYTES, RESPONSE_BYTES};
 use crate::values::{Command, Short};
 
-/// Applies a command: context, command and its length, where the response goes and how much room there is.
-/// Returns the length of the response.
+/// Applies a command. Takes the context, the command and its length, and the response buffer and
+/// its capacity. Returns the response's length.
 pub(crate) type ApplyCall =
     unsafe extern "C" fn(*mut c_void, *const c_void, usize, *mut c_void, usize) -> usize;
-/// Writes a snapshot; zero unless that has failed.
+/// Writes a snapshot. Returns zero on success.
 pub(crate) type SnapshotCall = unsafe extern "C" fn(*mut c_void, *mut SnapshotSink<'_>) -> c_int;
-/// Replaces the state by a snapshot's; zero unless it is not one.
+/// Restores a snapshot. Returns zero on success.
 pub(crate) type RestoreCall = unsafe extern "C" fn(*mut c_void, *mut SnapshotSource<'_>) -> c_int;
 
-/// `coracle_sink`: takes the bytes of a snapshot.
+/// `coracle_sink`: the destination of a snapshot's bytes.
 pub struct SnapshotSink<'a>(pub(crate) &'a mut dyn Sink);
 
-/// `coracle_source`: gives the bytes of a snapshot.
+/// `coracle_source`: the source of a snapshot's bytes.
 pub struct SnapshotSource<'a>(pub(crate) &'a mut dyn Source);
 
-/// What the options say of the state machine.
+/// The state machine's callbacks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
     pub(crate) context: *mut c_void,
     pub(crate) apply: ApplyCall,
-    /// It has the form of `apply`, but changes nothing.
+    /// Has the signature of `apply`, but must change nothing.
     pub(crate) query: Option<ApplyCall>,
     pub(crate) snapshot: Option<SnapshotCall>,
     pub(crate) restore: Option<RestoreCall>,
@@ -37,8 +37,8 @@ impl Machine {
     fn call<const N: usize>(&self, function: ApplyCall, bytes: &[u8]) -> Short<N> {
         Short::filled(|into| {
             let (from, to) = (bytes.as_ptr().cast(), into.as_mut_ptr().cast());
-            // SAFETY: the function is one of the options', to be called with their context, and all bytes
-            // are there.
+            // SAFETY: the callback and its context come from the options, and both buffers are
+            // valid.
             unsafe { function(self.context, from, bytes.len(), to, N) }
         })
     }
@@ -61,7 +61,7 @@ impl StateMachine for Machine {
     fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         let function = self.snapshot.ok_or(Full)?;
         let mut sink = SnapshotSink(sink);
-        // SAFETY: the function is one of the options', and the sink lives until it returns.
+        // SAFETY: the callback comes from the options, and the sink outlives the call.
         let status = unsafe { function(self.context, &raw mut sink) };
         if status == 0 { Ok(()) } else { Err(Full) }
     }
@@ -69,7 +69,7 @@ impl StateMachine for Machine {
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         let function = self.restore.ok_or(BadSnapshot)?;
         let mut source = SnapshotSource(source);
-        // SAFETY: the function is one of the options', and the source lives until it returns.
+        // SAFETY: the callback comes from the options, and the source outlives the call.
         let status = unsafe { function(self.context, &raw mut source) };
         if status == 0 { Ok(()) } else { Err(BadSnapshot) }
     }

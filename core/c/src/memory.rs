@@ -1,4 +1,4 @@
-//! The memory of a node, which C provides, and the only way to the node in it.
+//! The caller-provided memory of a node, and guarded access to it.
 
 use core::mem::MaybeUninit;
 
@@ -22,7 +22,7 @@ pub(crate) struct Parts;
 pub(crate) type Log = Array<LOG_BYTES, LOG_SLOTS>;
 
 impl Platform for Parts {
-    /// It stands beside the node, and never passes through the stack.
+    /// The log lives next to the node, and never passes through the stack.
     type Memory = &'static mut Log;
     type Random = Random;
     type Seal = Checksum;
@@ -33,7 +33,7 @@ impl Platform for Parts {
 
 pub(crate) type Member = Node<Parts, MEMBERS, SESSIONS, PENDING>;
 
-/// `coracle_node`. Nobody has a reference to all of it, since its parts refer to each other.
+/// `coracle_node`. It is self-referential, so never take a reference to the whole.
 #[repr(C)]
 pub struct NodeMemory {
     state: State,
@@ -44,41 +44,41 @@ pub struct NodeMemory {
     pub(crate) beside: MaybeUninit<Beside>,
 }
 
-/// What the event that was polled last refers to.
+/// The data of the last polled event.
 pub(crate) struct Told {
     pub(crate) response: Short<RESPONSE_BYTES>,
     pub(crate) client: Short<ADDRESS_BYTES>,
     pub(crate) peer: Address,
 }
 
-/// Numbers that memory does not hold by chance.
+/// Magic numbers, unlikely to occur in uninitialised memory.
 type State = u32;
 const IDLE: State = 0x636f_7261;
 const IN_USE: State = 0x636c_6521;
 
 impl NodeMemory {
-    /// Says that there is no node here.
+    /// Marks the memory as holding no node.
     ///
     /// # Safety
-    /// `node` can be written.
+    /// `node` must be writable.
     pub(crate) unsafe fn clear(node: *mut Self) {
-        // SAFETY: the caller says so.
+        // SAFETY: guaranteed by the caller.
         unsafe { (&raw mut (*node).state).write(0) };
     }
 
-    /// Says that there is a node here.
+    /// Marks the memory as holding a node.
     ///
     /// # Safety
-    /// `log`, `member`, `told` and `beside` have been written.
+    /// `log`, `member`, `told` and `beside` must be initialised.
     pub(crate) unsafe fn set(node: *mut Self) {
-        // SAFETY: the caller says so.
+        // SAFETY: guaranteed by the caller.
         unsafe { (&raw mut (*node).state).write(IDLE) };
     }
 
-    /// Calls the node that is here. Nobody else does before `act` has returned.
+    /// Runs `act` with exclusive access to the node.
     ///
     /// # Safety
-    /// `node` is null, or memory of this size that is aligned, and no other thread uses it.
+    /// `node` must be null, or aligned memory of this size that no other thread uses.
     pub(crate) unsafe fn enter<T>(
         node: *mut Self,
         act: impl FnOnce(&mut Member, &mut Beside) -> Result<T, Error>,
@@ -86,18 +86,18 @@ impl NodeMemory {
         if node.is_null() {
             return Err(Error::Argument);
         }
-        // SAFETY: the caller says so. The pointers are to different fields.
+        // SAFETY: guaranteed by the caller. The pointers are to different fields.
         let (state, member, beside) =
             unsafe { (&raw mut (*node).state, &raw mut (*node).member, &raw mut (*node).beside) };
-        // SAFETY: it is a number, whatever stands there.
+        // SAFETY: any bit pattern is a valid number.
         match unsafe { state.read() } {
             IDLE => {}
             IN_USE => return Err(Error::InUse),
             _ => return Err(Error::NotStarted),
         }
-        // SAFETY: as above. Callbacks that call this node again find it in use.
+        // SAFETY: as above. Re-entrant callbacks will find the node in use.
         unsafe { state.write(IN_USE) };
-        // SAFETY: there is a node, and nobody else has a reference to it while it is in use.
+        // SAFETY: the node is initialised, and no other reference exists while it is in use.
         let (member, beside) =
             unsafe { ((*member).assume_init_mut(), (*beside).assume_init_mut()) };
         let acted = act(member, beside);

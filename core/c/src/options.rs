@@ -1,4 +1,4 @@
-//! The options of a node, as C writes them.
+//! A node's options in their C representation.
 
 use core::convert::Infallible;
 use core::ffi::c_void;
@@ -11,10 +11,10 @@ use crate::errors::Error;
 use crate::machine::{ApplyCall, Machine, RestoreCall, SnapshotCall};
 use crate::sized::{self, Shared};
 
-/// Gives a random number.
+/// Returns a random number.
 pub(crate) type RandomCall = unsafe extern "C" fn(*mut c_void) -> u64;
 
-/// `coracle_options`. The header says what each field means.
+/// `coracle_options`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
 #[allow(missing_docs, reason = "the header has them")]
@@ -51,16 +51,16 @@ unsafe impl Shared for Options {
 }
 
 impl Options {
-    /// What `coracle_options_default` sets.
+    /// The defaults of `coracle_options_default`.
     pub(crate) const fn new(size: usize, build: usize) -> Self {
         #[allow(clippy::cast_possible_truncation, reason = "a datagram has less than 64 KiB")]
         let datagram = DATAGRAM_BYTES as u32;
-        // That of the program `coracle`, so that its commands for operators reach such members.
+        // Matches the `coracle` program, so that its admin commands reach these members.
         let cluster = u64::from_le_bytes(*b"coracle\0");
         Self { size, build, cluster, datagram, heartbeat: 50, priority: 100, ..Self::ZERO }
     }
 
-    /// The options for the core.
+    /// Converts to the core's options.
     pub(crate) fn for_core(&self) -> Result<coracle::Options, Error> {
         if self.build != BUILD {
             return Err(Error::OtherHeader);
@@ -77,7 +77,7 @@ impl Options {
         };
         let datagram = usize::try_from(self.datagram).ok().filter(|it| *it <= DATAGRAM_BYTES);
         let datagram = datagram.and_then(|it| u16::try_from(it).ok()).ok_or(Error::Datagram)?;
-        // SAFETY: the options name as many bytes.
+        // SAFETY: the options state this length.
         let address = unsafe { sized::bytes(self.address, self.address_length) }?;
         let mut options = coracle::Options::new(ClusterId(self.cluster), NodeId(self.id), timing);
         options.datagram = datagram;
@@ -87,7 +87,7 @@ impl Options {
         Ok(options)
     }
 
-    /// The ids of the other members, which the caller has room for.
+    /// Copies the other members' ids into the caller's buffer.
     pub(crate) fn others<'o>(
         &self,
         into: &'o mut [NodeId; MEMBERS],
@@ -97,7 +97,7 @@ impl Options {
             return Err(Error::Argument);
         }
         for (at, id) in into.iter_mut().enumerate() {
-            // SAFETY: the options name as many ids.
+            // SAFETY: the options state this many ids.
             *id = NodeId(unsafe { self.others.add(at).read() });
         }
         Ok(into)
@@ -117,7 +117,7 @@ impl Options {
     }
 }
 
-/// The random numbers of the C program.
+/// The C program's random number callback.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Random {
     call: RandomCall,
@@ -133,7 +133,7 @@ impl TryRng for Random {
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        // SAFETY: the function is one of the options', to be called with its context.
+        // SAFETY: the callback and its context come from the options.
         Ok(unsafe { (self.call)(self.context) })
     }
 

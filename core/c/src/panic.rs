@@ -1,4 +1,4 @@
-//! What happens at a panic. At opt-level s no panic can be reached, and the linker drops this.
+//! The panic handler. At opt-level s it is unreachable, and the linker drops it.
 
 use core::panic::PanicInfo;
 
@@ -7,8 +7,8 @@ fn panic(_: &PanicInfo<'_>) -> ! {
     coracle_panicked()
 }
 
-/// Ends the program, or halts a microcontroller until its watchdog starts it again. It has a name of its
-/// own so that one can see whether it was linked.
+/// Aborts the program, or halts a microcontroller until its watchdog fires. The distinct symbol
+/// shows whether it was linked.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn coracle_panicked() -> ! {

@@ -1,29 +1,29 @@
-//! Structs that grow. Each caller says how large its own one is, so that a program that was compiled with
-//! an earlier header gets and gives only what it knows.
+//! Extensible structs. Callers pass their struct's size, so a program built with an older header
+//! exchanges only the fields that it knows.
 
 use core::ptr;
 
 use crate::errors::Error;
 
-/// A struct that C and this library share.
+/// A struct shared between C and this library.
 ///
 /// # Safety
-/// All bytes zero are a value of it, and so are these with any prefix that C has written.
+/// All-zero bytes must be a valid value, also with any prefix written by C.
 pub(crate) unsafe trait Shared: Sized {
-    /// How large it was in the first version: none is smaller. Once a field is added, this is the offset of the
-    /// first one that was.
+    /// The size in the first version, which is the minimum. Once fields are added, this is the
+    /// offset of the first new one.
     const FIRST_SIZE: usize;
 
     const ZERO: Self = {
-        // SAFETY: the trait says that this is a value.
+        // SAFETY: the trait guarantees that this is valid.
         unsafe { core::mem::zeroed() }
     };
 }
 
-/// Writes as much of a value as the caller knows, and zeros behind it.
+/// Writes as much of a value as the caller's struct holds, and zeroes any excess.
 ///
 /// # Safety
-/// `to` is null, or `size` bytes can be written there.
+/// `to` must be null, or writable for `size` bytes.
 pub(crate) unsafe fn give<T: Shared>(value: &T, to: *mut T, size: usize) -> Result<(), Error> {
     if to.is_null() || size < T::FIRST_SIZE {
         return Err(Error::Argument);
@@ -32,16 +32,16 @@ pub(crate) unsafe fn give<T: Shared>(value: &T, to: *mut T, size: usize) -> Resu
     let (from, to) = (ptr::from_ref(value).cast::<u8>(), to.cast::<u8>());
     // SAFETY: both have this many bytes, and C has no pointer to our value.
     unsafe { ptr::copy_nonoverlapping(from, to, known) };
-    // SAFETY: so many bytes are left.
+    // SAFETY: this many bytes remain.
     unsafe { to.add(known).write_bytes(0, size - known) };
     Ok(())
 }
 
-/// Reads a value that a program has written, whose size is in its first field. What the program did not
-/// know is zero; what only a later version knows must be zero.
+/// Reads a struct whose first field is its size. Missing fields become zero, and fields of a later
+/// version must be zero.
 ///
 /// # Safety
-/// `from` is null, or a struct that begins with its size, a `size_t`, and has as many bytes.
+/// `from` must be null, or a struct that starts with its own size as a `size_t`.
 pub(crate) unsafe fn take<T: Shared>(from: *const T) -> Result<T, Error> {
     if from.is_null() {
         return Err(Error::Argument);
@@ -54,7 +54,7 @@ pub(crate) unsafe fn take<T: Shared>(from: *const T) -> Result<T, Error> {
     let from = from.cast::<u8>();
     let known = size.min(size_of::<T>());
     for at in known..size {
-        // SAFETY: it is below the size.
+        // SAFETY: the offset is within the struct.
         if unsafe { from.add(at).read() } != 0 {
             return Err(Error::Options);
         }
@@ -65,13 +65,13 @@ pub(crate) unsafe fn take<T: Shared>(from: *const T) -> Result<T, Error> {
     Ok(value)
 }
 
-/// What is larger is not a size, but memory that was never written.
+/// A larger size means that the struct was never initialised.
 const LARGEST: usize = 4096;
 
-/// The bytes that C names by a pointer and a length; null is allowed where there are none.
+/// Makes a slice from a C pointer and length. The pointer may be null if the length is zero.
 ///
 /// # Safety
-/// If the length is not zero, `from` has as many bytes, and nobody writes to them for `'a`.
+/// Unless the length is zero, `from` must be valid for it, and not written to for `'a`.
 pub(crate) unsafe fn bytes<'a>(
     from: *const core::ffi::c_void,
     length: usize,
@@ -82,15 +82,15 @@ pub(crate) unsafe fn bytes<'a>(
     if from.is_null() || isize::try_from(length).is_err() {
         return Err(Error::Argument);
     }
-    // SAFETY: the caller says so.
+    // SAFETY: guaranteed by the caller.
     Ok(unsafe { core::slice::from_raw_parts(from.cast(), length) })
 }
 
-/// The same for bytes to be written.
+/// Like [`bytes`], but mutable.
 ///
 /// # Safety
-/// If the length is not zero, `to` has as many bytes, and nobody else uses them for `'a`. They were
-/// written once: zeroed or static memory, for example.
+/// Unless the length is zero, `to` must be valid for it, initialised (zeroed or static, for
+/// example), and otherwise unused for `'a`.
 pub(crate) unsafe fn space<'a>(
     to: *mut core::ffi::c_void,
     length: usize,
@@ -101,6 +101,6 @@ pub(crate) unsafe fn space<'a>(
     if to.is_null() || isize::try_from(length).is_err() {
         return Err(Error::Argument);
     }
-    // SAFETY: the caller says so.
+    // SAFETY: guaranteed by the caller.
     Ok(unsafe { core::slice::from_raw_parts_mut(to.cast(), length) })
 }

@@ -1,4 +1,4 @@
-//! How a node comes into the memory that C has for it.
+//! Constructs a node in place, in memory provided by C.
 
 use core::ffi::c_void;
 use core::mem::MaybeUninit;
@@ -17,10 +17,10 @@ use crate::sized::{self, take};
 use crate::store::Store;
 use crate::values::Short;
 
-/// Starts a node that forgets everything when it ends.
+/// Starts a node without durable storage.
 ///
 /// # Safety
-/// As `coracle_start` in the header says.
+/// As documented for `coracle_start` in the header.
 #[inline(never)]
 pub(crate) unsafe fn start(
     memory: *mut c_void,
@@ -36,7 +36,7 @@ pub(crate) unsafe fn start(
     if options.snapshots_size > 0 && machine.snapshot.is_none() {
         return Err(Error::Callback);
     }
-    // SAFETY: the options name as many bytes, which are the node's from now on.
+    // SAFETY: the options state this length, and the node now owns the memory.
     let areas: &'static mut [u8] =
         unsafe { sized::space(options.snapshots, options.snapshots_size) }?;
     let half = areas.len() / 2;
@@ -47,15 +47,15 @@ pub(crate) unsafe fn start(
     // SAFETY: as above.
     let place = unsafe { place(node, random) };
     put(place, Raft::new(&core, others, log, random, Checksum), store, machine)?;
-    // SAFETY: all of it has been written.
+    // SAFETY: all fields are initialised.
     unsafe { NodeMemory::set(node) };
     Ok(())
 }
 
-/// Starts a node with what its flash holds.
+/// Starts a node from its flash.
 ///
 /// # Safety
-/// As `coracle_start_with_flash` in the header says.
+/// As documented for `coracle_start_with_flash` in the header.
 #[inline(never)]
 pub(crate) unsafe fn start_with_flash(
     memory: *mut c_void,
@@ -72,7 +72,7 @@ pub(crate) unsafe fn start_with_flash(
     if machine.snapshot.is_none() {
         return Err(Error::Callback);
     }
-    // SAFETY: the options name as many bytes, which nobody else uses until this returns.
+    // SAFETY: the options state this length, and nothing else uses the buffer until we return.
     let buffer = unsafe { sized::space(flash.buffer, flash.buffer_size) }?;
     let opened = Flash::open(flash.driver()?, flash.layout(), identity(&core))?;
     // SAFETY: the memory is ours, and nobody refers to it yet.
@@ -85,15 +85,15 @@ pub(crate) unsafe fn start_with_flash(
     if let Some(snapshot) = snapshot {
         member.restore_kept(snapshot.length)?;
     }
-    // SAFETY: all of it has been written.
+    // SAFETY: all fields are initialised.
     unsafe { NodeMemory::set(node) };
     Ok(())
 }
 
-/// The memory, if it can hold a node. There is none in it from now on.
+/// Checks that the memory can hold a node, and marks it empty.
 ///
 /// # Safety
-/// `memory` is null, or has `size` bytes.
+/// `memory` must be null, or valid for `size` bytes.
 unsafe fn empty(memory: *mut c_void, size: usize) -> Result<*mut NodeMemory, Error> {
     let node = memory.cast::<NodeMemory>();
     if node.is_null() || size < size_of::<NodeMemory>() || !node.is_aligned() {
@@ -104,28 +104,28 @@ unsafe fn empty(memory: *mut c_void, size: usize) -> Result<*mut NodeMemory, Err
     Ok(node)
 }
 
-/// The log's memory, all zero, written where it stays.
+/// Zeroes the log's memory in place.
 ///
 /// # Safety
-/// `node` is memory for a node, in which nothing is referred to.
+/// `node` must be a node's memory, with no live references into it.
 unsafe fn clean_log(node: *mut NodeMemory) -> &'static mut Log {
-    // SAFETY: it is in the memory.
+    // SAFETY: the field is within the memory.
     let log = unsafe { &raw mut (*node).log };
-    // SAFETY: it is made of integers, and nobody else refers to it. It lives as long as the node, for the
-    // header says that its memory must stay.
+    // SAFETY: it consists of integers, and nothing else refers to it. The header requires the
+    // memory to outlive the node.
     unsafe {
         log.write_bytes(0, 1);
         &mut *log
     }
 }
 
-/// Where the node stands. What is beside it is written.
+/// Initialises the auxiliary fields, and returns the node's slot.
 ///
 /// # Safety
-/// As `clean_log`, but that the log and the flash are referred to.
+/// As for `clean_log`, except that the log and the flash may be borrowed.
 unsafe fn place<'m>(node: *mut NodeMemory, random: Random) -> &'m mut MaybeUninit<Member> {
     let told = Told { response: Short::EMPTY, client: Short::EMPTY, peer: coracle::Address::EMPTY };
-    // SAFETY: both are in the memory, and nobody refers to them.
+    // SAFETY: both are within the memory, and nothing refers to them.
     unsafe {
         (&raw mut (*node).told).write(told);
         (*node).beside.write(Beside { random, caller: None });
@@ -133,10 +133,10 @@ unsafe fn place<'m>(node: *mut NodeMemory, random: Random) -> &'m mut MaybeUnini
     }
 }
 
-/// Makes the node of a raft, if there is one.
+/// Builds the node if the raft was created.
 ///
-/// A raft is most of a node, and a microcontroller has little stack. So this and `make` are functions of their own: the
-/// copy that taking it out of the result costs is not there while the raft is made.
+/// A raft is most of a node, and stack is scarce. This and `make` are separate functions so that
+/// the copy out of the `Result` is not on the stack while the raft is being built.
 #[inline(never)]
 fn put<E: Into<Error>>(
     place: &mut MaybeUninit<Member>,
@@ -150,7 +150,7 @@ fn put<E: Into<Error>>(
     }
 }
 
-/// Makes the node where it stays: as an argument, the place is known to be referred to by nobody else.
+/// Builds the node in place. As an argument, the slot is known not to alias.
 #[inline(never)]
 fn make(
     place: &mut MaybeUninit<Member>,

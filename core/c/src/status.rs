@@ -1,11 +1,11 @@
-//! The status of a node, as C sees it.
+//! A node's status in its C representation.
 
 use coracle::{Condition, RoleName};
 
 use crate::memory::Member;
 use crate::sized::Shared;
 
-/// `coracle_status`. The header says what each field means.
+/// `coracle_status`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
 #[allow(missing_docs, reason = "the header has them")]

@@ -8,18 +8,17 @@ use coracle_flash::FlashError;
 
 use crate::flash::DriverFailed;
 
-/// Where a node stores what it must not forget.
+/// A node's storage.
 pub(crate) enum Store {
-    /// Snapshots have these two areas, which may be empty; all else is lost at the end.
+    /// Two snapshot areas, possibly empty. Nothing survives a restart.
     Memory(VolatileSnapshots<&'static mut [u8]>),
-    /// It is named by its trait only. So a program that never starts a node with flash is linked without
-    /// the code for it.
+    /// A trait object, so that programs without flash do not link its code.
     Flash(&'static mut dyn Storage<Error = Failure>),
 }
 
 pub(crate) type Failure = FlashError<DriverFailed>;
 
-/// Hands a call on; memory never fails.
+/// Forwards a call to either storage. Memory never fails.
 macro_rules! either {
     ($store:expr, $medium:ident => $call:expr) => {
         match $store {

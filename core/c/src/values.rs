@@ -1,11 +1,11 @@
-//! Commands, responses, queries, answers and addresses: bytes, of which coracle knows only the length.
+//! Opaque byte strings for commands, responses, queries, answers and addresses.
 
 use core::fmt;
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A command, where it stands.
+/// A borrowed command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Command<'a>(pub(crate) &'a [u8]);
 
@@ -21,7 +21,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Command<'a> {
     }
 }
 
-/// At most `N` bytes. They are aligned, so that C can read an address of the network in them.
+/// Up to `N` bytes, aligned so that C can read a socket address from them.
 #[derive(Clone, Copy, Debug)]
 #[repr(C, align(4))]
 pub(crate) struct Short<const N: usize> {
@@ -33,13 +33,13 @@ pub(crate) struct Short<const N: usize> {
 impl<const N: usize> Short<N> {
     pub(crate) const EMPTY: Self = Self { bytes: [0; N], length: 0 };
 
-    /// As many bytes as there are, all the same.
+    /// `N` copies of one byte.
     pub(crate) const fn full(byte: u8) -> Self {
         #[allow(clippy::cast_possible_truncation, reason = "no capacity is so large")]
         Self { bytes: [byte; N], length: N as u16 }
     }
 
-    /// What `fill` writes into the space that it is given. It returns the length.
+    /// Lets `fill` write the bytes and return their length.
     pub(crate) fn filled(fill: impl FnOnce(&mut [u8; N]) -> usize) -> Self {
         let mut short = Self::EMPTY;
         let length = fill(&mut short.bytes).min(N);
@@ -47,7 +47,7 @@ impl<const N: usize> Short<N> {
         short
     }
 
-    /// None if they are too many.
+    /// Returns `None` if there are more than `N` bytes.
     pub(crate) fn new(bytes: &[u8]) -> Option<Self> {
         let mut short = Self::EMPTY;
         short.length = u16::try_from(bytes.len()).ok()?;
@@ -73,7 +73,8 @@ impl<const N: usize> Serialize for Short<N> {
     }
 }
 
-/// As a sequence, which has the same encoding: a snapshot is read byte by byte.
+/// Deserialises as a sequence, which has the same encoding, because snapshots are read byte by
+/// byte.
 impl<'de, const N: usize> Deserialize<'de> for Short<N> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(Reader::<N>)

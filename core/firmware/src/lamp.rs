@@ -1,23 +1,23 @@
-//! What the members agree on: whether the lamp is lit. Put your own state machine here.
+//! The replicated state: whether the lamp is lit. Put your own state machine here.
 
 use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use serde::{Deserialize, Serialize};
 
-/// The lamp, as every member has it.
+/// The lamp's state.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Lamp {
     /// Whether it is lit.
     pub is_lit: bool,
-    /// How often it was switched.
+    /// The number of times it was switched.
     pub count: u32,
 }
 
-/// What can be done with it.
+/// A command for the lamp.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub enum Change {
-    /// Lights it.
+    /// Turns it on.
     Light,
-    /// Darkens it.
+    /// Turns it off.
     Darken,
 }
 
@@ -27,7 +27,7 @@ impl StateMachine for Lamp {
     type Query = ();
     type Answer<'a> = bool;
 
-    /// All members do this, in the same order. So it must depend on nothing but the state and the command.
+    /// Runs on every member in the same order, so it may depend only on the state and the command.
     fn apply(&mut self, change: Change) -> bool {
         let is_lit = matches!(change, Change::Light);
         self.count = self.count.wrapping_add(u32::from(is_lit != self.is_lit));

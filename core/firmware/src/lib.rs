@@ -1,4 +1,4 @@
-//! What all boards share. Each board is a file in `src/bin`.
+//! Code shared by all boards. Each board has its own binary in `src/bin`.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The member: it waits for a datagram, for its next timeout or for the button, and then does what is due.
+//! The member's task, which waits for a datagram, a timeout or the button.
 
 use core::{marker::PhantomData, net::SocketAddrV4};
 
@@ -23,42 +23,42 @@ use crate::{
     settings,
 };
 
-/// Tells the board to light its lamp, or to darken it.
+/// Signals the board to turn its lamp on or off.
 pub static LIGHT: Signal<CriticalSectionRawMutex, bool> = Signal::new();
 
-/// Told by the board when its button was pressed.
+/// Signalled by the board when its button is pressed.
 pub static PRESSED: Signal<CriticalSectionRawMutex, ()> = Signal::new();
 
-/// What a board gives its member.
+/// The resources that a board provides.
 pub struct Board<F: NorFlash + 'static> {
-    /// Which member it is.
+    /// The member's id.
     pub id: NodeId,
-    /// 32 bytes of its hardware's random numbers.
+    /// 32 bytes from the hardware random number generator.
     pub seed: [u8; 32],
     /// Its flash.
     pub flash: F,
-    /// Which part of the flash is for the member.
+    /// The member's region of the flash.
     pub layout: Layout,
-    /// Where the member is to be.
+    /// Static storage for the member.
     pub place: &'static StaticCell<Member<F>>,
 }
 
-/// What the button asks of the leader is repeated after this time at first.
+/// The initial retry timeout for the button's command.
 const RETRY: Ticks = ticks(Duration::from_millis(50));
 
-/// The longest time between two meals of the watchdog, beside what the flash takes.
+/// The longest interval between watchdog feeds, not counting flash operations.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// Room for three members and one that takes the place of another, for the sessions of 8 clients, each
-/// board being one from its start on, and for 4 requests that wait for an answer.
+/// Capacity for three members plus a replacement, 8 client sessions (each boot of a board uses one)
+/// and 4 pending requests.
 pub type Member<F> = Node<Parts<F>, 4, 8, 4>;
 
-/// What the log holds in memory: some 400 commands. Then the state is saved, and pages of flash are erased for it. What a
-/// member has missed during an absence should fit too.
+/// The in-memory log size, about 400 commands. When it fills, the state is saved and flash pages
+/// are erased. It should also cover a member's typical absence.
 pub const LOG_BYTES: u32 = 16 << 10;
 type Log = Buffers<[u8; LOG_BYTES as usize], [Slot; 1024]>;
 
-/// What a member is made of.
+/// The member's component types.
 pub struct Parts<F>(PhantomData<F>);
 
 impl<F: NorFlash> Platform for Parts<F> {
@@ -70,8 +70,8 @@ impl<F: NorFlash> Platform for Parts<F> {
     type Address = SocketAddrV4;
 }
 
-/// Runs the member, and feeds the board's watchdog. If the member cannot go on, this panics: nobody feeds the watchdog
-/// then, and it starts the board again.
+/// Runs the member and feeds the watchdog. If the member fails, this panics, and the watchdog
+/// restarts the board.
 pub async fn run<F: NorFlash<Error: Format>>(
     board: Board<F>,
     stack: Stack<'static>,
@@ -94,14 +94,14 @@ pub async fn run<F: NorFlash<Error: Format>>(
         feed();
         member.tell_time(now());
         network.tell_time(now());
-        // While one is under way no other one begins.
+        // Only one command can be in progress.
         if wish.is_some_and(|change| caller.command(&change).is_ok()) {
             asked = wish.take();
         }
         while let Some(event) = unwrap!(caller.poll(member, buffer)) {
             match event {
                 Event::Send { to, datagram } => network.send(to, datagram).await,
-                // The lamp itself is looked at below, whatever has changed it.
+                // The lamp is checked below, whatever changed it.
                 Event::Applied { .. }
                 | Event::Restored { .. }
                 | Event::LeftEpoch { .. }
@@ -113,7 +113,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
                 info!("the button's wish is sent once more: {}", why);
                 wish = wish.or(asked);
             }
-            // There may be another wish.
+            // Another button press may be waiting.
             Some(_done) => continue,
             None => {}
         }
@@ -124,7 +124,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
         match select3(network.receive(buffer), PRESSED.wait(), Timer::after(due)).await {
             Either3::First((from, text)) => {
                 member.tell_time(now());
-                // What is dropped is counted in the member's status.
+                // Drops are counted in the member's status.
                 let _dropped = caller.receive(member, from, &buffer[text]);
             }
             Either3::Second(()) => {
@@ -136,7 +136,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
     }
 }
 
-/// The member goes on from its flash, or is new if that is empty. This needs the deepest stack.
+/// Resumes the member from flash, or creates it if the flash is empty. The stack peaks here.
 #[inline(never)]
 fn set_up<F: NorFlash<Error: Format>>(
     board: Board<F>,
@@ -164,7 +164,7 @@ fn set_up<F: NorFlash<Error: Format>>(
     ))
 }
 
-/// Shows what has changed: the lamp, and who leads.
+/// Logs changes of the lamp and the leader.
 fn show<F: NorFlash>(member: &Member<F>, shown: &mut Option<(Lamp, Option<NodeId>)>) {
     let (lamp, leader) = (*member.machine(), member.raft().leader());
     let before = shown.replace((lamp, leader));
@@ -180,12 +180,12 @@ fn show<F: NorFlash>(member: &Member<F>, shown: &mut Option<(Lamp, Option<NodeId
     }
 }
 
-/// The time since the start.
+/// The time since boot.
 fn now() -> Ticks {
     Ticks(Instant::now().as_micros())
 }
 
-/// A span in the member's ticks, which are microseconds: `coracle status` shows them so.
+/// Converts a duration to ticks. They are microseconds, as `coracle status` assumes.
 pub const fn ticks(span: Duration) -> Ticks {
     Ticks(span.as_micros())
 }

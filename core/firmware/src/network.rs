@@ -21,31 +21,31 @@ use static_cell::{ConstStaticCell, StaticCell};
 
 use crate::{member::ticks, settings};
 
-/// The largest datagram, which no network splits.
+/// The largest datagram, small enough to avoid fragmentation.
 pub const DATAGRAM: u16 = 1200;
 
-/// Room for a datagram in its envelope.
+/// A buffer for a sealed datagram.
 pub type Buffer = [u8; SEALED_BYTES];
 const SEALED_BYTES: usize = DATAGRAM as usize + ENVELOPE_BYTES;
 
-/// What embassy-net needs for the sockets: one that receives, and those that send.
+/// embassy-net's resources for one receiving socket and the sending ones.
 pub type Resources = StackResources<{ 2 + OTHERS }>;
 const OTHERS: usize = settings::MEMBERS.len() - 1;
 
-/// How embassy-net is to be set up for this member.
+/// The embassy-net configuration for this member.
 pub fn config(id: NodeId) -> Config {
     let address = Ipv4Cidr::new(*own_address(id).ip(), settings::NETWORK_BITS);
     Config::ipv4_static(StaticConfigV4 { address, gateway: None, dns_servers: Vec::new() })
 }
 
-/// An address for its network card, which nobody else in the network has.
+/// A MAC address that is unique on the network.
 pub fn card_address(id: NodeId) -> [u8; 6] {
     let [a, b, c, d] = own_address(id).ip().octets();
-    // The 2 says that no maker has given it.
+    // The 2 marks it as locally administered.
     [2, 0, a, b, c, d]
 }
 
-/// What the network's own random numbers begin with.
+/// The seed for the network stack's random numbers.
 pub fn seed(random: &[u8; 32]) -> u64 {
     let parts = random.as_chunks().0.iter();
     parts.fold(0, |seed, part| seed ^ u64::from_le_bytes(*part))
@@ -56,42 +56,42 @@ pub fn own_address(id: NodeId) -> SocketAddrV4 {
     unwrap!(known(id))
 }
 
-/// The address of a member, as the log tells it to members that do not know it.
+/// A member's address in the form that the log stores.
 pub fn stated(id: NodeId) -> Address {
     let address = own_address(id);
     let ([a, b, c, d], [high, low]) = (address.ip().octets(), address.port().to_be_bytes());
     unwrap!(Address::new(&[a, b, c, d, high, low]))
 }
 
-/// Where a member is, by `settings.rs`.
+/// Looks up a member in `settings.rs`.
 fn known(id: NodeId) -> Option<SocketAddrV4> {
     let member = settings::MEMBERS.iter().find(|(member, _)| *member == id);
     member.map(|(_, ip)| SocketAddrV4::new(*ip, settings::PORT))
 }
 
-/// Where a member is that came later.
+/// Decodes the logged address of a member that joined later.
 fn read(stated: &Address) -> Option<SocketAddrV4> {
     let [a, b, c, d, high, low] = *stated.as_bytes() else { return None };
     Some(SocketAddrV4::new(Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low])))
 }
 
-/// The sockets of a member, and what seals all that passes them.
+/// A member's sockets and its envelope.
 pub struct Network {
     arrivals: UdpSocket<'static>,
     departures: Departures,
-    /// Room for 4 members, and for 4 clients within the time of 100 heartbeats.
+    /// Capacity for 4 members, and 4 clients per 100 heartbeats.
     envelope: Envelope<SocketAddrV4, 4, 4>,
     outgoing: &'static mut Buffer,
 }
 
 impl Network {
-    /// For one start of this member: the salt must be a new random number each time.
+    /// Opens the sockets. The salt must be freshly random on every boot.
     pub fn new(stack: Stack<'static>, id: NodeId, salt: [u8; 16]) -> Self {
         static ARRIVALS: Room<4> = Room::new();
         static OUTGOING: ConstStaticCell<Buffer> = ConstStaticCell::new([0; _]);
 
         let (places, bytes) = ARRIVALS.take();
-        // Of all sockets at one port, the first one gets what arrives there.
+        // Of the sockets on one port, the first receives everything.
         let mut arrivals = UdpSocket::new(stack, places, bytes, &mut [], &mut []);
         unwrap!(arrivals.bind(settings::PORT));
         let envelope = Envelope::new(&[KEY], salt, Some(id), ticks(settings::HEARTBEAT));
@@ -103,13 +103,12 @@ impl Network {
         }
     }
 
-    /// Tells the time.
+    /// Sets the current time.
     pub fn tell_time(&mut self, now: Ticks) {
         self.envelope.tell_time(now);
     }
 
-    /// Waits for a datagram: from where, and where in the buffer it is. If this future is dropped,
-    /// nothing is lost.
+    /// Waits for a datagram, and returns its source and its range in the buffer. Cancel-safe.
     pub async fn receive(&mut self, into: &mut Buffer) -> (SocketAddrV4, Range<usize>) {
         loop {
             let Ok((length, from)) = self.arrivals.recv_from(into).await else { continue };
@@ -118,13 +117,13 @@ impl Network {
             match self.envelope.open(from, &mut into[..length]) {
                 Ok(Opened::Datagram(text)) => return (from, text),
                 Ok(Opened::Answer { length, .. }) => self.departures.send(from, &into[..length]),
-                // Those that have just met, and strangers.
+                // A completed handshake, or a refused datagram.
                 Ok(Opened::Met(_)) | Err(_) => {}
             }
         }
     }
 
-    /// Sends a datagram, or loses it: the protocol repeats what counts.
+    /// Sends a datagram or drops it; the protocol retransmits.
     pub async fn send(&mut self, to: Destination<SocketAddrV4>, datagram: &[u8]) {
         let (to, at) = match to {
             Destination::Peer(id, stated) => {
@@ -141,13 +140,13 @@ impl Network {
         if let Some(sealed) = self.envelope.seal(to, self.outgoing, datagram.len()) {
             self.departures.send(at, &self.outgoing[sealed]);
         }
-        // The network's own task has a turn, and empties the socket.
+        // Let the network task drain the socket.
         yield_now().await;
     }
 }
 
-/// A socket for each other member, and one for everybody else: a datagram for a board that is off
-/// holds up all that is behind it in its socket.
+/// One socket per other member, and one for everyone else. A datagram to a board that is off blocks
+/// everything queued after it in its socket.
 struct Departures {
     members: Vec<(SocketAddrV4, UdpSocket<'static>), OTHERS>,
     everybody: UdpSocket<'static>,
@@ -172,7 +171,7 @@ impl Departures {
         }
     }
 
-    /// Hands a datagram to a socket. If that is full, its receiver is gone: what waits is lost.
+    /// Queues a datagram. A full socket means that its receiver is gone, so the queue is dropped.
     fn send(&mut self, to: SocketAddrV4, datagram: &[u8]) {
         let own = self.members.iter_mut().find(|(member, _)| *member == to);
         let socket = own.map_or(&mut self.everybody, |(_, socket)| socket);
@@ -185,7 +184,7 @@ impl Departures {
     }
 }
 
-/// Memory of a socket, for this many of the largest datagrams.
+/// Socket buffers for this many full-size datagrams.
 struct Room<const DATAGRAMS: usize> {
     places: StaticCell<[PacketMetadata; DATAGRAMS]>,
     /// All zeros, so that it takes no flash.
@@ -204,7 +203,7 @@ impl<const DATAGRAMS: usize> Room<DATAGRAMS> {
     }
 }
 
-/// The member that this image is for. To be called in a `const`: then an image for none does not compile.
+/// This image's member id. Call it in a `const`, so that a missing id fails the build.
 pub const fn own_id() -> NodeId {
     let Some(digits) = settings::MEMBER else {
         core::panic!("say which member this image is for, as in: MEMBER=1 cargo nucleo")
@@ -215,7 +214,7 @@ pub const fn own_id() -> NodeId {
     }
 }
 
-/// The key of `settings.rs`. A wrong one does not compile.
+/// The key from `settings.rs`. An invalid one fails the build.
 const KEY: Key = match settings::KEY {
     None => Key::Plain,
     Some(digits) => {

@@ -1,4 +1,4 @@
-//! The machine's network card, a LAN9118, as a driver for embassy-net. A frame is read and written a word at a time.
+//! An embassy-net driver for the LAN9118. Frames are transferred one word at a time.
 
 use core::task::Context;
 
@@ -8,7 +8,7 @@ use embassy_sync::waitqueue::AtomicWaker;
 
 use crate::machine::{NETWORK_CARD, read, write};
 
-/// The card, which begins each frame in its own memory.
+/// The network card, which buffers frames in its own memory.
 pub struct Ethernet {
     address: [u8; 6],
     frame: [u8; FRAME_BYTES],
@@ -16,14 +16,14 @@ pub struct Ethernet {
 
 static WAKER: AtomicWaker = AtomicWaker::new();
 
-/// A frame has arrived. The card says so until somebody has looked.
+/// Handles the receive interrupt, which stays raised until it is acknowledged.
 pub fn on_interrupt() {
     write(CARD + WAKE_FOR, 0);
     WAKER.wake();
 }
 
 impl Ethernet {
-    /// Switches the card on.
+    /// Enables the card.
     pub fn start() -> Self {
         write(CARD + SEND_CONTROL, SEND_ON);
         let ([a, b, c, d], [e, f, ..]) =
@@ -35,7 +35,7 @@ impl Ethernet {
         Self { address: [a, b, c, d, e, f], frame: [0; FRAME_BYTES] }
     }
 
-    /// The address that it was made with.
+    /// The card's MAC address.
     pub const fn address(&self) -> [u8; 6] {
         self.address
     }
@@ -44,7 +44,7 @@ impl Ethernet {
         read(CARD + RECEIVED) & 0x00ff_0000 != 0
     }
 
-    /// Takes a frame out of the card. One that is too long is cut, and then nobody wants it.
+    /// Reads a frame. An oversized one is truncated, and then discarded by the stack.
     fn take(&mut self) -> &mut [u8] {
         let bytes = (read(CARD + RECEIVED_STATUS) >> 16 & 0x3fff) as usize;
         let mut words = self.frame.chunks_exact_mut(4);
@@ -67,7 +67,7 @@ impl Driver for Ethernet {
             WAKER.register(context.waker());
             write(CARD + EVENTS, HAS_RECEIVED);
             write(CARD + WAKE_FOR, HAS_RECEIVED);
-            // One may have come in between, without an interrupt.
+            // A frame may have arrived meanwhile without an interrupt.
             if !Self::has_received() {
                 return None;
             }
@@ -75,7 +75,7 @@ impl Driver for Ethernet {
         Some((Received(self), Sent))
     }
 
-    /// The card has room for several frames, and sends them sooner than they are written.
+    /// The card buffers several frames and sends faster than we write, so it is always ready.
     fn transmit(&mut self, _: &mut Context<'_>) -> Option<Sent> {
         Some(Sent)
     }
@@ -96,7 +96,7 @@ impl Driver for Ethernet {
     }
 }
 
-/// A frame that waits in the card.
+/// A token for a received frame.
 pub struct Received<'a>(&'a mut Ethernet);
 
 impl RxToken for Received<'_> {
@@ -105,14 +105,14 @@ impl RxToken for Received<'_> {
     }
 }
 
-/// Leave to send a frame.
+/// A token for sending a frame.
 pub struct Sent;
 
 impl TxToken for Sent {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, length: usize, fill: F) -> R {
         let mut frame = [0; FRAME_BYTES];
         let result = fill(&mut frame[..length]);
-        // One piece, which is the first and the last, and begins at the first byte.
+        // A single segment: first, last, and at offset zero.
         write(CARD + SENT_DATA, 1 << 13 | 1 << 12 | length as u32);
         write(CARD + SENT_DATA, length as u32);
         for word in frame[..length.next_multiple_of(4)].as_chunks().0 {
@@ -125,7 +125,7 @@ impl TxToken for Sent {
     }
 }
 
-/// Some registers are behind two others.
+/// Reads a MAC register, which is accessed indirectly through two others.
 fn read_far(register: u32) -> u32 {
     write(CARD + FAR_COMMAND, 1 << 31 | 1 << 30 | register);
     while read(CARD + FAR_COMMAND) >> 31 != 0 {}
@@ -142,7 +142,7 @@ fn write_far(register: u32, value: u32) {
 const FRAME_BYTES: usize = 1520;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Where the card's registers are, and their places from there.
+/// The card's base address and register offsets.
 const CARD: usize = 0x4020_0000;
 const RECEIVED_DATA: usize = 0x00;
 const SENT_DATA: usize = 0x20;
@@ -163,7 +163,7 @@ const IS_DRIVEN: u32 = 1;
 const HAS_RECEIVED: u32 = 1 << 3;
 const SEND_ON: u32 = 1 << 1;
 
-/// The far ones.
+/// The indirect MAC registers.
 const CONTROL: u32 = 1;
 const ADDRESS_HIGH: u32 = 2;
 const ADDRESS_LOW: u32 = 3;

@@ -1,4 +1,4 @@
-//! Memory that the emulator keeps in a file, as flash: bits can only be cleared, until their page is erased.
+//! Emulates NOR flash in file-backed memory: writes only clear bits, and erases set them.
 
 use core::{convert::Infallible, slice};
 
@@ -8,9 +8,9 @@ use embedded_storage::nor_flash::{ErrorType, NorFlash, ReadNorFlash};
 pub struct Kept(&'static mut [u8]);
 
 impl Kept {
-    /// Takes it. To be called once.
+    /// Claims the flash. Call this only once.
     pub fn take() -> Self {
-        // SAFETY: this memory is the program's, which has nothing else there.
+        // SAFETY: nothing else in the program uses this memory.
         Self(unsafe { slice::from_raw_parts_mut(0x2100_0000 as *mut u8, 128 << 10) })
     }
 

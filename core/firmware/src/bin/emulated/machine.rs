@@ -1,4 +1,4 @@
-//! What a HAL does for other boards: the clock, interrupts, the serial line and the watchdog.
+//! A minimal HAL: clock, interrupts, serial port and watchdog.
 
 use core::{
     ptr::null_mut,
@@ -17,12 +17,12 @@ use static_cell::StaticCell;
 
 use crate::{ethernet, live};
 
-/// Embassy's own executor for Cortex-M waits in a way that keeps the emulator busy all the time.
+/// A custom executor loop, since embassy's Cortex-M one makes the emulator spin.
 #[cortex_m_rt::entry]
 fn main() -> ! {
     static EXECUTOR: StaticCell<Executor> = StaticCell::new();
 
-    // SAFETY: nobody else has these timers, and the handler below knows what to do with the interrupts.
+    // SAFETY: nothing else uses these timers, and the handler below serves their interrupts.
     unsafe {
         let timers = [TIMERS, TIMERS + 0x1000].map(|at| Registers::new_mmio_at(at));
         let [time, alarm] = timers;
@@ -38,7 +38,7 @@ fn main() -> ! {
         // SAFETY: it is polled nowhere else.
         unsafe { executor.poll() };
         cortex_m::interrupt::free(|_| {
-            // An interrupt that comes now ends the wait, and is handled behind it.
+            // An interrupt now ends the wait, and is handled afterwards.
             if !IS_WOKEN.swap(false, Ordering::Relaxed) {
                 cortex_m::asm::wfi();
             }
@@ -48,7 +48,7 @@ fn main() -> ! {
 
 static IS_WOKEN: AtomicBool = AtomicBool::new(false);
 
-/// The executor calls this when there is something to do.
+/// Called by the executor when a task is ready.
 #[unsafe(export_name = "__pender")]
 fn wake(_: *mut ()) {
     IS_WOKEN.store(true, Ordering::Relaxed);
@@ -58,7 +58,7 @@ fn wake(_: *mut ()) {
 #[cortex_m_rt::exception]
 unsafe fn DefaultHandler(number: i16) {
     match u16::try_from(number).map(Interrupt) {
-        // SAFETY: those are theirs.
+        // SAFETY: these interrupts belong to the time driver.
         Ok(TIME) => unsafe { on_interrupt_timekeeping() },
         Ok(ALARM) => unsafe { on_interrupt_alarm() },
         Ok(NETWORK_CARD) => ethernet::on_interrupt(),
@@ -73,25 +73,25 @@ unsafe fn DefaultHandler(number: i16) {
                 }
             }
         }
-        // The watchdog warns once before it bites.
+        // The watchdog raises one warning before it resets.
         _ => {}
     }
 }
 
-/// Nobody feeds the watchdog from now on.
+/// Stops feeding the watchdog, which then resets the board.
 #[panic_handler]
 fn panic(info: &core::panic::PanicInfo<'_>) -> ! {
     error!("{}", Display2Format(info));
     loop {}
 }
 
-/// It bites 4 s after a meal.
+/// Starts the watchdog with a 4 s timeout.
 pub fn start_watchdog() {
     write(WATCHDOG, 2 * CLOCK_HZ);
     write(WATCHDOG + CONTROL, 0b11);
 }
 
-/// Feeds it.
+/// Feeds the watchdog.
 pub fn feed_watchdog() {
     write(WATCHDOG + INTERRUPTS, 1);
 }
@@ -99,7 +99,7 @@ pub fn feed_watchdog() {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Interrupt(u16);
 
-// SAFETY: those below are the numbers of this machine.
+// SAFETY: the constants below are this machine's interrupt numbers.
 unsafe impl InterruptNumber for Interrupt {
     fn number(self) -> u16 {
         self.0
@@ -109,16 +109,16 @@ unsafe impl InterruptNumber for Interrupt {
 const SERIAL_LINE: Interrupt = Interrupt(0);
 const TIME: Interrupt = Interrupt(8);
 const ALARM: Interrupt = Interrupt(9);
-/// That of the network card, which comes all the time until the card is set up.
+/// The network card's interrupt, which fires continuously until the card is set up.
 pub const NETWORK_CARD: Interrupt = Interrupt(13);
 
 pub fn read(register: usize) -> u32 {
-    // SAFETY: callers name registers of this machine, which may be read at any time.
+    // SAFETY: callers pass this machine's registers, which may be read at any time.
     unsafe { (register as *const u32).read_volatile() }
 }
 
 pub fn write(register: usize, value: u32) {
-    // SAFETY: callers name registers of this machine, which change nothing in the memory.
+    // SAFETY: callers pass this machine's registers, which do not affect memory.
     unsafe { (register as *mut u32).write_volatile(value) }
 }
 
@@ -127,7 +127,7 @@ const TIMERS: usize = 0x4000_0000;
 const SERIAL: usize = 0x4000_4000;
 const WATCHDOG: usize = 0x4000_8000;
 
-/// Places in the serial line's registers, and in the watchdog's.
+/// Register offsets of the serial port and the watchdog.
 const STATE: usize = 0x04;
 const CONTROL: usize = 0x08;
 const INTERRUPTS: usize = 0x0c;

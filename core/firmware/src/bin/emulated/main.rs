@@ -1,7 +1,7 @@
-//! A board without hardware: QEMU's mps2-an385, over Ethernet. `./emulate` starts three of them.
+//! An emulated board: QEMU's mps2-an385, with Ethernet. `./emulate` starts three.
 //!
-//! Each byte on its serial line is a press of its button; with an `x` it hangs, as a fault in a program may have it, until
-//! the watchdog bites. The last byte of its network card's address says which member it is.
+//! Each byte on the serial port is a button press, except `x`, which hangs the board until the
+//! watchdog fires. The last byte of the MAC address is the member id.
 #![no_std]
 #![no_main]
 

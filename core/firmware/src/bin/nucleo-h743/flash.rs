@@ -1,7 +1,7 @@
-//! The second half of the chip's flash, which the program does not run from.
+//! The chip's second flash bank, which holds no code.
 //!
-//! A word that was being written when the power went may have a wrong ECC. Reading it is a bus fault on this chip, and
-//! the member needs an error instead.
+//! A word interrupted by power loss may have a bad ECC. Reading it raises a bus fault on this chip,
+//! which this driver turns into an error.
 
 use core::{arch::asm, ptr::copy_nonoverlapping};
 
@@ -20,19 +20,19 @@ use embedded_storage::nor_flash::{
 /// The second bank: a megabyte in pages of 128 KB and words of 32 bytes.
 pub struct SecondBank(Bank2Region<'static, Blocking>);
 
-/// Why it was not read or written.
+/// A flash error.
 #[derive(Clone, Copy, Debug, Format)]
 pub enum Refused {
-    /// A word has a wrong ECC.
+    /// A word has a bad ECC.
     Unreadable,
-    /// There is no such address.
+    /// The address is out of range.
     OutOfBounds,
-    /// The driver has refused to write or to erase.
+    /// The HAL failed to write or erase.
     Driver(flash::Error),
 }
 
 impl SecondBank {
-    /// Takes the flash.
+    /// Claims the flash.
     pub fn new(flash: Peri<'static, FLASH>) -> Self {
         Self(Flash::new_blocking(flash).into_blocking_regions().bank2_region)
     }
@@ -50,11 +50,11 @@ impl ReadNorFlash for SecondBank {
         if end.is_none_or(|end| end > self.capacity()) {
             return Err(Refused::OutOfBounds);
         }
-        // SAFETY: these bytes are in the bank, which nobody writes meanwhile.
+        // SAFETY: the range is within the bank, and nothing writes it meanwhile.
         unsafe { copy_despite_faults((self.0.0.base() + offset) as *const u8, bytes) };
         let bank = pac::FLASH.bank(1);
         let is_unreadable = bank.sr().read().dbeccerr();
-        // One flipped bit was mended. Either flag, if it stayed, would have the driver refuse the next write.
+        // A single-bit error was corrected. Clear both flags, or the HAL refuses the next write.
         bank.ccr().write(|clear| {
             clear.set_clr_sneccerr(true);
             clear.set_clr_dbeccerr(true);
@@ -67,9 +67,9 @@ impl ReadNorFlash for SecondBank {
     }
 }
 
-/// Copies bytes that may cause bus faults, which are ignored: what is copied then is anything.
+/// Copies bytes while ignoring bus faults. Faulting reads give arbitrary data.
 unsafe fn copy_despite_faults(from: *const u8, to: &mut [u8]) {
-    /// In the register CCR: loads that fail at the priority of a fault do not cause another one.
+    /// CCR.BFHFNMIGN: ignore bus faults from loads at fault priority.
     const IGNORE_FAULTS: u32 = 1 << 8;
     // SAFETY: nothing else changes this register, and no interrupt comes between these lines.
     unsafe {

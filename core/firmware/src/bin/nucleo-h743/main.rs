@@ -47,7 +47,7 @@ async fn main(spawner: Spawner) -> ! {
     static MEMBER: StaticCell<Member<SecondBank>> = StaticCell::new();
 
     let pins = embassy_stm32::init(clocks());
-    // Two pages may be erased between two meals.
+    // Allow for two page erases between feeds.
     let mut watchdog = IndependentWatchdog::new(pins.IWDG1, 16_000_000);
     watchdog.unleash();
     let mut seed = [0; 32];
@@ -99,12 +99,12 @@ async fn press(mut button: ExtiInput<'static, Async>) -> ! {
     loop {
         button.wait_for_rising_edge().await;
         PRESSED.signal(());
-        // It bounces.
+        // Debounce.
         Timer::after_millis(200).await;
     }
 }
 
-/// 400 MHz, from the clock in the chip.
+/// 400 MHz from the internal oscillator.
 fn clocks() -> Config {
     let mut config = Config::default();
     config.rcc.pll1 = Some(rcc::Pll {

@@ -49,7 +49,7 @@ const LAYOUT: Layout = Layout {
     memory_bytes: LOG_BYTES,
 };
 
-/// The program of the Wi-Fi chip, and what it must know of the board and of the world's radio rules.
+/// The Wi-Fi chip's firmware, board settings and regulatory data.
 static PROGRAM: &Aligned<A4, [u8]> = aligned_bytes!(concat!(env!("OUT_DIR"), "/43439A0.bin"));
 static CHIP: &Aligned<A4, [u8]> = aligned_bytes!(concat!(env!("OUT_DIR"), "/nvram_rp2040.bin"));
 static COUNTRIES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/43439A0_clm.bin"));
@@ -61,7 +61,7 @@ async fn main(spawner: Spawner) -> ! {
     static MEMBER: StaticCell<Member<Kept>> = StaticCell::new();
 
     let pins = embassy_rp::init(Default::default());
-    // The compiler is not to know it, or it would leave out all the rest, with its mistakes.
+    // Hide the value from the compiler, which would otherwise drop the rest as dead code.
     if black_box(PROGRAM).is_empty() {
         panic!("this image was built without the program of the Wi-Fi chip: see docs/embed/boards.md");
     }
@@ -81,7 +81,7 @@ async fn main(spawner: Spawner) -> ! {
         cyw43::new(STATE.init(cyw43::State::new()), power, bus, PROGRAM, CHIP).await;
     spawner.spawn(unwrap!(run_chip(chip)));
     control.init(COUNTRIES).await;
-    // Without this it sleeps between two beacons, and a datagram takes 100 ms and more.
+    // Otherwise the chip sleeps between beacons, and datagrams take 100 ms or more.
     control.set_power_management(PowerManagementMode::None).await;
 
     let (id, seed) = (const { network::own_id() }, seed());
@@ -99,7 +99,7 @@ async fn main(spawner: Spawner) -> ! {
     member::run(board, stack, || watchdog.feed(PATIENCE)).await
 }
 
-/// The longest that this watchdog can wait is 8.3 s.
+/// The watchdog's maximum timeout is 8.3 s.
 const PATIENCE: Duration = Duration::from_secs(8);
 
 #[embassy_executor::task]
@@ -114,7 +114,8 @@ async fn carry(mut network: embassy_net::Runner<'static, NetDriver<'static>>) ->
     network.run().await
 }
 
-/// Joins the Wi-Fi, again whenever it was lost. The LED is behind the same chip.
+/// Joins the Wi-Fi network and rejoins after a loss. Also drives the LED, which is on the same
+/// chip.
 #[embassy_executor::task]
 async fn join_and_light(mut control: Control<'static>, stack: Stack<'static>) -> ! {
     let (Some(name), password) = settings::WIFI else {
@@ -139,7 +140,7 @@ async fn join_and_light(mut control: Control<'static>, stack: Stack<'static>) ->
 async fn press(mut button: Peri<'static, BOOTSEL>) -> ! {
     let mut was_pressed = false;
     loop {
-        // It is read at the pin of the flash, which takes no interrupts.
+        // BOOTSEL shares a pin with the flash, so it must be polled.
         let is_pressed = is_bootsel_pressed(button.reborrow());
         if is_pressed && !was_pressed {
             PRESSED.signal(());
@@ -149,7 +150,8 @@ async fn press(mut button: Peri<'static, BOOTSEL>) -> ! {
     }
 }
 
-/// Numbers of the ring oscillator. Neighbouring bits are not independent, so each byte is made of 16.
+/// Draws a seed from the ring oscillator. Adjacent bits are correlated, so each byte mixes 16
+/// samples.
 fn seed() -> [u8; 32] {
     let mut seed = [0_u8; 32];
     for _round in 0..16 {
