@@ -1,4 +1,4 @@
-//! The cost of storing: the directories of the nodes, and a floor of syncs.
+//! Support for durable benchmarks: the nodes' directories, and a baseline of syncs.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Error};
@@ -14,29 +14,29 @@ use super::load::histogram;
 use super::statistics::{median, per_second};
 use crate::print::complain;
 
-/// A directory for all nodes, which is empty again, or gone, when this has ended.
+/// The parent of the nodes' directories. It is emptied or removed afterwards.
 pub struct Folder {
     path: PathBuf,
     is_made: bool,
     is_cleared: bool,
 }
 
-/// A loop that appends the same bytes and syncs them, in a file whose room was taken before.
+/// A baseline loop that appends and syncs to a preallocated file.
 pub struct SyncFloor {
     file: File,
     bytes: Vec<u8>,
     offset: u64,
-    /// How many syncs there were per second, in each turn.
+    /// Syncs per second in each turn.
     pub rates: Vec<f64>,
-    /// How long each write with its sync took, in nanoseconds.
+    /// The latency of each write and sync, in nanoseconds.
     pub latencies: Histogram<u64>,
 }
 
 impl Folder {
-    /// Takes an empty directory, or makes it.
+    /// Claims an empty directory, creating it if needed.
     ///
     /// # Errors
-    /// When it holds something, or can be neither read nor made. Nothing in it has changed.
+    /// If it is not empty, or cannot be read or created. Its contents are unchanged.
     pub fn take(path: &Path) -> io::Result<Self> {
         let fail = |what: &str, error: &Error| {
             let why = format!("nothing was measured: {} cannot be {what}: {error}", path.display());
@@ -62,7 +62,7 @@ impl Folder {
         Ok(Self { path: path.to_owned(), is_made, is_cleared: false })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -72,10 +72,10 @@ impl Folder {
         self.path.join(format!("node-{}", place + 1))
     }
 
-    /// Takes away what was made. No node may run any more.
+    /// Removes everything created. All nodes must have stopped.
     ///
     /// # Errors
-    /// When something is left.
+    /// If something cannot be removed.
     pub fn clear(mut self) -> io::Result<()> {
         self.is_cleared = true;
         self.remove()
@@ -107,10 +107,10 @@ impl Drop for Folder {
 }
 
 impl SyncFloor {
-    /// An unnamed file in this directory, for records of `bytes` bytes.
+    /// Creates an unnamed file in this directory, for records of `bytes` bytes.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// If the file cannot be created.
     pub fn new(directory: &Path, bytes: usize) -> io::Result<Self> {
         let path = directory.join("floor");
         let mut how = OpenOptions::new();
@@ -125,10 +125,10 @@ impl SyncFloor {
         Ok(Self { file, bytes: vec![b'v'; bytes], offset: 0, rates, latencies })
     }
 
-    /// Appends and syncs for a while.
+    /// Appends and syncs for `span`.
     ///
     /// # Errors
-    /// When the system refuses, or a signal asks for the end.
+    /// On an I/O error or a signal.
     pub fn turn(&mut self, span: Duration) -> io::Result<()> {
         let start = Instant::now();
         let (mut begun, mut count) = (start, 0);
@@ -141,7 +141,7 @@ impl SyncFloor {
             self.latencies.saturating_record(took);
             begun = ended;
             count += 1;
-            // At its end it begins anew: the room stays the same.
+            // Wrap around at the end, so that the file never grows.
             self.offset += self.bytes.len() as u64;
             if self.offset + self.bytes.len() as u64 > FILE_BYTES {
                 self.offset = 0;
@@ -157,5 +157,5 @@ impl SyncFloor {
     }
 }
 
-/// As long as a segment of a node's log.
+/// The size of a node's log segment.
 const FILE_BYTES: u64 = 4 << 20;

@@ -13,7 +13,7 @@ use super::subject::{Cluster, Driven};
 use super::{BenchArguments, progress};
 use crate::print::print;
 
-/// From the kill to the end of the next write, in milliseconds.
+/// Times from the kill to the next completed write, in milliseconds.
 #[derive(Serialize)]
 struct Failovers {
     nodes: u8,
@@ -28,11 +28,11 @@ struct Failovers {
     each_ms: Vec<f64>,
 }
 
-/// Starts a cluster for each kill, since a node that stores nothing cannot come back, and prints
-/// how long each was without a leader that takes commands.
+/// Kills leaders and prints the failover times. Each kill gets a new cluster, since the killed node
+/// stored nothing.
 ///
 /// # Errors
-/// When a cluster does not start or does not go on.
+/// If a cluster fails to start or to recover.
 pub fn run(arguments: &BenchArguments, kills: u16) -> io::Result<()> {
     if arguments.nodes < 3 {
         return Err(io::Error::other(
@@ -72,7 +72,7 @@ pub fn run(arguments: &BenchArguments, kills: u16) -> io::Result<()> {
     ))
 }
 
-/// Nothing is under way when the leader is killed, so that no answer of its own counts.
+/// No command is in flight at the kill, so no answer from the old leader can count.
 fn kill_one(arguments: &BenchArguments) -> io::Result<Duration> {
     let directory = arguments.restart.then(tempfile::tempdir).transpose()?;
     let directory = directory.as_ref().map(TempDir::path);
@@ -89,6 +89,6 @@ fn kill_one(arguments: &BenchArguments) -> io::Result<Duration> {
 }
 
 const WARM_UP: Duration = Duration::from_millis(50);
-/// Far below an election timeout: what is measured is the cluster, and not its client's patience.
+/// Far below an election timeout, so that the client's retries do not dominate the result.
 const RETRY_MIN: Ticks = Ticks(1000);
 const RETRY_MAX: Ticks = Ticks(4000);

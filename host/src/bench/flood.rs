@@ -1,4 +1,4 @@
-//! A sender of garbage: datagrams that a node has to drop.
+//! Floods a node with datagrams that it must drop.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -15,29 +15,30 @@ use rand_core::{Rng, SeedableRng};
 use super::load::Front;
 use super::statistics::per_second;
 
-/// What a datagram of garbage looks like.
+/// A kind of junk datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Garbage {
-    /// Nothing known.
+    /// Random bytes.
     Random,
-    /// One that somebody with the key has sent, up to its encrypted part: only its mark is wrong.
+    /// A genuine datagram's header, so that only authentication fails.
     Copied(Front),
 }
 
-/// A thread that sends garbage to one node. It ends with this value.
+/// A thread that floods one node until this is dropped.
 pub struct Flood {
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<io::Result<f64>>>,
 }
 
 impl Flood {
-    /// Begins to send this many datagrams a second, of the largest size that a node takes.
+    /// Starts sending `rate` maximum-size datagrams per second.
     ///
     /// # Errors
-    /// When there is no socket or no thread.
+    /// If the socket or the thread cannot be created.
     pub fn start(to: SocketAddr, rate: u32, garbage: Garbage, seed: u64) -> io::Result<Self> {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-        // A node that is gone ends the flood, so that nobody else at its port gets any of it.
+        // Connect, so that the flood stops with the node and never reaches a later user of its
+        // port.
         socket.connect(to)?;
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
@@ -47,10 +48,10 @@ impl Flood {
         Ok(Self { is_over, thread: Some(thread) })
     }
 
-    /// Ends it, and gives how many datagrams a second have left.
+    /// Stops the flood, and returns the achieved rate per second.
     ///
     /// # Errors
-    /// When one could not be sent.
+    /// If a send failed.
     pub fn end(mut self) -> io::Result<f64> {
         self.is_over.store(true, Ordering::Relaxed);
         let ended = self.thread.take().map(JoinHandle::join);
@@ -67,7 +68,7 @@ impl Drop for Flood {
     }
 }
 
-/// Some datagrams, which are sent in turns.
+/// A set of datagrams to send in rotation.
 fn datagrams(garbage: Garbage, seed: u64) -> Vec<Vec<u8>> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let datagram = |_| {
@@ -81,8 +82,8 @@ fn datagrams(garbage: Garbage, seed: u64) -> Vec<Vec<u8>> {
     (0..DIFFERENT).map(datagram).collect()
 }
 
-/// The front of an envelope with the highest count: it is newer than all that were heard, so that nothing
-/// but the mark tells that it is forged. One that is no envelope stays as it is.
+/// Gives an envelope header the highest count, so that it passes the replay check and only
+/// authentication rejects it. Other headers are unchanged.
 fn newest(mut front: Front) -> Front {
     if let [SEALED, _, count @ ..] = &mut front
         && let Some(count) = count.first_chunk_mut::<6>()
@@ -92,7 +93,7 @@ fn newest(mut front: Front) -> Front {
     front
 }
 
-/// A few at once, as they would come from a network, and more only to catch up.
+/// Sends in small bursts, as a network would, and larger ones only to catch up.
 fn send(
     socket: &UdpSocket,
     datagrams: &[Vec<u8>],
@@ -109,7 +110,7 @@ fn send(
         {
             match socket.send(datagram) {
                 Ok(_) => sent += 1,
-                // Room in the system is missing, and comes back.
+                // The socket buffer is full for now.
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }

@@ -1,7 +1,8 @@
-//! The floor: the same datagrams with no Raft in them. Client, leader, followers, leader, client.
+//! The floor: a baseline with Raft's message pattern (client, leader, followers, leader, client)
+//! but none of its logic.
 //!
-//! A leader that counts nothing but the first answers to each datagram, and followers that only
-//! answer. What arrives together travels on together, as in a cluster.
+//! The leader only counts the first answers to each datagram, and followers only answer. Requests
+//! are batched as in a cluster.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -25,12 +26,12 @@ use crate::counters;
 /// Runs one process of the floor until its input ends.
 ///
 /// # Errors
-/// When its socket or its console fails.
+/// If its socket or console fails.
 pub fn run(arguments: &FloorArguments) -> io::Result<()> {
     let mut poll = Poll::new()?;
     let mut socket = UdpSocket::from_std(roomy_socket(arguments.port)?);
     poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
-    // It is kept until the end: a dropped one cannot wake the loop.
+    // Keep it until the end: a dropped waker cannot wake the loop.
     let waker = Arc::new(Waker::new(poll.registry(), Token(1))?);
     let traffic = Traffic::default();
     let counted = traffic.clone();
@@ -65,16 +66,16 @@ pub fn run(arguments: &FloorArguments) -> io::Result<()> {
     Ok(())
 }
 
-/// How long each datagram is, in bytes; all at least [`HEAD_BYTES`].
+/// Datagram sizes in bytes; all at least [`HEAD_BYTES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// From the client.
     pub request: usize,
     /// To the client.
     pub reply: usize,
-    /// To a follower, without what it carries of requests.
+    /// To a follower, excluding the entries.
     pub append: usize,
-    /// What it carries of each.
+    /// Per entry in an append.
     pub entry: usize,
     /// To the leader.
     pub answer: usize,
@@ -103,7 +104,7 @@ impl FromStr for Sizes {
     }
 }
 
-/// What every datagram here begins with: whose it is, and its number.
+/// The header of every datagram: its owner and its number.
 const HEAD_BYTES: usize = 16;
 
 struct FloorNode {
@@ -113,7 +114,7 @@ struct FloorNode {
     waiting: VecDeque<Asked>,
     /// The number of the last datagram to the followers.
     batch: u64,
-    /// How many requests are in none yet.
+    /// Requests not yet sent to the followers.
     fresh: usize,
     outgoing: Box<[u8]>,
 }
@@ -148,7 +149,7 @@ impl CountedSocket {
 }
 
 impl FloorNode {
-    /// Takes what has arrived, and sends what follows from it.
+    /// Handles all received datagrams and sends the responses.
     fn turn(&mut self, incoming: &mut [u8]) -> io::Result<()> {
         let mut newest = None;
         while let Some((length, from)) = self.wire.receive(incoming) {
@@ -170,7 +171,7 @@ impl FloorNode {
         Ok(())
     }
 
-    /// A follower has all up to this datagram: a quorum is the leader and half of them.
+    /// Records a follower's acknowledgement. A quorum is the leader plus half the followers.
     fn on_answer(&mut self, batch: u64) {
         let needed = self.followers.len().div_ceil(2);
         for asked in self.waiting.iter_mut().take_while(|asked| asked.batch <= batch) {
@@ -218,29 +219,29 @@ fn number(head: &[u8; HEAD_BYTES]) -> u64 {
     head.last_chunk().copied().map_or(0, u64::from_le_bytes)
 }
 
-/// The load of the floor.
+/// The client load for the floor.
 pub struct FloorFlow {
     leader: SocketAddr,
     asked: Vec<Request>,
-    /// As it was looked at last, in microseconds.
+    /// The last clock reading, in microseconds.
     now: u64,
-    /// How long it waits before it asks again, in microseconds.
+    /// The retry timeout, in microseconds.
     patience: u64,
     next: u64,
     request: Vec<u8>,
 }
 
-/// What a slot has asked.
+/// A slot's outstanding request.
 #[derive(Clone, Copy, Default)]
 struct Request {
-    /// Zero when it has its answer.
+    /// Zero once it is answered.
     number: u64,
-    /// When it was sent last, in microseconds.
+    /// When it was last sent, in microseconds.
     sent: u64,
 }
 
 impl FloorFlow {
-    /// `slots` requests of this length in flight to this leader.
+    /// Keeps `slots` requests of this length in flight to the leader.
     pub fn new(leader: SocketAddr, slots: usize, request_bytes: usize) -> Self {
         let request = vec![0; request_bytes.max(HEAD_BYTES)];
         let asked = vec![Request::default(); slots];
@@ -286,7 +287,7 @@ impl Flow for FloorFlow {
         let is_news = asked.number != 0 && asked.number == number(head);
         if is_news {
             asked.number = 0;
-            // As clients of a cluster do: on a busy machine it would have everything done several times.
+            // Adapt the timeout as real clients do, or a busy machine would cause duplicate work.
             let took = wire.now().saturating_sub(asked.sent);
             let before = self.patience - self.patience / 64;
             self.patience = before.max(4 * took).max(REPEAT_AFTER);
@@ -294,7 +295,7 @@ impl Flow for FloorFlow {
         Ok(is_news.then_some(slot))
     }
 
-    /// A datagram may find a full buffer: what was not answered is asked again.
+    /// Retries unanswered requests, which a full buffer may have dropped.
     fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
         self.now = wire.now();
         for slot in 0..self.asked.len() {
@@ -307,5 +308,5 @@ impl Flow for FloorFlow {
     }
 }
 
-/// In microseconds: as clients of a cluster begin.
+/// The initial retry timeout of real clients, in microseconds.
 const REPEAT_AFTER: u64 = 20_000;

@@ -13,15 +13,15 @@ use super::subject::{Cluster, Driven};
 use super::{BenchArguments, TURNS, progress};
 use crate::print::print;
 
-/// What one kind of garbage has left of the rate.
+/// The result for one kind of garbage.
 #[derive(Serialize)]
 struct Row {
     garbage: &'static str,
-    /// How many datagrams of garbage have left per second: the median of the turns.
+    /// Junk datagrams sent per second: the median of the turns.
     garbage_per_second: f64,
     inflight: u16,
     operations_per_second: f64,
-    /// The median of what is left of the rate without garbage, turn by turn, in percent.
+    /// The median percentage of the unflooded rate, turn by turn.
     left_percent: f64,
     p50_us: f64,
     p99_us: f64,
@@ -29,19 +29,19 @@ struct Row {
     elections: u64,
 }
 
-/// The commands beside one kind of garbage.
+/// The load that runs during one kind of garbage.
 struct Flooded {
     name: &'static str,
     load: Driven<Sessions>,
-    /// How many datagrams of garbage have left per second, in each turn.
+    /// Junk datagrams sent per second in each turn.
     sent: Vec<f64>,
     elections: u64,
 }
 
-/// Keeps a cluster busy in turns, with no garbage and with each kind, and prints a table.
+/// Alternates between no garbage and each kind, and prints a table.
 ///
 /// # Errors
-/// When the cluster does not start, a command fails, or garbage cannot be sent.
+/// If the cluster does not start, a command fails, or garbage cannot be sent.
 pub fn run(arguments: &BenchArguments, rate: u32) -> io::Result<()> {
     let progress = progress(u64::from(TURNS));
     let inflight = arguments.inflight.unwrap_or(1);
@@ -130,5 +130,5 @@ fn print_all(rows: &[Row], is_json: bool) -> io::Result<()> {
 
 const RANDOM: &str = "random bytes";
 const COPIED: &str = "copied fronts";
-/// The first one is what the others are compared with.
+/// The first is the baseline.
 const KINDS: [&str; 3] = ["none", RANDOM, COPIED];

@@ -4,19 +4,18 @@ use std::io::{self, ErrorKind};
 
 use crate::signals;
 
-/// Has signals noted from now on, of which the first one makes [`check`] fail. The second one ends
-/// this process at once.
+/// Installs signal handlers. The first signal makes [`check`] fail, and the second exits at once.
 ///
 /// # Errors
-/// When signals cannot be caught.
+/// If the handlers cannot be installed.
 pub fn heed() -> io::Result<()> {
     signals::heed(|| {}, || {})
 }
 
-/// Goes on, unless a signal was noted.
+/// Checks for a signal.
 ///
 /// # Errors
-/// A signal was.
+/// If one has arrived.
 pub fn check() -> io::Result<()> {
     if signals::is_wanted() {
         return Err(io::Error::new(

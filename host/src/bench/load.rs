@@ -1,5 +1,5 @@
-//! A load: a number of operations in flight, on one socket and in one loop, so that the client
-//! costs little beside what is measured.
+//! A load generator. It runs many operations on one socket and loop, to keep the client's own cost
+//! low.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind};
@@ -15,21 +15,21 @@ use mio::{Events, Interest, Poll, Token};
 use super::interrupt;
 use crate::key;
 
-/// What is asked, in as many slots as operations are in flight.
+/// A workload, with one slot per concurrent operation.
 pub trait Flow {
-    /// How many slots there are.
+    /// The number of slots.
     fn slots(&self) -> usize;
 
     /// Starts the next operation of an idle slot.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// If it cannot be started.
     fn start(&mut self, slot: usize, wire: &Wire) -> io::Result<()>;
 
-    /// Takes a datagram; gives the slot whose operation has come to its good end with it.
+    /// Handles a datagram, and returns the slot whose operation it completed, if any.
     ///
     /// # Errors
-    /// When an operation has come to a bad end.
+    /// If an operation failed.
     fn receive(
         &mut self,
         from: SocketAddr,
@@ -37,28 +37,28 @@ pub trait Flow {
         wire: &Wire,
     ) -> io::Result<Option<usize>>;
 
-    /// Repeats what was lost, as far as it is time.
+    /// Retries requests that have timed out.
     ///
     /// # Errors
-    /// When an operation has come to a bad end.
+    /// If an operation failed.
     fn pass_time(&mut self, wire: &Wire) -> io::Result<()>;
 }
 
 /// The client's socket and its clock.
 pub struct Wire {
-    /// What is sent leaves when everything that has arrived was taken.
+    /// Sends are queued until all received datagrams are handled.
     socket: RefCell<Socket>,
     started: Instant,
-    /// What seals its datagrams, if this process has keys.
+    /// The envelope, if this process has keys.
     sealing: Option<RefCell<ClientSealing>>,
-    /// How the last request began that left, in its envelope if it has one.
+    /// The header of the last request sent, sealed if applicable.
     front: Cell<Front>,
 }
 
-/// The first bytes of a datagram, as long as those of an envelope that are not encrypted.
+/// A datagram's first bytes, as long as an envelope's cleartext header.
 pub type Front = [u8; ENVELOPE_FRONT];
 
-/// A client that waits for nothing but its socket.
+/// A client that waits only on its socket.
 pub struct Load {
     wire: Wire,
     poll: Poll,
@@ -66,19 +66,19 @@ pub struct Load {
     incoming: Box<[u8]>,
 }
 
-/// What came of a load for a while.
+/// The results of one run of a load.
 #[derive(Clone, Debug)]
 pub struct Slice {
-    /// From the first start to the last end.
+    /// From the first start to the last completion.
     pub span: Duration,
-    /// How many operations have come to their end.
+    /// The number of completed operations.
     pub finished: u64,
-    /// How long each took, in nanoseconds.
+    /// Their latencies, in nanoseconds.
     pub latencies: Histogram<u64>,
 }
 
 impl Wire {
-    /// Sends a datagram. Whatever keeps it from leaving is loss.
+    /// Sends a datagram. Errors count as loss.
     pub fn send(&self, to: SocketAddr, datagram: &[u8]) {
         let Some(sealing) = &self.sealing else { return self.pass(to, datagram) };
         let (to, now) = (Addressee { id: None, at: to.into() }, Ticks(self.now()));
@@ -86,7 +86,7 @@ impl Wire {
         sealing.borrow_mut().send(to, datagram, now, pass);
     }
 
-    /// Takes a datagram out of its envelope, if it has one, and gives its length then.
+    /// Opens a datagram if it is sealed, and returns its length.
     fn open(&self, from: SocketAddr, datagram: &mut [u8]) -> Option<usize> {
         let Some(sealing) = &self.sealing else { return Some(datagram.len()) };
         let pass = &mut |to: Endpoint, datagram: &[u8]| self.pass(to.remote, datagram);
@@ -94,7 +94,7 @@ impl Wire {
     }
 
     fn pass(&self, to: SocketAddr, datagram: &[u8]) {
-        // What is no longer than a greeting may be one.
+        // Skip anything short enough to be a greeting.
         if let Some(front) = datagram.first_chunk().filter(|_| datagram.len() > MEETING_BYTES) {
             self.front.set(*front);
         }
@@ -112,10 +112,10 @@ impl Wire {
 }
 
 impl Load {
-    /// A client of nodes, with a socket of its own.
+    /// Creates a client for nodes, with its own socket.
     ///
     /// # Errors
-    /// When there is no socket.
+    /// If the socket cannot be created.
     pub fn new() -> io::Result<Self> {
         let mut load = Self::plain()?;
         let sealing = key::keys().map(|keys| ClientSealing::new(keys, None, Ticks(0)));
@@ -123,10 +123,10 @@ impl Load {
         Ok(load)
     }
 
-    /// The same of processes that never seal anything.
+    /// Like `new`, but never seals.
     ///
     /// # Errors
-    /// When there is no socket.
+    /// If the socket cannot be created.
     pub fn plain() -> io::Result<Self> {
         let mut socket = Socket::new(roomy_socket(0)?)?;
         let poll = Poll::new()?;
@@ -140,7 +140,7 @@ impl Load {
         })
     }
 
-    /// How the last request began that left: anybody on its way could copy that.
+    /// The header of the last request sent, as an eavesdropper would see it.
     pub const fn front(&self) -> Front {
         self.wire.front.get()
     }
@@ -148,8 +148,7 @@ impl Load {
     /// Keeps all slots busy for `span`, and then waits for the operations in progress.
     ///
     /// # Errors
-    /// When an operation fails, none has come to an end for a long time, or a signal asks for the
-    /// end.
+    /// If an operation fails, progress stalls, or a signal arrives.
     pub fn run(&mut self, flow: &mut impl Flow, span: Duration) -> io::Result<Slice> {
         let start = Instant::now();
         let mut slice = Slice { span, finished: 0, latencies: histogram()? };
@@ -207,7 +206,7 @@ impl Load {
                     }
                 }
                 Ok(None) => return Ok(None),
-                // News that a node is gone.
+                // A node is down.
                 Err(error) if error.kind() == ErrorKind::ConnectionRefused => {}
                 Err(error) => return Err(error),
             }
@@ -223,10 +222,10 @@ impl Load {
     }
 }
 
-/// A socket of this machine that has room for the answers to many requests.
+/// A local socket with a large receive buffer.
 ///
 /// # Errors
-/// When the port is in use.
+/// If the port is in use.
 pub fn roomy_socket(port: u16) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind(loopback(port))?;
     socket.set_nonblocking(true)?;
@@ -238,14 +237,14 @@ fn lose(to: Endpoint, error: io::Error) {
     log::debug!("a datagram to {to} is lost: {error}");
 }
 
-/// Of nanoseconds, with three digits.
+/// A histogram of nanoseconds with three significant digits.
 ///
 /// # Errors
-/// Never, unless its bounds were wrong.
+/// Only if its bounds are invalid.
 pub fn histogram() -> io::Result<Histogram<u64>> {
     Histogram::new_with_bounds(1, 100_000_000_000, 3).map_err(io::Error::other)
 }
 
-/// How often what was lost is looked for: finer than any client repeats.
+/// The interval between timeout checks, shorter than any retry timeout.
 const LOOK_INTERVAL: Duration = Duration::from_millis(1);
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);

@@ -13,13 +13,13 @@ use super::{BenchArguments, progress};
 use crate::faults::Probability;
 use crate::print::print;
 
-/// One kind of network, and how many commands were in flight on it.
+/// The result for one loss rate and concurrency.
 #[derive(Serialize)]
 struct Cell {
     loss_percent: u32,
     inflight: u16,
     operations_per_second: f64,
-    /// The median of what is left of the rate without loss, turn by turn, in percent.
+    /// The median percentage of the lossless rate, turn by turn.
     left_percent: f64,
     p50_us: f64,
     p99_us: f64,
@@ -28,17 +28,17 @@ struct Cell {
     requests_repeated: u64,
 }
 
-/// A cluster whose datagrams are lost, and its loads.
+/// A cluster with packet loss, and its loads.
 struct Lossy {
     loss_percent: u32,
     cluster: Cluster,
     loads: Vec<Driven<Sessions>>,
 }
 
-/// Starts a cluster for each kind of network, keeps them busy in turns, and prints a table.
+/// Starts a cluster per loss rate, loads them in turn, and prints a table.
 ///
 /// # Errors
-/// When a cluster does not start, or a command fails.
+/// If a cluster does not start, or a command fails.
 pub fn run(arguments: &BenchArguments) -> io::Result<()> {
     let progress = progress(u64::from(TURNS));
     let mut all = Vec::with_capacity(LOSSES.len());
@@ -120,7 +120,7 @@ fn print_all(cells: &[Cell], is_json: bool) -> io::Result<()> {
 }
 
 const LOSSES: [u32; 6] = [0, 1, 5, 10, 20, 30];
-/// What is to be left of the rate, in percent.
+/// The target percentage of the lossless rate.
 const GOALS: [u32; 6] = [100, 98, 90, 75, 50, 30];
 const IN_FLIGHT: [u16; 3] = [1, 16, 64];
 const TURNS: u32 = 10;

@@ -1,4 +1,4 @@
-//! The processes under measurement. They end with their guard.
+//! The processes under measurement, which are killed on drop.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
@@ -11,7 +11,7 @@ use coracle_server::Counted;
 
 use crate::key;
 
-/// Processes, most often of this program, each with a UDP port, that answer lines with what they have counted.
+/// Child processes, each with a UDP port, that report their counters on request.
 pub struct Processes {
     processes: Vec<Process>,
 }
@@ -28,15 +28,15 @@ impl Processes {
     /// Starts one process for each of these lists of arguments.
     ///
     /// # Errors
-    /// When one cannot be started; then none is left.
+    /// If one cannot be started. None is left running.
     pub fn start(arguments: &[Vec<String>]) -> io::Result<Self> {
         Self::start_program(&std::env::current_exe()?, arguments)
     }
 
-    /// The same of another program.
+    /// Like `start`, for another program.
     ///
     /// # Errors
-    /// As [`start`](Self::start).
+    /// As for [`start`](Self::start).
     pub fn start_program(program: &Path, arguments: &[Vec<String>]) -> io::Result<Self> {
         let mut all = Self { processes: Vec::with_capacity(arguments.len()) };
         for arguments in arguments {
@@ -45,35 +45,35 @@ impl Processes {
         Ok(all)
     }
 
-    /// What each process has counted.
+    /// Every process's counters.
     ///
     /// # Errors
-    /// When one does not answer.
+    /// If one does not answer.
     pub fn all_counted(&mut self) -> io::Result<Vec<Counted>> {
         self.processes.iter_mut().map(Process::counted).collect()
     }
 
-    /// The processor time that all of them have taken.
+    /// Their total CPU time.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the kernel does not report it.
     pub fn processor_time(&self) -> io::Result<Duration> {
         self.processes.iter().map(|process| processor_time(process.child.id())).sum()
     }
 
-    /// Ends a process as a power cut would.
+    /// Kills a process.
     ///
     /// # Errors
-    /// When it cannot be ended.
+    /// If it cannot be killed.
     pub fn kill(&mut self, place: usize) -> io::Result<()> {
         let process = self.processes.get_mut(place).ok_or(io::ErrorKind::NotFound)?;
         process.child.kill()
     }
 
-    /// Ends a process as a power cut would, and starts it again with the same arguments.
+    /// Kills a process and restarts it with the same arguments.
     ///
     /// # Errors
-    /// When it cannot be ended or started.
+    /// If it cannot be killed or started.
     pub fn restart(&mut self, place: usize) -> io::Result<()> {
         let process = self.processes.get_mut(place).ok_or(io::ErrorKind::NotFound)?;
         process.child.kill()?;
@@ -117,17 +117,17 @@ impl Drop for Processes {
     }
 }
 
-/// Ports of this machine that were free a moment ago.
+/// Local ports that were free a moment ago.
 ///
 /// # Errors
-/// When the system gives none.
+/// If no port can be bound.
 pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let sockets: io::Result<Vec<UdpSocket>> =
         (0..count).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))).collect();
     sockets?.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
 }
 
-/// The sum of all threads, to the nanosecond: the first number of each one's `schedstat`.
+/// Sums the first field of each thread's `schedstat`, in nanoseconds.
 fn processor_time(process: u32) -> io::Result<Duration> {
     let mut sum = 0;
     for thread in fs::read_dir(format!("/proc/{process}/task"))? {

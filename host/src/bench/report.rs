@@ -11,7 +11,7 @@ use super::statistics::{as_float, median};
 use super::subject::Measured;
 use crate::print::print;
 
-/// A cluster beside the floor.
+/// A comparison of a cluster with the floor.
 #[derive(Serialize)]
 pub struct Report {
     nodes: u8,
@@ -21,15 +21,15 @@ pub struct Report {
     loss: Option<String>,
     cluster: Figures,
     floor: Figures,
-    /// The cluster's rate in each turn by the floor's in the one beside it: their median.
+    /// The median ratio of the cluster's rate to the floor's, over adjacent turns.
     rate_ratio: f64,
-    /// The cluster's median latency by the floor's.
+    /// The ratio of the cluster's median latency to the floor's.
     latency_ratio: f64,
-    /// Requests that the client repeated.
+    /// The number of retried requests.
     repeated: u64,
-    /// What storing costs, where something is stored.
+    /// Storage costs, for a durable cluster.
     durable: Option<Durable>,
-    /// Another system that has taken turns too.
+    /// Another system, if one was measured.
     #[serde(flatten)]
     beside: Option<Beside>,
 }
@@ -41,26 +41,25 @@ struct Beside {
     beside_ratio: f64,
 }
 
-/// A cluster that stores, beside a loop that appends the same bytes and syncs them.
+/// A comparison of a durable cluster with the append-and-sync loop.
 #[derive(Serialize)]
 pub struct Durable {
     leader_syncs_per_command: f64,
-    /// Those of all nodes.
+    /// Summed over all nodes.
     syncs_per_command: f64,
-    /// How long the loop's append and sync take.
+    /// The loop's latency for an append and sync.
     sync_p50_us: f64,
     sync_p90_us: f64,
     syncs_per_second: f64,
-    /// Commands per second by the loop's syncs per second: the median of neighbouring turns.
+    /// Commands per sync of the loop: the median over adjacent turns.
     rate_ratio: f64,
-    /// The cluster's median latency by the loop's.
+    /// The ratio of the cluster's median latency to the loop's.
     latency_ratio: f64,
-    /// What the cluster's median latency is above that of the floor without Raft and without a
-    /// disk, by the loop's.
+    /// The cluster's median latency above the floor's, as a multiple of the loop's.
     latency_above_floor: f64,
 }
 
-/// What one of the two has shown.
+/// The results of one subject.
 #[derive(Serialize)]
 struct Figures {
     operations: u64,
@@ -79,7 +78,7 @@ struct Figures {
 }
 
 impl Report {
-    /// Puts it together.
+    /// Builds the report.
     pub fn new(
         (arguments, inflight): (&BenchArguments, u16),
         cluster: &Measured,
@@ -105,7 +104,7 @@ impl Report {
         }
     }
 
-    /// The same with another system.
+    /// Adds another system's results.
     pub fn beside(self, cluster: &Measured, other: &Measured) -> Self {
         let beside_ratio = ratio(&cluster.rates, &other.rates);
         Self { beside: Some(Beside { beside: Figures::of(other), beside_ratio }), ..self }
@@ -114,7 +113,7 @@ impl Report {
     /// Prints it to standard output.
     ///
     /// # Errors
-    /// When that cannot be written.
+    /// If the output fails.
     pub fn print(&self) -> io::Result<()> {
         let Self { nodes, size_bytes, inflight, seconds, cluster, floor, .. } = self;
         let loss = self.loss.as_ref().map_or(String::new(), |loss| format!(", {loss} loss"));
@@ -151,7 +150,7 @@ impl Report {
         ))
     }
 
-    /// A row of the table of what is counted.
+    /// Prints a row of the table of counts.
     fn print_counts(&self) -> io::Result<()> {
         let Some(durable) = &self.durable else { return Ok(()) };
         let Self { inflight, cluster, repeated, .. } = self;
@@ -163,7 +162,7 @@ impl Report {
         ))
     }
 
-    /// A row of the table of times.
+    /// Prints a row of the table of times.
     fn print_ratios(&self) -> io::Result<()> {
         let Some(durable) = &self.durable else { return Ok(()) };
         let Self { inflight, .. } = self;
@@ -177,7 +176,7 @@ impl Report {
 }
 
 impl Durable {
-    /// Puts it together.
+    /// Builds the comparison.
     pub fn new(cluster: &Measured, floor: &Measured, syncs: &SyncFloor) -> Self {
         let each = |count: u64| as_float(count) / as_float(cluster.finished.max(1));
         let [ours, theirs, sync_p50_us] =
@@ -195,10 +194,10 @@ impl Durable {
     }
 }
 
-/// Prints them to standard output: an object, or an array where something is stored.
+/// Prints the reports as JSON: an object, or an array for a durable cluster.
 ///
 /// # Errors
-/// When that cannot be written.
+/// If the output fails.
 pub fn print_json(reports: &[Report]) -> io::Result<()> {
     match reports {
         [only] if only.durable.is_none() => print(&serde_json::to_string(only)?),
@@ -206,11 +205,10 @@ pub fn print_json(reports: &[Report]) -> io::Result<()> {
     }
 }
 
-/// Prints two tables to standard output of what storing costs, counted and in time; nothing where
-/// nothing is stored.
+/// Prints tables of counts and times for a durable cluster, and nothing otherwise.
 ///
 /// # Errors
-/// When that cannot be written.
+/// If the output fails.
 pub fn print_tables(reports: &[Report]) -> io::Result<()> {
     if reports.iter().all(|report| report.durable.is_none()) {
         return Ok(());

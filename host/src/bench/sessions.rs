@@ -1,7 +1,6 @@
 //! The load of a cluster: a session for each operation in flight.
 //!
-//! All of them set one key, since what is measured is the way to the state machine and not the
-//! machine.
+//! All sessions set the same key, since the subject is replication and not the state machine.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,15 +15,15 @@ use coracle_server::limits::DATAGRAM_BYTES;
 use super::load::{Flow, Wire};
 use crate::commands::decode;
 
-/// Sessions, each of which sends one command after the other.
+/// Sessions that each send one command after another.
 pub struct Sessions {
     sessions: Vec<Session>,
-    /// By the client's id.
+    /// Slots by client id.
     slots: HashMap<u64, usize>,
-    /// The slot that is looked at next for what was lost.
+    /// The next slot to check for a timeout.
     looked: usize,
     outgoing: Box<[u8]>,
-    /// How long the last request and the last answer were.
+    /// The lengths of the last request and the last answer.
     pub request_bytes: usize,
     /// See `request_bytes`.
     pub reply_bytes: usize,
@@ -32,16 +31,16 @@ pub struct Sessions {
 
 struct Session {
     client: Box<HostClient>,
-    /// The time that the client knows of.
+    /// The time last given to the client.
     clock: Ticks,
     command: Vec<u8>,
 }
 
 impl Sessions {
-    /// Sessions of these clients, with commands of `size` bytes.
+    /// Creates sessions for these clients, with commands of `size` bytes.
     ///
     /// # Errors
-    /// When there is no such command.
+    /// If no command has that size.
     #[allow(clippy::vec_box, reason = "a client is too large to be moved about")]
     pub fn new(clients: Vec<Box<HostClient>>, size: usize) -> io::Result<Self> {
         let slots = clients.iter().enumerate().map(|(slot, client)| (client.id().0, slot));
@@ -58,14 +57,14 @@ impl Sessions {
         })
     }
 
-    /// From its next start on, a session has this command.
+    /// Sets the command that a session sends from its next operation on.
     pub fn set_command(&mut self, slot: usize, command: &[u8]) {
         if let Some(session) = self.sessions.get_mut(slot) {
             command.clone_into(&mut session.command);
         }
     }
 
-    /// How many requests were repeated, because no node answered or one was busy.
+    /// The number of requests retried after a timeout or a busy answer.
     pub fn repeated(&self) -> u64 {
         let repeated = self.sessions.iter().map(|session| {
             let counters = session.client.counters();
@@ -74,7 +73,7 @@ impl Sessions {
         repeated.sum()
     }
 
-    /// Sends what a session has to send. True when its operation has come to its good end.
+    /// Sends a session's datagrams. Returns true if its operation succeeded.
     fn poll(&mut self, slot: usize, wire: &Wire) -> io::Result<bool> {
         let Some(session) = self.sessions.get_mut(slot) else { return Ok(false) };
         loop {
@@ -133,7 +132,7 @@ impl Flow for Sessions {
         Ok(has_ended.then_some(slot))
     }
 
-    /// Of many sessions it looks at some in turn: all of them would take the client's time from the cluster.
+    /// Checks only some sessions per call, since checking all would take CPU time from the cluster.
     fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
         for _ in 0..self.sessions.len().min(LOOKED_AT_ONCE) {
             let slot = self.looked;
@@ -155,7 +154,7 @@ impl Session {
     }
 }
 
-/// The client that a reply names. Whether the reply is genuine is for that client to say.
+/// The client id in a reply. That client verifies the reply.
 fn client_of(reply: &[u8]) -> Option<u64> {
     let (_, route) = reply.split_at_checked(HEADER_BYTES)?;
     let (_, client) = route.split_at_checked(16)?;
@@ -179,7 +178,7 @@ fn command(size: usize) -> io::Result<Vec<u8>> {
 }
 
 const KEY: &[u8] = b"key";
-/// So 2,000 sessions have their turn within 16 ms.
+/// Enough to check 2,000 sessions within 16 ms.
 const LOOKED_AT_ONCE: usize = 128;
 
 #[cfg(test)]

@@ -23,18 +23,18 @@ use super::{BenchArguments, progress};
 use crate::key;
 use crate::print::print;
 
-/// Commands while nothing else goes on, and while a new node gets a snapshot.
+/// Command performance with and without a snapshot transfer.
 #[derive(Serialize)]
 struct Report {
     nodes: u8,
     size_bytes: u16,
     inflight: u16,
-    /// The bytes of all values.
+    /// The total size of the values.
     state_bytes: usize,
     transfers: usize,
-    /// From the start of a node until it has the snapshot.
+    /// From a node's start until it has the snapshot.
     median_transfer_ms: f64,
-    /// All chunks that were sent, and the rounds of heartbeats meanwhile.
+    /// The chunks sent, and the heartbeat rounds during that time.
     chunks: u32,
     heartbeats: u32,
     idle: Figures,
@@ -43,7 +43,7 @@ struct Report {
     p99_ratio: f64,
 }
 
-/// How long commands took.
+/// Rate and latencies.
 #[derive(Serialize)]
 struct Figures {
     operations: u64,
@@ -67,18 +67,17 @@ struct Bench<'a> {
     heartbeats: u32,
 }
 
-/// What came of some slices.
+/// Accumulated results.
 struct Sum {
     latencies: Histogram<u64>,
     finished: u64,
     span: Duration,
 }
 
-/// Has new nodes join a cluster one after the other, each time after a while without one, and
-/// prints how long commands took in both.
+/// Alternates idle periods with new nodes joining, and prints the latencies of both.
 ///
 /// # Errors
-/// When a node does not start or get the state, another leader is elected, or a command fails.
+/// If a node does not start or catch up, the leader changes, or a command fails.
 pub fn run(arguments: &BenchArguments, transfers: u16) -> io::Result<()> {
     let progress = progress(u64::from(transfers));
     let mut bench = Bench::new(arguments)?;
@@ -101,7 +100,8 @@ impl<'a> Bench<'a> {
             Sessions::new(clients.collect::<io::Result<_>>()?, usize::from(arguments.size))
         };
         let mut filling = Filling { sessions: sessions(FILLERS)?, next: 0 };
-        // A leader keeps the front of its log for a follower that lags, and would send a new node that.
+        // A leader keeps old entries for a lagging follower, and would send those instead of a
+        // snapshot.
         while filling.next < KEYS || look(&cluster)?.base.index == Index::ZERO {
             load.run(&mut filling, SLICE)?;
         }
@@ -132,8 +132,8 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Starts a node, keeps the load up until it has the snapshot, and takes it out again. What
-    /// counts are the slices in which chunks were sent.
+    /// Starts a node, applies load until it has the snapshot, and removes it. Only slices in which
+    /// chunks were sent count.
     fn transfer(&mut self) -> io::Result<()> {
         let ports = free_ports(1)?;
         let port = *ports.first().ok_or(io::ErrorKind::NotFound)?;
@@ -141,7 +141,7 @@ impl<'a> Bench<'a> {
         let start = Instant::now();
         let joined = Processes::start(&[self.joining(port)])?;
         let mut asked = key::session(&servers_on(&ports))?;
-        // While it restores the state it does not answer.
+        // It does not answer while restoring the state.
         asked.limit(LONGEST_TRANSFER);
         let mut before = first;
         loop {
@@ -161,7 +161,7 @@ impl<'a> Bench<'a> {
                 self.heartbeats = self.heartbeats.saturating_add(beats);
             }
             before = now;
-            // Before that it may not listen yet.
+            // Until then it may not be listening.
             if now.counters.chunks_sent > first.counters.chunks_sent {
                 let learner = asked.status(0).map_err(|why| io::Error::other(why.to_string()))?;
                 if learner.counters.snapshots_installed > 0 {
@@ -213,7 +213,7 @@ impl<'a> Bench<'a> {
     }
 }
 
-/// The status of the leader, which does not answer while it encodes the state.
+/// The leader's status, which may be delayed by a snapshot.
 fn look(cluster: &Cluster) -> io::Result<Status> {
     let mut session = key::session(&cluster.servers())?;
     session.limit(LONGEST_TRANSFER);
@@ -270,10 +270,10 @@ impl Report {
     }
 }
 
-/// Sessions that set one key after the other to the longest value.
+/// Sessions that fill the store with maximum-size values.
 struct Filling {
     sessions: Sessions,
-    /// How many were begun.
+    /// The number of writes started.
     next: usize,
 }
 
@@ -306,8 +306,7 @@ impl Flow for Filling {
     }
 }
 
-/// Their values have 10 MB: more than half of a log, so that its front goes, and with it all
-/// ways to the state but a snapshot.
+/// 10 MB of values. That is over half the log, so it is compacted and new nodes need a snapshot.
 const KEYS: usize = 10_000_000_usize.div_ceil(MAX_VALUE_BYTES);
 const FILLERS: u16 = 64;
 const SLICE: Duration = Duration::from_millis(50);

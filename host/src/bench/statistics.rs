@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The middle one of some values.
+/// The median of the values.
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

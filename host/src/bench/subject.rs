@@ -24,63 +24,62 @@ use super::statistics::{as_float, median, per_second};
 use crate::faults::Probability;
 use crate::key;
 
-/// Node processes.
+/// A cluster of node processes.
 pub struct Cluster {
     /// The processes, in the order of their ports.
     pub processes: Processes,
     ports: Vec<u16>,
-    /// The place of the one that leads.
+    /// The leader's position.
     pub leader: usize,
-    /// Where they keep themselves. It goes away after them.
+    /// The nodes' data, removed after they stop.
     folder: Option<Folder>,
 }
 
-/// Processes that send each other the same datagrams as a cluster's, and nothing else.
+/// Processes that exchange a cluster's datagrams without running Raft.
 pub struct Floor {
     processes: Processes,
     leader: SocketAddr,
 }
 
-/// A load, and what came of it.
+/// A load and its results.
 pub struct Driven<F> {
     load: Load,
-    /// What is asked.
+    /// The workload.
     pub flow: F,
-    /// What came of all turns.
+    /// The results of all turns.
     pub measured: Measured,
 }
 
-/// What came of some turns.
+/// The results of several turns.
 #[derive(Clone)]
 pub struct Measured {
     /// Operations per second in each turn.
     pub rates: Vec<f64>,
-    /// How long each operation took, in nanoseconds.
+    /// Operation latencies, in nanoseconds.
     pub latencies: Histogram<u64>,
-    /// How many there were.
+    /// The number of operations.
     pub finished: u64,
-    /// The processor time of all processes, without the client's.
+    /// The CPU time of all processes except the client.
     pub processor: Duration,
-    /// What the leader's process has counted.
+    /// The leader's counters.
     pub leader: Counted,
-    /// What all processes have counted.
+    /// The counters of all processes.
     pub all: Counted,
 }
 
 impl Cluster {
-    /// Starts nodes, durable ones if there is a directory for them, and waits until one of them
-    /// leads.
+    /// Starts the nodes, durable if a directory is given, and waits for a leader.
     ///
     /// # Errors
-    /// When they do not start, or the directory cannot be used: then it is as it was.
+    /// If they do not start, or the directory is unusable; it is then unchanged.
     pub fn start(arguments: &BenchArguments, loss: Option<Probability>) -> io::Result<Self> {
         Self::start_in(arguments, loss, arguments.data_dir.as_deref())
     }
 
-    /// The same, with another directory than that of the arguments.
+    /// Like `start`, with an explicit directory.
     ///
     /// # Errors
-    /// As [`start`](Self::start).
+    /// As for [`start`](Self::start).
     pub fn start_in(
         arguments: &BenchArguments,
         loss: Option<Probability>,
@@ -124,7 +123,7 @@ impl Cluster {
     /// Opens `inflight` sessions, and warms up.
     ///
     /// # Errors
-    /// When the cluster does not serve.
+    /// If the cluster does not serve.
     pub fn load(
         &mut self,
         arguments: &BenchArguments,
@@ -139,38 +138,38 @@ impl Cluster {
         Ok(driven)
     }
 
-    /// Has the load work for a while.
+    /// Runs the load for `span`.
     ///
     /// # Errors
-    /// When a command fails.
+    /// If a command fails.
     pub fn turn(&mut self, driven: &mut Driven<Sessions>, span: Duration) -> io::Result<()> {
         driven.turn(&mut self.processes, span)
     }
 
-    /// Where they keep themselves, if they do.
+    /// The nodes' data directory, if they are durable.
     pub const fn folder(&self) -> Option<&Folder> {
         self.folder.as_ref()
     }
 
-    /// Ends all nodes, and takes away what they have stored.
+    /// Stops all nodes and removes their data.
     ///
     /// # Errors
-    /// When some of it is left.
+    /// If some data cannot be removed.
     pub fn end(self) -> io::Result<()> {
         let Self { processes, folder, .. } = self;
         drop(processes);
         folder.map_or(Ok(()), Folder::clear)
     }
 
-    /// The nodes as clients know them.
+    /// The nodes' addresses, for clients.
     pub fn servers(&self) -> Vec<Server<SocketAddr>> {
         servers_on(&self.ports)
     }
 
-    /// How long the datagrams are in which commands like these travel.
+    /// The datagram sizes that these sessions' commands produce.
     ///
     /// # Errors
-    /// When the leader does not say how it is.
+    /// If the leader does not report its status.
     pub fn sizes(&mut self, sessions: &Sessions) -> io::Result<Sizes> {
         let status = self.status(self.leader)?;
         let entries = status.last.index.0.saturating_sub(status.base.index.0).max(1);
@@ -200,26 +199,25 @@ impl Cluster {
         })
     }
 
-    /// How the node at this place is.
+    /// The status of the node at this position.
     ///
     /// # Errors
-    /// When it does not say so.
+    /// If it does not answer.
     pub fn status(&self, place: usize) -> io::Result<Status> {
         let mut session = key::session(&self.servers())?;
         session.status(place).map_err(|why| io::Error::other(why.to_string()))
     }
 
-    /// Ends a follower as a power cut would and starts it again, so that it has spoken to none but the
-    /// leader since.
+    /// Kills and restarts a follower, so that it has since spoken only to the leader.
     ///
     /// # Errors
-    /// When it does not come back.
+    /// If it does not come back.
     pub fn restart_follower(&mut self) -> io::Result<()> {
         let leader = self.status(self.leader)?;
         let place = usize::from(self.leader == 0);
         self.processes.restart(place)?;
         let deadline = Instant::now() + START_LIMIT;
-        // On a busy machine another one may be elected meanwhile.
+        // On a busy machine the leader may change meanwhile.
         let follows = |status: Status| status.leader.is_some() && status.commit >= leader.commit;
         while !self.status(place).is_ok_and(follows) {
             if Instant::now() >= deadline {
@@ -230,10 +228,10 @@ impl Cluster {
         self.find_leader()
     }
 
-    /// Waits until a node leads, and remembers its place.
+    /// Waits for a leader and records its position.
     ///
     /// # Errors
-    /// When that takes too long.
+    /// On a timeout.
     pub fn find_leader(&mut self) -> io::Result<()> {
         let mut session = key::session(&self.servers())?;
         let deadline = Instant::now() + START_LIMIT;
@@ -255,7 +253,7 @@ impl Floor {
     /// Starts one process for each node of a cluster.
     ///
     /// # Errors
-    /// When they do not start.
+    /// If they do not start.
     pub fn start(nodes: u8, sizes: Sizes) -> io::Result<Self> {
         let ports = free_ports(usize::from(nodes))?;
         let followers: Vec<String> = ports.iter().skip(1).map(u16::to_string).collect();
@@ -269,10 +267,10 @@ impl Floor {
         Self::of(Processes::start(&lines)?, &ports)
     }
 
-    /// Processes of another program, which replicates commands and speaks to clients as the floor does.
+    /// Starts another system that replicates commands and speaks the floor's client protocol.
     ///
     /// # Errors
-    /// When they do not start.
+    /// If they do not start.
     pub fn other(program: &Path, arguments: &BenchArguments, sizes: Sizes) -> io::Result<Self> {
         let ports = free_ports(usize::from(arguments.nodes))?;
         let numbers = [usize::from(arguments.size), sizes.reply];
@@ -284,7 +282,7 @@ impl Floor {
     }
 
     fn of(mut processes: Processes, ports: &[u16]) -> io::Result<Self> {
-        // A process that answers has its socket.
+        // A process that answers has bound its socket.
         processes.all_counted()?;
         let leader = ports.first().copied().map(loopback);
         Ok(Self { processes, leader: leader.ok_or(io::ErrorKind::NotFound)? })
@@ -293,7 +291,7 @@ impl Floor {
     /// A load of `inflight` requests, warmed up.
     ///
     /// # Errors
-    /// When it comes to a standstill.
+    /// If it stalls.
     pub fn load(&mut self, inflight: u16, sizes: Sizes) -> io::Result<Driven<FloorFlow>> {
         let flow = FloorFlow::new(self.leader, usize::from(inflight), sizes.request);
         let mut driven = Driven::new(flow, Load::plain()?)?;
@@ -302,20 +300,20 @@ impl Floor {
         Ok(driven)
     }
 
-    /// Has the load work for a while.
+    /// Runs the load for `span`.
     ///
     /// # Errors
-    /// When it comes to a standstill.
+    /// If it stalls.
     pub fn turn(&mut self, driven: &mut Driven<FloorFlow>, span: Duration) -> io::Result<()> {
         driven.turn(&mut self.processes, span)
     }
 }
 
 impl Driven<Sessions> {
-    /// Sessions of these clients, before their first command.
+    /// Creates sessions for these clients, without sending anything.
     ///
     /// # Errors
-    /// When there are no such commands.
+    /// If no command has that size.
     #[allow(clippy::vec_box, reason = "a client is too large to be moved about")]
     pub fn of_clients(
         clients: Vec<Box<HostClient>>,
@@ -326,15 +324,15 @@ impl Driven<Sessions> {
 }
 
 impl<F: Flow> Driven<F> {
-    /// One operation in each slot; gives how long it took for all of them to end.
+    /// Runs one operation per slot, and returns the time until all have completed.
     ///
     /// # Errors
-    /// When one fails.
+    /// If one fails.
     pub fn once(&mut self) -> io::Result<Duration> {
         Ok(self.load.run(&mut self.flow, Duration::ZERO)?.span)
     }
 
-    /// How the last request began that left.
+    /// The header of the last request sent.
     pub const fn front(&self) -> Front {
         self.load.front()
     }
@@ -352,7 +350,7 @@ impl<F: Flow> Driven<F> {
         let since = after.iter().zip(&counted).map(|(after, before)| after.since(before));
         let sum = since.clone().fold(Counted::default(), |sum, since| sum.plus(&since));
         measured.all = measured.all.plus(&sum);
-        // Leaders may change; the process that has sent most was the leader of this turn.
+        // Leaders may change, so take the process that sent most in this turn.
         let leader = since.max_by_key(|since| since.sent).unwrap_or_default();
         measured.leader = measured.leader.plus(&leader);
         measured.finished += slice.finished;
@@ -378,14 +376,14 @@ impl Measured {
         median(&self.rates)
     }
 
-    /// The leader's datagrams for each operation, and the processor time in microseconds.
+    /// The leader's datagrams and the CPU microseconds, per operation.
     pub fn per_command(&self) -> [f64; 2] {
         let finished = as_float(self.finished.max(1));
         [as_float(self.leader.sent) / finished, self.processor.as_secs_f64() * 1e6 / finished]
     }
 }
 
-/// A little below the sessions that a node keeps if it is not told otherwise.
+/// Slightly below a node's default session limit.
 const SERVED_BY_DEFAULT: u16 = 1024 - 48;
 const WARM_UP: Duration = Duration::from_millis(200);
 const START_LIMIT: Duration = Duration::from_secs(20);

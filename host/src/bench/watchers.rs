@@ -1,4 +1,4 @@
-//! Measures what clients that wait for changes cost: the rate of a cluster without any, and of one with many.
+//! Measures the cost of idle watchers, by comparing clusters with and without them.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,22 +24,22 @@ use super::{BenchArguments, TURNS, progress};
 use crate::key;
 use crate::print::print;
 
-/// What a number of watchers has left of the rate.
+/// The result for one number of watchers.
 #[derive(Serialize)]
 struct Row {
     watchers: u16,
     inflight: u16,
     operations_per_second: f64,
-    /// The median of what is left of the rate without watchers, turn by turn, in percent.
+    /// The median percentage of the rate without watchers, turn by turn.
     left_percent: f64,
     p50_us: f64,
     p99_us: f64,
 }
 
-/// Keeps two clusters busy in turns, one of which has this many watchers, and prints a table.
+/// Loads two clusters in turn, one of them with this many watchers, and prints a table.
 ///
 /// # Errors
-/// When a cluster does not start, or a command or a watcher fails.
+/// If a cluster does not start, or a command or a watcher fails.
 pub fn run(arguments: &BenchArguments, watchers: u16) -> io::Result<()> {
     let progress = progress(u64::from(TURNS));
     let inflight = arguments.inflight.unwrap_or(1);
@@ -93,7 +93,7 @@ fn print_all(rows: &[Row], is_json: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Watchers that ask without end, in a thread of their own.
+/// A thread that keeps the watchers polling.
 struct Watching {
     is_over: Arc<AtomicBool>,
     thread: JoinHandle<io::Result<()>>,
@@ -120,19 +120,19 @@ impl Watching {
     }
 }
 
-/// Clients, each of which watches a key of its own that never changes.
+/// Clients that each watch their own unchanging key.
 struct Watchers {
     #[allow(clippy::vec_box, reason = "a client is too large to be moved about")]
     clients: Vec<Box<HostClient>>,
     clocks: Vec<Ticks>,
-    /// When all of them were told the time last.
+    /// When their clocks were last updated.
     looked: u64,
     outgoing: Box<[u8]>,
 }
 
 impl Watchers {
     fn new(servers: &[Server<SocketAddr>], count: u16) -> io::Result<Self> {
-        // A node keeps such a question for two seconds.
+        // A node holds a watch request for two seconds.
         let clients =
             (0..count).map(|_| patient_client(servers, Ticks(3_000_000), Ticks(3_000_000)));
         Ok(Self {
@@ -143,7 +143,7 @@ impl Watchers {
         })
     }
 
-    /// True when the watcher was answered.
+    /// Returns true if the watcher was answered.
     fn poll(&mut self, slot: usize, wire: &Wire) -> io::Result<bool> {
         let Some(client) = self.clients.get_mut(slot) else { return Ok(false) };
         loop {
@@ -206,7 +206,7 @@ impl Flow for Watchers {
     }
 
     fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
-        // They have time, and must cost little themselves.
+        // Check rarely: watchers are not urgent, and must cost little themselves.
         if wire.now() < self.looked + LOOK_INTERVAL {
             return Ok(());
         }
@@ -219,7 +219,7 @@ impl Flow for Watchers {
     }
 }
 
-/// How long the watchers go on before it is looked whether they are needed.
+/// How long the watchers run between checks for shutdown.
 const ROUND: Duration = Duration::from_millis(100);
 /// In microseconds.
 const LOOK_INTERVAL: u64 = 200_000;

@@ -1,4 +1,4 @@
-//! The member behind the broker, and what the bench asks of it.
+//! Serves chistributed's `get` and `set` requests from a member.
 
 use std::io;
 use std::net::UdpSocket;
@@ -23,22 +23,22 @@ pub struct Node {
     member: Handle<Store>,
     arrivals: Arrivals,
     outgoing: Sender<Value>,
-    /// Goes away with it.
+    /// Removed when the node is dropped.
     _folder: TempDir,
 }
 
 impl Node {
-    /// Starts it. The bench starts each node once, so what it stores is for this run.
+    /// Starts the member. The broker starts each node only once, so its data is temporary.
     ///
     /// # Errors
-    /// When it does not start.
+    /// If it does not start.
     pub fn start(relay: Relay, arrivals: Arrivals, outgoing: Sender<Value>) -> io::Result<Self> {
         let folder = tempfile::Builder::new().prefix("coracle-").tempdir()?;
         let member = Server::new(machine(&BigInt::ZERO, STANDARD_CAPACITY))
             .roster(relay.roster())
             .socket(UdpSocket::bind(loopback(0))?)
             .filter(relay)
-            // A script need not start all nodes, and only what is stored can tell a first start.
+            // Scripts need not start all nodes, and a first start by a majority requires storage.
             .data_dir(folder.path())
             .first_start()
             .timing(TIMING)
@@ -48,17 +48,17 @@ impl Node {
         Ok(Self { member, arrivals, outgoing, _folder: folder })
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until the member stops by itself.
     pub async fn ended(&self) {
         while self.member.is_running() {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     }
 
-    /// Ends it, if it has not ended by itself.
+    /// Stops the member if it is still running.
     ///
     /// # Errors
-    /// Why it has.
+    /// The error that stopped it earlier, if any.
     pub fn end(self) -> io::Result<()> {
         self.member.kill();
         self.member.wait().map(|_| ())
@@ -69,14 +69,14 @@ impl Node {
         say(&self.outgoing, message).await;
     }
 
-    /// Has a datagram of another node arrive.
+    /// Delivers a datagram from another node.
     pub fn arrive(&self, source: &str, data: &str) {
         if self.arrivals.put(source, data) {
             self.member.wake();
         }
     }
 
-    /// Answers with the newest value of a key, or says why not.
+    /// Replies with a key's current value, or an error.
     pub fn get(&self, id: Value, key: Value) {
         let (member, outgoing) = (self.member.clone(), self.outgoing.clone());
         tokio::spawn(async move {
@@ -90,10 +90,10 @@ impl Node {
         });
     }
 
-    /// Sets a key, and answers once a majority has it, or says why not.
+    /// Sets a key, and replies once it is committed, or with an error.
     pub fn set(&self, id: Value, key: Value, value: Value) {
         let outgoing = self.outgoing.clone();
-        // Begun here, so that changes take effect in the order in which they came.
+        // Submit here, so that changes apply in arrival order.
         let (name, content) = (text(&key), text(&value));
         let command = Command::Set { key: name.as_bytes(), value: content.as_bytes() };
         let applied = self.member.begin_command(&command);
@@ -127,12 +127,12 @@ async fn read(member: &Handle<Store>, key: &str) -> Result<String, String> {
     value.await.map_err(Failure::why)?.ok_or_else(|| "the key is not set".to_owned())
 }
 
-/// What is set: the bench sends texts, and its users may send numbers.
+/// Converts a value to text. The broker sends strings, but scripts may send numbers.
 fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// For a broker that needs some milliseconds for each message: a node that is cut off is replaced in time for
+/// Suits a broker that takes milliseconds per message, yet replaces an isolated leader in time for
 /// the next answer.
 const TIMING: Timing = Timing {
     heartbeat: Ticks(500_000),
@@ -140,7 +140,7 @@ const TIMING: Timing = Timing {
     election_max: Ticks(1_900_000),
     retransmit_min: Ticks(100_000),
 };
-/// Within which the bench's users expect an answer or an error, less some time for the way there.
+/// The response time that chistributed's users expect, less some transit time.
 const GET_LIMIT: Duration = Duration::from_millis(1700);
 const SET_LIMIT: Duration = Duration::from_millis(3700);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Carries a member's datagrams to the broker and back. Nothing reaches its socket, nor leaves by it.
+//! Relays a member's datagrams through the broker, bypassing its socket.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,9 +17,9 @@ use tokio::sync::mpsc::Sender;
 
 use crate::cluster::in_order;
 
-/// Stands between a member and its socket.
+/// A filter between a member and its socket.
 pub struct Relay {
-    /// Those of all nodes. Each has its place, from 1 on, for its id and for its port.
+    /// All node names. A name's position, counted from 1, is its id and its port.
     names: Vec<String>,
     own: String,
     contacts: Vec<Contact>,
@@ -27,27 +27,27 @@ pub struct Relay {
     arriving: mpsc::Receiver<(SocketAddr, Vec<u8>)>,
 }
 
-/// Takes the datagrams that arrive.
+/// The input side for incoming datagrams.
 pub struct Arrivals {
     names: Vec<String>,
     arriving: mpsc::SyncSender<(SocketAddr, Vec<u8>)>,
 }
 
-/// What passes between this node and another one.
+/// Traffic state for one other node.
 #[derive(Clone, Default)]
 struct Contact {
     heard: Option<Ticks>,
     sent: Option<Ticks>,
-    /// The last hello, as long as this node is in no cluster, and when it is sent again.
+    /// The last hello while this node is in no cluster, and when to resend it.
     hello: Option<Vec<u8>>,
     again_at: Option<Ticks>,
 }
 
 impl Relay {
-    /// That of the node with this name among others.
+    /// Creates the relay for the named node.
     ///
     /// # Errors
-    /// When a name is there twice, or there are too many.
+    /// If a name is repeated, or there are too many.
     pub fn new(
         own: &str,
         peers: &[String],
@@ -55,7 +55,7 @@ impl Relay {
     ) -> io::Result<(Self, Arrivals)> {
         let mut names: Vec<String> = [own].into_iter().map(str::to_owned).collect();
         names.extend(peers.iter().filter(|name| !name.is_empty()).cloned());
-        // All nodes must come to the same numbers, however they were told of each other.
+        // All nodes must derive the same ids, whatever order they were given the names in.
         names.sort_unstable();
         let names = in_order(names);
         if let Some([twice, _]) = names.array_windows().find(|[one, other]| one == other) {
@@ -70,7 +70,7 @@ impl Relay {
         Ok((Self { names, own: own.to_owned(), contacts, outgoing, arriving }, arrivals))
     }
 
-    /// The nodes by their numbers.
+    /// The nodes by id.
     pub fn roster(&self) -> Roster {
         let ports = (1..).zip(&self.names);
         let (own, others): (Vec<(u16, _)>, Vec<(u16, _)>) =
@@ -119,12 +119,12 @@ impl Relay {
             let data = BASE64.encode(datagram);
             let message =
                 json!({ "type": "raft", "source": self.own, "destination": name, "data": data });
-            // A broker that is too slow loses datagrams, as any network does.
+            // A slow broker drops datagrams, like any network.
             let _lost = self.outgoing.try_send(message);
         }
     }
 
-    /// Keeps a hello. Any other question shows that this node is in a cluster.
+    /// Remembers a hello. Any other request shows that this node is in a cluster.
     fn note(&mut self, place: usize, datagram: &[u8], now: Ticks) {
         let Ok((_, message)) = decode(datagram, &Checksum) else { return };
         if matches!(message, Message::Hello(_)) {
@@ -142,8 +142,8 @@ impl Relay {
         }
     }
 
-    /// A member says hello again only after eight heartbeats, and a leader may take it in before that. So
-    /// nodes that are there get copies, which any network may make.
+    /// Resends hellos to live nodes. A member repeats them only every eight heartbeats, but a
+    /// leader could admit it sooner, and duplicates are harmless.
     fn repeat(&mut self, now: Ticks) {
         for place in 0..self.contacts.len() {
             let Some(contact) = self.contacts.get_mut(place) else { return };
@@ -160,25 +160,25 @@ impl Relay {
 }
 
 impl Contact {
-    /// Whether the node was heard lately.
+    /// Whether the node was heard recently.
     fn is_there(&self, now: Ticks) -> bool {
         self.heard.is_some_and(|heard| now.since(heard) < SILENCE)
     }
 
-    /// Whether to send it another datagram. The broker keeps those to a node that is cut off, and looks
-    /// through them again for each message, so a silent node gets few.
+    /// Whether to send it another datagram. The broker queues messages to an isolated node and
+    /// rescans them for every message, so a silent node gets few.
     fn is_worth_it(&self, now: Ticks) -> bool {
         self.is_there(now) || self.sent.is_none_or(|sent| now.since(sent) >= PAUSE)
     }
 }
 
-/// The place of the node with this address among the names.
+/// The position in the names of the node with this address.
 fn place(address: SocketAddr) -> Option<usize> {
     usize::from(address.port()).checked_sub(1)
 }
 
 impl Arrivals {
-    /// Has a datagram of this node arrive. Whether it does.
+    /// Delivers a datagram from `source`. Returns whether it was accepted.
     pub fn put(&self, source: &str, data: &str) -> bool {
         let place = self.names.iter().position(|name| name == source);
         let port = place.and_then(|place| u16::try_from(place + 1).ok());

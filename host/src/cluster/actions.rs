@@ -12,18 +12,18 @@ use super::nodes::OrderFailure;
 use super::{ASK_INTERVAL, Cluster};
 use crate::faults::{Delay, Order, Probability};
 
-/// What is to be done.
+/// A prompt command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// End a node, as a power cut would.
+    /// Kill a node.
     Kill(Who),
-    /// End a node in an orderly way.
+    /// Stop a node gracefully.
     Stop(Who),
-    /// Start a node again; one that runs is ended first.
+    /// Restart a node, killing it first if it is running.
     Restart(Who),
-    /// Stop a node without ending it: it does not notice.
+    /// Freeze a node without its knowledge.
     Pause(Who),
-    /// Let it continue.
+    /// Let a frozen node continue.
     Resume(Who),
     /// Cut groups of nodes off from each other.
     Partition(Vec<Vec<Who>>),
@@ -33,13 +33,13 @@ pub enum Action {
     Duplicate(Probability),
     /// Delay them.
     Delay(Delay),
-    /// End all faults of the network.
+    /// End all network faults.
     Heal,
-    /// Say whether one node leads, and enough others follow it.
+    /// Check for one leader that a majority follows.
     Check,
     /// Show the members.
     Members,
-    /// Hand leadership over, to this node or to one that the leader chooses.
+    /// Transfer leadership to this node, or to one that the leader chooses.
     Transfer(Option<Who>),
     /// Start one more node, and add it to the cluster.
     Join,
@@ -53,20 +53,20 @@ pub enum Action {
     Recover(Who),
 }
 
-/// A node as people name it.
+/// A reference to a node at the prompt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     /// The leader.
     Leader,
-    /// The one with this id.
+    /// The node with this id.
     Node(NodeId),
 }
 
 impl Cluster {
-    /// Does it, and says what the result is.
+    /// Runs an action and describes the result.
     ///
     /// # Errors
-    /// When it was not done, or not in full; says which.
+    /// A description, if it failed or completed only in part.
     pub fn act(&mut self, action: Action) -> Result<String, String> {
         match action {
             Action::Kill(who) => self.kill(who),
@@ -107,7 +107,8 @@ impl Cluster {
         Ok(format!("killed node {id}; {}", self.lead()))
     }
 
-    /// Has a node end as a signal would make it: a leader hands over first. One that is paused goes on for that.
+    /// Stops a node as a signal would, so a leader hands over first. A paused node is resumed for
+    /// that.
     fn stop(&mut self, who: Who) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         self.nodes.order(place, &[Order::Leave]).map_err(|why| unfollowed(id, &why))?;
@@ -150,7 +151,7 @@ impl Cluster {
             return Err(refused(format_args!("node {id} is paused already")));
         }
         let confirmed = self.nodes.order(place, &[Order::Pause]);
-        // One that has not confirmed it may follow it at any time, and must not be beyond `resume`.
+        // An unconfirmed pause may still take effect, so `resume` must remain possible.
         if matches!(confirmed, Ok(()) | Err(OrderFailure::Silent(_))) {
             self.paused.push(id);
             self.show();
@@ -202,7 +203,7 @@ impl Cluster {
         Ok(format!("{healed}; {}", self.lead()))
     }
 
-    /// Tells all running nodes about the network as it is to be now.
+    /// Sends the current network faults to all running nodes.
     pub(super) fn inform_all(&mut self) -> Result<(), String> {
         let running = (0..self.nodes.members().len()).filter(|at| self.nodes.is_running(*at));
         let running: Vec<usize> = running.collect();
@@ -216,7 +217,7 @@ impl Cluster {
         let mut failures = Vec::new();
         for place in places {
             let id = members[place].id;
-            // It does not know those that were started later.
+            // It does not know nodes that were started after it.
             let others = members.iter().filter(|other| other.id != id);
             let mut orders: Vec<Order> =
                 others.map(|other| Order::Meet(other.id, other.address)).collect();
@@ -253,7 +254,7 @@ impl Cluster {
         })
     }
 
-    /// The leader, as soon as there is one, but no later than after a few seconds.
+    /// Describes the leader, waiting up to a few seconds for one.
     pub(super) fn lead(&mut self) -> String {
         self.wait_for_lead().to_string()
     }
@@ -271,7 +272,7 @@ impl Cluster {
         }
     }
 
-    /// What the nodes say that are at work.
+    /// The statuses of the active nodes.
     pub(super) fn answers(&mut self) -> Vec<Answer> {
         let members = self.nodes.members().to_vec();
         let mut answers = Vec::with_capacity(members.len());
@@ -283,7 +284,7 @@ impl Cluster {
         answers
     }
 
-    /// Those of the latest configuration that any of these nodes knows.
+    /// The voters of the latest configuration that any of these nodes knows.
     fn voters(&mut self, answers: &[Answer]) -> Voters {
         let mut latest: Option<MemberList> = None;
         for (place, member) in self.nodes.members().iter().enumerate() {
@@ -304,7 +305,7 @@ impl Cluster {
         )
     }
 
-    /// Waits until a node is no longer blank, but not longer than a few seconds.
+    /// Waits up to a few seconds until a node is no longer blank.
     fn await_part(&mut self, place: usize) {
         let deadline = Instant::now() + LEAD_LIMIT;
         while Instant::now() < deadline {
@@ -315,7 +316,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a node answers, but not longer than a few seconds.
+    /// Waits up to a few seconds until a node answers.
     fn await_answer(&mut self, place: usize) {
         let deadline = Instant::now() + LEAD_LIMIT;
         while self.observer.status(place).is_err() && Instant::now() < deadline {}

@@ -1,4 +1,4 @@
-//! `check`: whether one node leads, and enough others follow it.
+//! `check`: verifies that one node leads and a majority follows it.
 
 use std::thread;
 use std::time::Instant;
@@ -11,7 +11,7 @@ use super::network::list;
 use super::{ASK_INTERVAL, Cluster};
 
 impl Cluster {
-    /// Waits a few seconds for that, as after an election.
+    /// Waits up to a few seconds, to allow for an election.
     pub(super) fn check(&mut self) -> Result<String, String> {
         let deadline = Instant::now() + LEAD_LIMIT;
         loop {
@@ -25,7 +25,7 @@ impl Cluster {
     }
 }
 
-/// Looks for other leaders beside the one that a majority follows, and says which nodes follow that.
+/// Looks for rivals of the majority's leader, and reports which nodes follow it.
 fn judge(
     (leader, term): (NodeId, Term),
     answers: &[Answer],

@@ -1,4 +1,4 @@
-//! The processes of a local cluster, their directories and their key, which end with it.
+//! Owns a local cluster's processes, directories and key.
 
 #[cfg(feature = "http")]
 mod reporting;
@@ -15,11 +15,11 @@ use super::ClusterArguments;
 use super::folder::Folder;
 use crate::key;
 
-/// All running processes, so that each exit can end them, and their directories.
+/// All running processes and their directories, shared so that every exit path can clean up.
 #[derive(Clone, Default)]
 pub struct Children {
     running: Arc<Mutex<Running>>,
-    /// Who is told what they report.
+    /// The receiver of their traffic reports.
     #[cfg(feature = "http")]
     reporting: reporting::Reporting,
 }
@@ -28,7 +28,7 @@ pub struct Children {
 struct Running {
     processes: Vec<Process>,
     folder: Folder,
-    /// The file with the key that was made for them, if it goes away with them.
+    /// The generated key file, if it is temporary.
     key: Option<TempPath>,
 }
 
@@ -47,7 +47,7 @@ struct Process {
 pub struct Input(Arc<Mutex<ChildStdin>>);
 
 impl Input {
-    /// Where a process reads orders.
+    /// Wraps a process's standard input.
     pub fn new(input: ChildStdin) -> Self {
         Self(Arc::new(Mutex::new(input)))
     }
@@ -55,7 +55,7 @@ impl Input {
     /// Writes a line.
     ///
     /// # Errors
-    /// When the process has ended.
+    /// If the process has exited.
     pub fn write(&self, line: &str) -> io::Result<()> {
         let mut input = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         input.write_all(format!("{line}\n").as_bytes())
@@ -63,7 +63,7 @@ impl Input {
 }
 
 impl Children {
-    /// One more process.
+    /// Registers a process.
     pub fn add(&self, id: NodeId, child: Child, input: Option<Input>) {
         self.lock().processes.push(Process {
             id,
@@ -74,7 +74,7 @@ impl Children {
         });
     }
 
-    /// Ends one at once, as a power cut would, and waits for its end.
+    /// Kills a process and waits for it.
     pub fn end(&self, id: NodeId) {
         let processes = &mut self.lock().processes;
         if let Some(at) = processes.iter().position(|process| process.id == id) {
@@ -82,15 +82,14 @@ impl Children {
         }
     }
 
-    /// How one has ended that was not ended here.
+    /// The exit status of a process that ended by itself.
     pub fn ended(&self, id: NodeId) -> Option<ExitStatus> {
         let processes = &mut self.lock().processes;
         let process = processes.iter_mut().find(|process| process.id == id)?;
         process.child.try_wait().ok().flatten()
     }
 
-    /// Has all that is started from now on seal with a key of its own: that of the directory in which the
-    /// cluster stays, or a new one.
+    /// Makes nodes started from now on use a key: the one in the cluster's directory, or a new one.
     pub fn seal(&self, arguments: &ClusterArguments) -> io::Result<()> {
         if let Some(folder) = &arguments.data_dir {
             fs::create_dir_all(folder)?;
@@ -102,36 +101,35 @@ impl Children {
         Ok(())
     }
 
-    /// Removes the key, unless it stays.
+    /// Removes the key if it is temporary.
     pub fn forget_key(&self) {
         self.lock().key = None;
     }
 
-    /// Where those that are started from now on keep themselves.
+    /// Sets the directory for nodes started from now on.
     pub fn keep(&self, folder: Folder) {
         self.lock().folder = folder;
     }
 
-    /// Whether they keep what they must not forget.
+    /// Whether the nodes have data directories.
     pub fn are_durable(&self) -> bool {
         !matches!(self.lock().folder, Folder::None)
     }
 
-    /// A node's own directory, as a command line names it.
+    /// A node's directory, as a command-line argument.
     pub fn folder_of(&self, id: NodeId) -> Option<String> {
         self.lock().folder.of(id)
     }
 
-    /// Removes a node's own directory with all that is in it.
+    /// Removes a node's directory and its contents.
     ///
     /// # Errors
-    /// When some of it may be left.
+    /// If some of it may remain.
     pub fn remove_folder(&self, id: NodeId) -> io::Result<()> {
         self.lock().folder.remove(id)
     }
 
-    /// Ends the processes at once, as a power cut would, and waits for them. A temporary folder
-    /// goes away with them.
+    /// Kills all processes, waits for them, and removes a temporary directory.
     pub fn end_all(&self) {
         let mut running = self.lock();
         running.processes.iter_mut().for_each(|Process { id, child, .. }| {

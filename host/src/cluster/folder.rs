@@ -1,4 +1,4 @@
-//! The directories of a local cluster: one for each node, in a common one.
+//! The data directories of a local cluster: one per node, under a common parent.
 
 use std::fs;
 use std::io::{self, Error, ErrorKind};
@@ -13,23 +13,23 @@ use tempfile::TempDir;
 use crate::cluster::ClusterArguments;
 use crate::print::complain;
 
-/// The folder for all.
+/// The parent directory.
 #[derive(Default)]
 pub enum Folder {
     /// Nothing is stored.
     #[default]
     None,
-    /// One that goes away with this value.
+    /// Removed on drop.
     Temporary(TempDir),
-    /// One that stays.
+    /// Kept afterwards.
     Given(PathBuf),
 }
 
 impl Folder {
-    /// As the arguments say.
+    /// Chooses the directory from the arguments.
     ///
     /// # Errors
-    /// When no temporary one can be made.
+    /// If a temporary directory cannot be created.
     pub fn new(arguments: &ClusterArguments) -> io::Result<Self> {
         if arguments.memory {
             return Ok(Self::None);
@@ -46,15 +46,15 @@ impl Folder {
         })
     }
 
-    /// A node's own, as a command line names it.
+    /// A node's directory, as a command-line argument.
     pub fn of(&self, id: NodeId) -> Option<String> {
         self.path(id).map(|path| path.display().to_string())
     }
 
-    /// Removes a node's own with all that is in it. One that is not there needs no removal.
+    /// Removes a node's directory and its contents, if it exists.
     ///
     /// # Errors
-    /// When some of it may be left.
+    /// If some of it may remain.
     pub fn remove(&self, id: NodeId) -> io::Result<()> {
         let Some(path) = self.path(id) else { return Ok(()) };
         match fs::remove_dir_all(&path) {
@@ -76,10 +76,10 @@ impl Folder {
     }
 }
 
-/// Which nodes the cluster has: those of the folder, if there are any.
+/// The cluster's node ids, taken from the directory if it holds any.
 ///
 /// # Errors
-/// When the folder cannot be read, or holds a cluster of another size. Nothing has changed.
+/// If the directory is unreadable, or holds a cluster of another size. Nothing has changed.
 pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
     let asked = arguments.nodes.map(usize::from);
     let (folder, mut held) = match &arguments.data_dir {
@@ -109,10 +109,10 @@ pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
     Ok(held)
 }
 
-/// Which of these nodes is a witness: the last one, if one is asked for, or else the one whose directory says so.
+/// The witness: the last node if one was requested, or else the node with a witness's directory.
 ///
 /// # Errors
-/// When there would be as many witnesses as servers.
+/// If there would be as many witnesses as servers.
 pub fn witness(arguments: &ClusterArguments, ids: &[NodeId]) -> io::Result<Option<NodeId>> {
     if arguments.witness && ids.len() < 3 {
         return Err(Error::other(
@@ -128,13 +128,13 @@ pub fn witness(arguments: &ClusterArguments, ids: &[NodeId]) -> io::Result<Optio
     Ok(asked.or_else(|| ids.iter().find(is_witness)).copied())
 }
 
-/// Those that were started and that no cluster has taken in, since the prompt ended in between:
-/// they hold nothing, and the newest configuration of the others does not name them.
+/// Nodes that were started but never added, because the prompt exited in between. They hold no
+/// data, and the latest configuration does not list them.
 fn never_taken_in(all: &Path, held: &[NodeId]) -> Vec<NodeId> {
     let path = |id: &NodeId| all.join(format!("{PREFIX}{id}"));
-    // What cannot be read is for its node to complain of.
+    // Leave an unreadable directory for its node to report.
     let read = |id: &NodeId| Recovered::read(&ReadOnly::look(&path(id)).ok()?).ok();
-    // A node with a snapshot is in a cluster, and would take long to read.
+    // A node with a snapshot is a member, and would be slow to read.
     let is_empty = |id: &&NodeId| {
         let is_small = !path(id).join("snapshot").exists();
         is_small && read(id).is_some_and(|it| it.hard.is_none_or(|hard| hard.epoch == Epoch(0)))
@@ -152,7 +152,7 @@ fn never_taken_in(all: &Path, held: &[NodeId]) -> Vec<NodeId> {
     empty.into_iter().filter(|id| !is_named(id)).collect()
 }
 
-/// The ids of the nodes that a folder holds, in order.
+/// The sorted ids of the nodes in a directory.
 fn held(folder: &Path) -> io::Result<Vec<NodeId>> {
     let fail = |error: Error| {
         let why = format!("not started: {} cannot be read: {error}", folder.display());
@@ -167,7 +167,7 @@ fn held(folder: &Path) -> io::Result<Vec<NodeId>> {
     for entry in entries {
         let name = entry.map_err(fail)?.file_name();
         let id = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
-        // In the one form in which they are written: no node is held twice.
+        // Accept only the canonical spelling, so that no node appears twice.
         let written = |id: &NodeId| name.to_str() == Some(format!("{PREFIX}{id}").as_str());
         ids.extend(id.and_then(|id| id.parse().ok()).map(NodeId).filter(written));
     }

@@ -1,4 +1,4 @@
-//! Which node leads, judged by the answers of all nodes.
+//! Determines the leader from the statuses of all nodes.
 
 use std::fmt;
 
@@ -6,44 +6,44 @@ use coracle::{Incarnation, Member, NodeId, Part, RoleName, Status, Term};
 
 use super::network::Network;
 
-/// What a node has said when it was asked; nothing if it was silent.
+/// A node's status, or `None` if it did not answer.
 pub type Answer = (NodeId, Option<Status>);
 
 /// Whether a node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lead {
-    /// This node, and a majority of the voters agrees.
+    /// This node leads, and a majority of the voters agrees.
     By {
-        /// Which one.
+        /// The leader.
         leader: NodeId,
-        /// In which term.
+        /// Its term.
         term: Term,
     },
-    /// No node can be elected: no part of the network has enough voters.
+    /// No node can be elected, because no partition has enough voters.
     Impossible {
-        /// The most that are in one part.
+        /// The most voters in any partition.
         together: usize,
-        /// The fewest that can elect a leader.
+        /// The voters needed for an election.
         needed: usize,
-        /// How many there are, in the half of which most are missing.
+        /// The size of the configuration half that lacks most.
         voters: usize,
     },
-    /// No node so far.
+    /// No leader yet.
     Nobody,
 }
 
-/// The voters: one half, or two while voters change, each of which must agree.
+/// The voters: one set, or two in a joint configuration.
 #[derive(Clone, Debug)]
 pub struct Voters(Vec<Vec<Voter>>);
 
-/// An incarnation of a node; any, where none is known.
+/// A voter. An unknown incarnation matches any.
 #[derive(Clone, Copy, Debug)]
 struct Voter {
     id: NodeId,
     incarnation: Option<Incarnation>,
 }
 
-/// How many of a half are together.
+/// The connected share of one half.
 struct Share {
     together: usize,
     needed: usize,
@@ -51,7 +51,7 @@ struct Share {
 }
 
 impl Voters {
-    /// Those of a configuration.
+    /// The voters of a configuration.
     pub fn of(members: &[Member]) -> Self {
         let half = |is_in: fn(Part) -> bool| {
             let voters = members.iter().filter(move |member| is_in(member.part));
@@ -64,7 +64,7 @@ impl Voters {
         Self(halves)
     }
 
-    /// Those that are to form a cluster, of which no configuration is known.
+    /// The voters of a cluster that has not formed yet.
     pub fn before_formation(ids: &[NodeId]) -> Self {
         Self(vec![ids.iter().map(|id| Voter { id: *id, incarnation: None }).collect()])
     }
@@ -78,7 +78,7 @@ impl Voter {
 }
 
 impl Lead {
-    /// Judges what the nodes say that run and were asked: each by its status, or by its silence.
+    /// Evaluates the statuses, or silence, of the running nodes.
     pub fn of(answers: &[Answer], voters: &Voters, network: &Network) -> Self {
         let mut best = voters.worst(|_| 0);
         for (id, own) in answers {
@@ -111,14 +111,15 @@ impl Lead {
     }
 }
 
-/// How many of a half may vote: silent nodes may, and all blank nodes together form a new cluster.
+/// The number of a half's voters that could vote. Silent nodes might, and so might blank ones if
+/// all of them form a new cluster.
 fn able(half: &[Voter], near: &[&Answer]) -> usize {
     let is_blank = |status: &Status| status.role == RoleName::Blank;
     let blank = count(half, near, |_, status| status.is_some_and(is_blank));
     if blank == half.len() {
         return blank;
     }
-    // The incarnation that a configuration names is blank only until it hears that the cluster is formed.
+    // A listed incarnation is blank only until it learns that the cluster has formed.
     count(half, near, |voter, status| {
         status.is_none_or(|it| voter.is(it) && (voter.incarnation.is_some() || !is_blank(it)))
     })
@@ -136,7 +137,7 @@ fn count(
 }
 
 impl Voters {
-    /// The half of which most are missing.
+    /// The half that lacks most voters.
     fn worst(&self, together: impl Fn(&[Voter]) -> usize) -> Share {
         let share = |half: &Vec<Voter>| {
             let (together, voters) = (together(half), half.len());
@@ -214,7 +215,7 @@ pub mod tests {
         (NodeId(id), status(id, RoleName::Follower, of))
     }
 
-    /// Another incarnation than the one of the configuration.
+    /// A blank node with an incarnation that the configuration does not list.
     fn blank(id: u32) -> (NodeId, Option<Status>) {
         let (node, mut blank) = forming(id);
         if let Some(status) = &mut blank {
@@ -243,7 +244,7 @@ pub mod tests {
         Lead::of(answers, &voters(&[Part::Voter; 3]), &Network::default())
     }
 
-    /// Nodes 1 to n, with these parts.
+    /// Nodes 1 to n, with these roles.
     fn voters(parts: &[Part]) -> Voters {
         let member = |(id, part): (u32, &Part)| {
             let member = MemberId { id: NodeId(id), incarnation: Incarnation(u64::from(id)) };
@@ -283,7 +284,7 @@ pub mod tests {
         let mut network = Network::default();
         network.partition(vec![vec![NodeId(1)]], &all).unwrap();
         let of = |answers: &[_]| Lead::of(answers, &voters(&[Part::Voter; 3]), &network);
-        // The others have not noticed yet, and then they have.
+        // Before and after the others notice.
         let late = [leader(1, 4), follower(2, (4, Some(1))), follower(3, (4, Some(1)))];
         assert_eq!(of(&late), Lead::Nobody);
         assert_eq!(of(&[leader(1, 4), leader(2, 5), follower(3, (5, Some(2)))]), by(2, 5));

@@ -23,15 +23,15 @@ impl Cluster {
         Ok(member::list(&list, false))
     }
 
-    /// Hands leadership over to this node, or to one that the leader chooses.
+    /// Transfers leadership to this node, or to one that the leader chooses.
     pub(super) fn transfer(&mut self, to: Option<Who>) -> Result<String, String> {
         let to = to.map(|who| self.find(who)).transpose()?.map(|(_, id)| id);
         let leader = self.observer.transfer(to).map_err(said)?;
         Ok(format!("node {leader} leads"))
     }
 
-    /// Starts one more node, has it taken in, and waits until it has its part: a vote, where nodes
-    /// can be trusted to remember theirs.
+    /// Starts and adds a node, and waits until it has its role: voter if nodes are durable,
+    /// otherwise learner.
     pub(super) fn join(&mut self) -> Result<String, String> {
         let lead = self.wait_for_lead();
         let Lead::By { leader, .. } = lead else { return Err(refused(lead)) };
@@ -65,9 +65,7 @@ impl Cluster {
         Ok(format!("joined: node {id} at {address} is a {part} (version {version})"))
     }
 
-    /// Has a node taken in again that has forgotten everything: it was a learner, since only those
-    /// come and go where nothing is stored. What does not work now is seen in what it is
-    /// afterwards.
+    /// Re-adds a restarted learner that stored nothing. A failure here shows in its later status.
     pub(super) fn take_back(&mut self, place: usize) {
         let Member { id, address } = self.nodes.members()[place];
         let newcomer = match Newcomer::meet_at(address, ANSWER_LIMIT) {
@@ -83,8 +81,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until a new member knows that it is one, but not longer than a few seconds. If it were removed before,
-    /// it would still wait to be added.
+    /// Waits up to a few seconds until a new member knows that it is one. If removed before that,
+    /// it would keep waiting to be added.
     fn await_commit(&mut self, id: NodeId, version: Index) {
         let Ok((place, _)) = self.find(Who::Node(id)) else { return };
         let deadline = Instant::now() + LEAD_LIMIT;
@@ -95,7 +93,7 @@ impl Cluster {
         }
     }
 
-    /// A new node on a free port, which waits to be added.
+    /// Starts a node on a free port, waiting to be added.
     fn start_another(&mut self) -> Result<(NodeId, SocketAddr), String> {
         let id = self.last.0.checked_add(1).map(NodeId);
         let id = id.ok_or_else(|| refused("there is no id left"))?;
@@ -112,7 +110,7 @@ impl Cluster {
             };
             self.drop_folder(place)?;
             match why {
-                // Another program was quicker.
+                // Another program took the port first.
                 StartError::InUse(_) => taken.push(port),
                 StartError::Other(why) => {
                     return Err(refused(format_args!("node {id} does not start: {why}")));
@@ -122,7 +120,7 @@ impl Cluster {
         Err(refused("other programs took each free port"))
     }
 
-    /// Removes a node that could not be added, and says why.
+    /// Removes a node that could not be added, and returns the reason.
     fn without(&mut self, id: NodeId, why: &str) -> String {
         match self.part_with(id) {
             Ok(()) => refused(format_args!("node {id} was not added: {why}")),
@@ -130,12 +128,12 @@ impl Cluster {
         }
     }
 
-    /// Takes a member out, waits for the end of its node, and clears up behind it.
+    /// Removes a member, waits for its node to exit, and cleans up.
     pub(super) fn remove(&mut self, who: Who) -> Result<String, String> {
         let (place, id) = self.find(who)?;
         let version = match self.observer.change_members(Change::Remove(id)) {
             Ok(version) => version,
-            // Whatever came of this request: what is no member can go.
+            // Whatever this request's outcome, a node that is no longer a member can go.
             Err(failure) => match self.observer.members() {
                 Ok(list)
                     if list.is_committed
@@ -156,7 +154,7 @@ impl Cluster {
         }
     }
 
-    /// Whether a node that is to end does so before patience with it ends. One that does nothing is not waited
+    /// Waits for a node to exit, and returns whether it did in time. An inactive node is not waited
     /// for.
     pub(super) fn await_end(&mut self, place: usize, id: NodeId) -> bool {
         let deadline = Instant::now() + END_LIMIT;
@@ -169,7 +167,7 @@ impl Cluster {
         self.nodes.ended(place).is_some()
     }
 
-    /// There is no such node any more, nor what it has stored.
+    /// Forgets a node and deletes its data.
     fn part_with(&mut self, id: NodeId) -> Result<(), String> {
         self.paused.retain(|paused| *paused != id);
         self.network.forget(id);
@@ -196,7 +194,7 @@ impl Cluster {
         self.change(Change::Demote(id)).map(|version| format!("demoted: node {id} {version}"))
     }
 
-    /// Starts a new cluster from one node that still runs, after a majority has forgotten everything.
+    /// Starts a new cluster from one running node, after a majority lost its data.
     pub(super) fn recover(&mut self, who: Who) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         if self.nodes.are_durable() {
@@ -208,7 +206,7 @@ impl Cluster {
         session.limit(ANSWER_LIMIT);
         let given_up = session.status(0).map_err(said)?.epoch;
         let (_, first) = session.found_alone(given_up).map_err(said)?;
-        // The sessions of the cluster that was given up have ended.
+        // The old cluster's sessions have ended.
         self.reconnect().map_err(|why| why.to_string())?;
         Ok(format!(
             "recovered: node {id} is a cluster of its own, with all entries before index {}; restart \
@@ -228,9 +226,9 @@ fn said(failure: Failure) -> String {
     failure.to_string()
 }
 
-/// Of a node that has just started.
+/// How long a freshly started node may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// Until a new node has the log.
+/// How long a new node may take to catch up.
 const JOIN_LIMIT: Duration = Duration::from_secs(30);
-/// Many times what it takes to hear of one's removal where nothing is wrong.
+/// Many times the usual delay until a node learns of its removal.
 const END_LIMIT: Duration = Duration::from_secs(3);

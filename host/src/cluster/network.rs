@@ -7,34 +7,34 @@ use coracle_server::Way;
 
 use crate::faults::{Delay, Fault, Order, Probability, Targets};
 
-/// What the nodes' datagrams to each other go through. Those of clients always pass.
+/// Faults applied to traffic between nodes. Client traffic is unaffected.
 #[derive(Debug, Default)]
 pub struct Network {
-    /// The parts that are cut off from each other; none when nothing is cut.
+    /// The partitions; empty if there are none.
     groups: Vec<Vec<NodeId>>,
-    /// Of each datagram to be lost.
+    /// The probability of dropping a datagram.
     pub loss: Probability,
-    /// Of each datagram to come twice.
+    /// The probability of duplicating a datagram.
     pub duplicate: Probability,
-    /// Of each datagram, drawn anew for each.
+    /// The range of each datagram's random delay.
     pub delay: Delay,
 }
 
-/// Why nodes cannot be cut off from each other like this; nothing has changed.
+/// The reason a partition is invalid. Nothing has changed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum PartitionError {
-    /// This node stands in it twice.
+    /// This node is listed twice.
     Twice(NodeId),
-    /// There is only one part.
+    /// There is only one group.
     NoPart,
 }
 
 impl Network {
-    /// Cuts these groups off from each other, in place of what was cut before. The nodes that are
-    /// in none of them make one more group.
+    /// Partitions the nodes into these groups, replacing any earlier partition. Unlisted nodes form
+    /// one more group.
     ///
     /// # Errors
-    /// Unless that makes two groups or more, with each node in one.
+    /// Unless that gives at least two groups, with each node in one.
     pub fn partition(
         &mut self,
         mut groups: Vec<Vec<NodeId>>,
@@ -56,19 +56,19 @@ impl Network {
         Ok(())
     }
 
-    /// Ends all that is wrong with it.
+    /// Ends all faults.
     pub fn heal(&mut self) {
         *self = Self::default();
     }
 
-    /// One more node: it is in the part of this one.
+    /// Adds a node to the same partition as `beside`.
     pub fn admit(&mut self, new: NodeId, beside: NodeId) {
         if let Some(group) = self.groups.iter_mut().find(|group| group.contains(&beside)) {
             group.push(new);
         }
     }
 
-    /// There is no such node any more; where one part is left, nothing is cut.
+    /// Removes a node. If only one group remains, the partition ends.
     pub fn forget(&mut self, gone: NodeId) {
         self.groups.iter_mut().for_each(|group| group.retain(|id| *id != gone));
         self.groups.retain(|group| !group.is_empty());
@@ -77,20 +77,20 @@ impl Network {
         }
     }
 
-    /// The parts that are cut off from each other; none when nothing is cut.
+    /// The partitions; empty if there are none.
     pub fn groups(&self) -> &[Vec<NodeId>] {
         &self.groups
     }
 
-    /// Whether datagrams between these two are not cut off.
+    /// Whether these two nodes can reach each other.
     pub fn is_joined(&self, one: NodeId, other: NodeId) -> bool {
         self.groups.iter().all(|group| group.contains(&one) == group.contains(&other))
     }
 
-    /// What makes a node take its part in this network, whatever it did before.
+    /// The orders that apply these faults at one node, replacing its previous ones.
     pub fn orders(&self, own: NodeId, all: &[NodeId]) -> Vec<Order> {
         let set = |fault, targets, way| Order::Set { fault, targets, way };
-        // Each node does to what it sends what is to happen once on its way.
+        // Apply these at the sender only, so that they happen once per datagram.
         let sent = |fault| set(fault, Targets::Peers, Some(Way::Out));
         let cut: Vec<NodeId> =
             all.iter().filter(|id| !self.is_joined(own, **id)).copied().collect();
@@ -111,7 +111,7 @@ impl Network {
         orders
     }
 
-    /// What happens to datagrams besides being cut off; nothing at all gives no lines.
+    /// Describes the faults other than partitions, one per line.
     pub fn weather(&self) -> Vec<String> {
         let Self { groups: _, loss, duplicate, delay } = self;
         let mut lines = Vec::new();

@@ -23,51 +23,51 @@ pub struct Member {
     pub address: SocketAddr,
 }
 
-/// The processes. They end with this value, and with this process however that ends: a node ends
-/// with the pipe to its standard input.
+/// The node processes. They stop when this is dropped or this process dies, since a node exits when
+/// its standard input closes.
 pub struct Nodes {
     members: Vec<Member>,
-    /// Those of the start.
+    /// The founding members.
     founders: Vec<NodeId>,
-    /// The one that votes without data, if there is one.
+    /// The witness, if there is one.
     witness: Option<NodeId>,
-    /// Those that no cluster has taken in yet.
+    /// Nodes that have not been added yet.
     waiting: Vec<NodeId>,
-    /// Of each member that has a process that was not ended here.
+    /// A link to each member's process, unless we killed it.
     links: Vec<Option<Link>>,
     children: Children,
 }
 
-/// The way to a process.
+/// The connection to a process.
 struct Link {
     input: Input,
     said: Receiver<String>,
-    /// Whether it is known to be at work: before that, it may have to read what it has stored.
+    /// Whether it is known to be up. Until then it may be reading its stored data.
     is_at_work: bool,
 }
 
-/// Why a node does not start. It does not run.
+/// The reason a node did not start.
 #[derive(Debug)]
 pub enum StartError {
     /// Another program has its address.
     InUse(SocketAddr),
-    /// Something else is wrong.
+    /// Any other failure.
     Other(String),
 }
 
-/// Why it is not known that an order is followed.
+/// The reason an order was not confirmed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum OrderFailure {
-    /// The node does not run.
+    /// The node is not running.
     Ended,
-    /// It has not answered in time, and may still follow it.
+    /// It did not answer in time, and may still obey.
     Silent(Duration),
-    /// It does not follow it, for this reason.
+    /// It refused, for this reason.
     NotFollowed(String),
 }
 
 impl Nodes {
-    /// No process yet for these members.
+    /// Registers these members without starting them.
     pub fn new(members: Vec<Member>, witness: Option<NodeId>, children: Children) -> Self {
         let links = members.iter().map(|_| None).collect();
         let founders = members.iter().map(|member| member.id).collect();
@@ -79,12 +79,12 @@ impl Nodes {
         &self.members
     }
 
-    /// Whether they keep what they must not forget.
+    /// Whether the nodes have data directories.
     pub fn are_durable(&self) -> bool {
         self.children.are_durable()
     }
 
-    /// One more, without a process yet: it is to wait until it is added. Gives its place.
+    /// Registers a node that will wait to be added, without starting it. Returns its position.
     pub fn add(&mut self, member: Member) -> usize {
         self.members.push(member);
         self.waiting.push(member.id);
@@ -92,8 +92,8 @@ impl Nodes {
         self.members.len() - 1
     }
 
-    /// Whether this one, started again, is a stranger: it has forgotten everything, and was not
-    /// there when the cluster began. Then it waits until it is added.
+    /// Whether this node must wait to be added after a restart, because it stores nothing and is
+    /// not a founder.
     pub fn comes_back_strange(&mut self, id: NodeId) -> bool {
         let is_strange = !self.are_durable() && !self.founders.contains(&id);
         if is_strange && !self.waiting.contains(&id) {
@@ -102,16 +102,15 @@ impl Nodes {
         is_strange
     }
 
-    /// This one has been added.
+    /// Marks a node as added.
     pub fn is_in(&mut self, id: NodeId) {
         self.waiting.retain(|waiting| *waiting != id);
     }
 
-    /// There is no such node any more: ends it, if it runs, and removes what it has stored. Those
-    /// behind it move up.
+    /// Kills a node if it is running, and deletes its data. Later nodes move up one position.
     ///
     /// # Errors
-    /// When some of what it stored is left.
+    /// If some of its data remains.
     pub fn forget(&mut self, place: usize) -> io::Result<()> {
         self.kill(place);
         self.links.remove(place);
@@ -120,19 +119,19 @@ impl Nodes {
         self.children.remove_folder(id)
     }
 
-    /// Starts all of them.
+    /// Starts all nodes.
     ///
     /// # Errors
-    /// When one does not start. The others may run.
+    /// If one does not start. The others may be running.
     pub fn start_all(&mut self) -> Result<(), StartError> {
         (0..self.members.len()).try_for_each(|place| self.spawn(place))?;
         (0..self.members.len()).try_for_each(|place| self.await_listening(place))
     }
 
-    /// Starts one, which must not run.
+    /// Starts a node that is not running.
     ///
     /// # Errors
-    /// When it does not start.
+    /// If it does not start.
     pub fn start(&mut self, place: usize) -> Result<(), StartError> {
         self.spawn(place)?;
         self.await_listening(place)?;
@@ -165,7 +164,7 @@ impl Nodes {
     fn arguments(&self, Member { id, address }: Member) -> Vec<String> {
         let own = [("--id", id.to_string()), ("--listen", address.to_string())];
         let folder = self.children.folder_of(id).map(|folder| ("--data-dir", folder));
-        // The others know a node without stored data by the list of ids that it was started with first.
+        // A node without stored data must present the id list that it first started with.
         let forgets = folder.is_none() && self.founders.contains(&id);
         let is_peer = |other: &&Member| !forgets || self.founders.contains(&other.id);
         let others = self.members.iter().filter(|other| other.id != id).filter(is_peer);
@@ -199,26 +198,26 @@ impl Nodes {
         Err(error)
     }
 
-    /// Ends one, as a power cut would.
+    /// Kills a node.
     pub fn kill(&mut self, place: usize) {
         self.links[place] = None;
         self.children.end(self.members[place].id);
     }
 
-    /// Whether it has a process, which has not ended by itself either.
+    /// Whether the node's process is running.
     pub fn is_running(&self, place: usize) -> bool {
         self.links[place].is_some() && self.ended(place).is_none()
     }
 
-    /// How a process has ended that was not ended here.
+    /// The exit status of a process that ended by itself.
     pub fn ended(&self, place: usize) -> Option<ExitStatus> {
         self.children.ended(self.members[place].id)
     }
 
-    /// Has a node follow these orders, all of them or none, and waits until it has.
+    /// Sends orders that a node applies all or none, and waits for its confirmation.
     ///
     /// # Errors
-    /// When it is not known to follow them.
+    /// If they are not confirmed.
     pub fn order(&mut self, place: usize, orders: &[Order]) -> Result<(), OrderFailure> {
         let link = self.links[place].as_mut().ok_or(OrderFailure::Ended)?;
         let line = to_line(orders);
@@ -237,7 +236,7 @@ impl Nodes {
                 Some(Said::NotFollowed(why)) => {
                     return Err(OrderFailure::NotFollowed(why.to_owned()));
                 }
-                // A late answer to an order before.
+                // A late answer to an earlier order.
                 Some(Said::Followed(_) | Said::Listening | Said::InUse) | None => {}
             }
         }
@@ -257,7 +256,7 @@ impl Drop for Nodes {
     }
 }
 
-/// Hands on what a node says, until it has ended.
+/// Forwards a node's output until it exits.
 fn listen(output: ChildStdout, (id, children): (NodeId, Children)) -> Receiver<String> {
     let (sender, said) = channel();
     thread::spawn(move || {

@@ -1,5 +1,4 @@
-//! `coracle cluster --script`: runs the scripts of a test bench for key-value stores on real nodes, and cuts
-//! their datagrams as the script says.
+//! `coracle cluster --script`: runs chistributed scripts on real nodes.
 
 mod bench;
 mod command;
@@ -26,8 +25,8 @@ use source::{Line, Source};
 
 /// Runs a script to its end.
 ///
-/// The status is 0 also when answers are errors, since scripts ask for them; 1 when the nodes do not run; 2
-/// when a line is wrong. Nothing has started then, if the script is a file.
+/// The exit status is 0 even if answers are errors, since scripts provoke them. It is 1 if the
+/// nodes fail, and 2 for an invalid line; a script file is checked before anything starts.
 pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
     let opened = names(&arguments).and_then(|names| {
         let bench = Bench::new(names);
@@ -48,7 +47,7 @@ pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
     });
     match played {
         Ok(status) => status,
-        // The reader of the answers is gone: that is not a failure.
+        // The reader of our output has gone, which is not a failure.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
             complain(format_args!("error: {error}"));
@@ -57,7 +56,7 @@ pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
     }
 }
 
-/// Those of the configuration file, or `node-1` and so on.
+/// The node names from the configuration file, or `node-1` and so on.
 fn names(arguments: &ClusterArguments) -> Result<Vec<String>, String> {
     match &arguments.config {
         Some(config) => names::read(config),
@@ -65,7 +64,7 @@ fn names(arguments: &ClusterArguments) -> Result<Vec<String>, String> {
     }
 }
 
-/// Does what the lines say.
+/// Executes a script.
 struct Player {
     cluster: Cluster,
     bench: Bench,
@@ -73,8 +72,8 @@ struct Player {
 }
 
 impl Player {
-    /// Has the nodes form their cluster, and ends them until the script starts them: in a cluster that is
-    /// formed a majority is enough, and scripts need not start all nodes.
+    /// Forms the cluster, then stops the nodes until the script starts them. A formed cluster needs
+    /// only a majority, and scripts need not start all nodes.
     fn new(arguments: &ClusterArguments, bench: Bench) -> io::Result<Self> {
         let mut cluster = Cluster::launch(arguments)?;
         #[cfg(feature = "http")]
@@ -147,7 +146,7 @@ impl Player {
         Ok(())
     }
 
-    /// Tells a node whom it is cut off from, if it runs.
+    /// Tells a running node which peers it is cut off from.
     fn inform(&mut self, place: usize) -> Result<(), String> {
         if !self.cluster.nodes.is_running(place) {
             return Ok(());
@@ -164,7 +163,7 @@ impl Player {
         followed.map_err(|why| format!("{} {why}", self.bench.names()[place]))
     }
 
-    /// Has browsers see which nodes reach each other, directly or by others.
+    /// Shows browsers which nodes are connected, directly or through others.
     fn show_parts(&mut self) {
         let mut parts: Vec<Vec<usize>> = Vec::new();
         for place in 0..self.bench.names().len() {
@@ -178,15 +177,15 @@ impl Player {
         let ids = |part: Vec<usize>| part.into_iter().map(|place| members[place].id).collect();
         let parts: Vec<Vec<NodeId>> = parts.into_iter().map(ids).collect();
         let all = self.cluster.ids();
-        // One part is no partition.
+        // A single group is not a partition.
         if self.cluster.network.partition(parts, &all).is_err() {
             self.cluster.network.heal();
         }
         self.cluster.show();
     }
 
-    /// Which nodes answer a question to this one. It reads by itself, from a majority that it reaches; a
-    /// change it hands over to the leader, if it reaches that.
+    /// The nodes that may answer a request to this one. It serves reads itself, and forwards writes
+    /// to the leader if it can reach it.
     fn reach(&self, place: usize, question: &Question) -> Reach {
         let name = &self.bench.names()[place];
         if !self.bench.is_started(place) {
@@ -211,7 +210,7 @@ impl Player {
     }
 }
 
-/// The status of a script with a wrong line, as of a wrong command line.
+/// The exit status for an invalid line, as for wrong usage.
 const WRONG: u8 = 2;
 const USUAL_NODES: usize = 3;
 const START_LIMIT: Duration = Duration::from_secs(5);

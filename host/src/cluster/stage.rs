@@ -1,4 +1,4 @@
-//! The cluster as those see it who watch it in a browser, while the prompt is busy with it.
+//! The cluster's state for the live page, readable while the prompt is busy.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -12,7 +12,7 @@ use super::network::Network;
 use super::nodes::Member;
 use crate::key;
 
-/// What is shown, and what answers orders.
+/// The displayed state, and the handler of browser commands.
 #[derive(Clone)]
 pub struct Stage(Arc<Inner>);
 
@@ -22,7 +22,7 @@ struct Inner {
     prompt: OnceLock<Prompt>,
 }
 
-/// Does what a line says, and answers it.
+/// Runs a prompt line and returns its answer.
 pub type Prompt = Box<dyn Fn(&str) -> Result<String, String> + Send + Sync>;
 
 #[derive(Default)]
@@ -34,13 +34,13 @@ struct Shown {
 }
 
 impl Stage {
-    /// Nothing is shown yet of these processes.
+    /// Creates an empty stage for these processes.
     pub fn new(children: Children) -> Self {
         let (shown, prompt) = (Mutex::default(), OnceLock::new());
         Self(Arc::new(Inner { children, shown, prompt }))
     }
 
-    /// Shows the nodes and the network as they are now.
+    /// Publishes the current nodes and network.
     pub fn show(&self, members: &[Member], paused: &[NodeId], network: &Network) {
         *self.shown() = Shown {
             members: members.to_vec(),
@@ -50,9 +50,9 @@ impl Stage {
         };
     }
 
-    /// From now on this answers orders.
+    /// Sets the handler of browser commands.
     pub fn answer_by(&self, prompt: Prompt) {
-        // There is one prompt in a process.
+        // A process has only one prompt.
         let _is_first = self.0.prompt.set(prompt);
     }
 

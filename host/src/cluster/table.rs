@@ -6,7 +6,7 @@ use super::Cluster;
 use super::network::list;
 
 impl Cluster {
-    /// A row for each node, and a line for each thing that is wrong with the network.
+    /// Formats a row per node, and a line per network fault.
     pub fn table(&mut self) -> String {
         let mut lines = vec![line(&HEADING)];
         for place in 0..self.nodes.members().len() {

@@ -1,4 +1,4 @@
-//! What the processes report of their datagrams, while somebody wants to know.
+//! Collects the processes' traffic reports while someone is watching.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,7 +8,7 @@ use coracle_http::Sightings;
 use super::Children;
 use crate::faults::{Order, read_report, to_line};
 
-/// Who is told.
+/// The current receiver of reports.
 #[derive(Clone, Default)]
 pub struct Reporting(Arc<Mutex<Option<Sightings>>>);
 
@@ -19,13 +19,13 @@ impl Reporting {
 }
 
 impl Children {
-    /// Has them report there from now on; for none, no longer.
+    /// Directs reports to `there`, or stops them for `None`.
     pub fn report(&self, there: Option<Sightings>) {
         *self.reporting.0.lock().unwrap_or_else(PoisonError::into_inner) = there;
         self.keep_reporting();
     }
 
-    /// Tells those to report that were started since this was called last.
+    /// Enables reporting on processes started since the last call.
     pub fn keep_reporting(&self) {
         let is_wanted = self.reporting.there().is_some();
         let mut running = self.lock();
@@ -38,7 +38,7 @@ impl Children {
         }
     }
 
-    /// Hands on a line of a process if it is a report.
+    /// Forwards a process's output line if it is a report.
     pub fn take_report(&self, id: NodeId, line: &str) -> bool {
         let Some(report) = read_report(line) else { return false };
         if let Some(there) = self.reporting.there() {
@@ -47,7 +47,7 @@ impl Children {
         true
     }
 
-    /// The number of a node's process, if there is one that has not ended by itself.
+    /// The process id of a node, if it is running.
     pub fn process(&self, id: NodeId) -> Option<u32> {
         let mut running = self.lock();
         let process = running.processes.iter_mut().find(|process| process.id == id)?;

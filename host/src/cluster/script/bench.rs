@@ -1,6 +1,6 @@
-//! What a script has made of its nodes so far: which run, and which are cut off from which.
+//! The state of a script: which nodes are started, and which are partitioned.
 //!
-//! It knows nothing of processes, so a script is checked by it before anything starts.
+//! It involves no processes, so it can also check a script before anything starts.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::command::Command;
 
-/// The nodes by their places, and the partitions between them. Several may be there at a time.
+/// The nodes and the partitions between them, of which there may be several.
 #[derive(Clone, Debug)]
 pub struct Bench {
     names: Vec<String>,
@@ -16,44 +16,44 @@ pub struct Bench {
     partitions: Vec<Partition>,
 }
 
-/// Nodes that are cut off from other nodes.
+/// Two groups of nodes that cannot reach each other.
 #[derive(Clone, Debug)]
 struct Partition {
     name: String,
     sides: [Vec<usize>; 2],
 }
 
-/// What a command comes to.
+/// The effect of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Start the node at this place, and wait until it answers.
+    /// Start the node at this position, and optionally wait until it answers.
     Start(usize, Waits),
-    /// Ask the node at this place.
+    /// Send a request to the node at this position.
     Ask(usize, Question, Waits),
-    /// Do nothing.
+    /// Sleep.
     Pause(Duration),
-    /// The partitions are others now.
+    /// The partitions have changed.
     Cut,
     /// Print this.
     Say(String),
-    /// Tell the user this, which is no answer.
+    /// Show this note to the user, apart from the answers.
     Note(String),
-    /// End.
+    /// Stop.
     Quit,
 }
 
-/// Whether the next line waits for the end of this one.
+/// Whether the next line waits for this one to finish.
 pub type Waits = bool;
 
-/// What a node is asked.
+/// A request to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// The value of a key.
+    /// Read a key.
     Get {
         /// The key.
         key: String,
     },
-    /// To set one.
+    /// Write a key.
     Set {
         /// The key.
         key: String,
@@ -63,29 +63,29 @@ pub enum Question {
 }
 
 impl Bench {
-    /// These nodes, none of which is started.
+    /// Creates the state with no node started.
     pub fn new(names: Vec<String>) -> Self {
         let are_started = vec![false; names.len()];
         Self { names, are_started, partitions: Vec::new() }
     }
 
-    /// The names, in the order of the nodes' places.
+    /// The node names, by position.
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// Takes a line over, and says what it comes to; nothing of one without a command.
+    /// Applies a line and returns its effect, or `None` if it has no command.
     ///
     /// # Errors
-    /// When it is wrong, or cannot be done as things are. Nothing has changed.
+    /// If it is invalid, or impossible in the current state. Nothing has changed.
     pub fn read(&mut self, line: &str) -> Result<Option<Step>, String> {
         Command::parse(line)?.map(|command| self.take(command)).transpose()
     }
 
-    /// Takes a command over, and says what it comes to.
+    /// Applies a command and returns its effect.
     ///
     /// # Errors
-    /// When it cannot be done as things are. Nothing has changed.
+    /// If it is impossible in the current state. Nothing has changed.
     fn take(&mut self, command: Command) -> Result<Step, String> {
         Ok(match command {
             Command::Start { node, no_wait } => {
@@ -126,19 +126,19 @@ impl Bench {
                 Step::Say(self.shown(include_failed_nodes))
             }
             Command::SendMsg { message } => self.deliver(&message)?,
-            // What is cut off is lost, as on any network, and nothing waits.
+            // Partitioned messages are dropped, so nothing is ever queued.
             Command::ShowQueue { .. } => Step::Say("No messages in message queue.".to_owned()),
             Command::Quit => Step::Quit,
             Command::Help(text) => Step::Say(text),
         })
     }
 
-    /// Whether the node at this place has been started.
+    /// Whether the node at this position has been started.
     pub fn is_started(&self, place: usize) -> bool {
         self.are_started[place]
     }
 
-    /// Whether no partition stands between these two.
+    /// Whether no partition separates these two.
     pub fn are_joined(&self, one: usize, other: usize) -> bool {
         let parts = |[left, right]: &[Vec<usize>; 2]| {
             left.contains(&one) && right.contains(&other)
@@ -156,7 +156,7 @@ impl Bench {
         names.iter().map(|name| self.place(name)).collect()
     }
 
-    /// Both sides of a partition; all others are the second one if none is named.
+    /// Both sides of a partition. The second defaults to all other nodes.
     fn sides(&self, first: &[String], second: &[String]) -> Result<[Vec<usize>; 2], String> {
         let first = self.places(first)?;
         let second = match second {
@@ -200,7 +200,7 @@ impl Bench {
         if lines.is_empty() { "No partitions.".to_owned() } else { lines.join("\n") }
     }
 
-    /// What a node does with a message of the bench.
+    /// The effect of a `send_msg` message.
     fn deliver(&self, message: &Map<String, Value>) -> Result<Step, String> {
         let text = |name: &str| match message.get(name) {
             Some(Value::String(text)) => Ok(text.clone()),
@@ -223,7 +223,7 @@ impl Bench {
     }
 }
 
-/// The partition of a node that has failed.
+/// The name of the partition that isolates a failed node.
 fn of_failure(node: &str) -> String {
     format!("{FAILURE}{node}#")
 }

@@ -1,4 +1,4 @@
-//! The names of the nodes, as the bench's configuration file has them.
+//! Reads node names from chistributed's configuration file.
 
 use std::fs::File;
 use std::io::Read;
@@ -8,10 +8,10 @@ use coracle_server::limits::MAX_NODES;
 
 use crate::lines::decode;
 
-/// The lines of a text file, however it was saved.
+/// The lines of a text file, in any supported encoding.
 ///
 /// # Errors
-/// When it cannot be read, or is much longer than such files are.
+/// If it is unreadable or implausibly large.
 pub fn lines(path: &Path) -> Result<Vec<String>, String> {
     let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let mut bytes = Vec::new();
@@ -24,16 +24,16 @@ pub fn lines(path: &Path) -> Result<Vec<String>, String> {
     Ok(text.split(['\n', '\r']).map(str::to_owned).collect())
 }
 
-/// The names in the file, in an order in which `node-1` is the first of the nodes if they are numbered.
+/// The names in the file, with numbered ones in numeric order.
 ///
 /// # Errors
-/// Says which line is wrong, or that none has names.
+/// Names the invalid line, or says that there are no names.
 pub fn read(path: &Path) -> Result<Vec<String>, String> {
     let named = |why| format!("{}{why}", path.display());
     parse(&lines(path)?).map(in_order).map_err(named)
 }
 
-/// Those of nodes that no file names.
+/// The default names.
 pub fn usual(count: usize) -> Vec<String> {
     (1..=count).map(|number| format!("node-{number}")).collect()
 }
@@ -65,7 +65,7 @@ fn parse(lines: &[String]) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// The name and the value of an option, which may go on in the lines below it.
+/// Parses an option's name and value. The value may continue on following lines.
 fn option(line: &str) -> Option<(&str, &str)> {
     let (key, value) = line.split_once([':', '=', '\u{ff1a}'])?;
     let key = key.trim_matches(|it: char| it.is_whitespace() || PUNCTUATION.contains(&it));
@@ -73,7 +73,7 @@ fn option(line: &str) -> Option<(&str, &str)> {
     is_key.then_some((key, value))
 }
 
-/// Each name at the place of its number, if they have the numbers from 1 on: then logs name the same nodes.
+/// Sorts names numbered from 1 by their numbers, so that they match the ids in logs.
 pub fn in_order(mut names: Vec<String>) -> Vec<String> {
     let number = |name: &String| {
         let digits = name.rsplit(|it: char| !it.is_ascii_digit()).next()?;
@@ -87,10 +87,10 @@ pub fn in_order(mut names: Vec<String>) -> Vec<String> {
     names
 }
 
-/// What stands around names in lists, quotes of word processors included.
+/// Punctuation around listed names, including typographic quotes.
 const PUNCTUATION: [char; 9] =
     [',', '[', ']', '"', '\'', '\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}'];
-/// More than any script of a person.
+/// Larger than any handwritten script.
 const MAX_BYTES: u64 = 4 << 20;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Asks nodes for keys and has them set keys, one after the other or in the background.
+//! Runs a script's `get` and `set` requests, in sequence or in the background.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -14,26 +14,26 @@ use crate::commands::printable;
 use crate::key;
 use crate::print::print;
 
-/// The questions of a script. Each one is answered in a line on standard output, and has a number.
+/// A script's requests. Each is numbered, and answered with one line on standard output.
 #[derive(Default)]
 pub struct Questions {
     asked: u64,
     under_way: VecDeque<JoinHandle<()>>,
-    /// Of each node that was to set keys, the end of the last one: later ones wait for it, so that they
-    /// take effect in the order of the script.
+    /// The completion of each node's last `set`. Later ones wait for it, to keep the script's
+    /// order.
     last_sets: Vec<(usize, Gate)>,
 }
 
-/// Which nodes a question may reach.
+/// The nodes that a request can reach.
 pub enum Reach {
-    /// These: the node that is asked, and for a `set` those to which it can hand that over.
+    /// The node asked and, for a `set`, those it can forward to.
     Servers(Vec<Server<SocketAddr>>),
     /// None, for this reason.
     Nothing(String),
 }
 
 impl Questions {
-    /// Asks the node at this place, and waits for the answer if that is wished.
+    /// Sends a request to the node at this position, and waits for the answer if `waits`.
     pub fn ask(&mut self, place: usize, question: Question, reach: Reach, waits: bool) {
         self.asked += 1;
         let number = self.asked;
@@ -56,7 +56,7 @@ impl Questions {
                 Reach::Servers(servers) => answer(&question, &servers, (asked, before)),
                 Reach::Nothing(why) => Err(why),
             };
-            // A reader that is gone is noticed by whoever reads the script.
+            // The script loop notices a closed output.
             let _printed = print(&line(number, &question, answer));
         });
         if waits { finish(answering) } else { self.under_way.push_back(answering) }
@@ -68,7 +68,7 @@ impl Questions {
     }
 }
 
-/// The value that the key has now.
+/// Runs a request, and returns the key's resulting value.
 fn answer(
     question: &Question,
     servers: &[Server<SocketAddr>],
@@ -88,7 +88,7 @@ fn answer(
         Question::Get { key } => match client.value(key) {
             Ok(Some(value)) => Ok(printable(&value)),
             Ok(None) => Err("the key is not set".to_owned()),
-            // A question has no effect whose absence would be news.
+            // A read has no effect, so omit "nothing happened".
             Err(StoreError::Failure(failure)) => Err(failure.why()),
             Err(error) => Err(error.to_string()),
         },
@@ -99,12 +99,12 @@ fn answer(
     }
 }
 
-/// Errors name the limit.
+/// Rounds the limit, since error messages show it.
 fn in_tenths(limit: Duration) -> Duration {
     Duration::from_secs_f64((limit.as_secs_f64() * 10.0).round() / 10.0)
 }
 
-/// An answer in the bench's words, which scripts of its users read.
+/// Formats an answer exactly as chistributed does, since scripts parse it.
 fn line(number: u64, question: &Question, answer: Result<String, String>) -> String {
     match (question, answer) {
         (Question::Get { key }, Ok(value)) => {
@@ -129,7 +129,7 @@ fn finish(answering: JoinHandle<()>) {
     }
 }
 
-/// Opens once, and then stays open.
+/// A one-shot latch.
 #[derive(Clone, Default)]
 struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
@@ -137,12 +137,12 @@ impl Gate {
     fn wait(&self, longest: Duration) {
         let (is_open, opened) = &*self.0;
         let is_open = is_open.lock().unwrap_or_else(PoisonError::into_inner);
-        // Whether it opened in time or not, the question is asked now.
+        // Send the request now, even if the wait timed out.
         drop(opened.wait_timeout_while(is_open, longest, |is_open| !*is_open));
     }
 }
 
-/// Opens a gate at the end of a thread, however that ends.
+/// Opens a gate when its thread ends, even by a panic.
 struct Opens(Gate);
 
 impl Drop for Opens {
@@ -153,10 +153,10 @@ impl Drop for Opens {
     }
 }
 
-/// Within which the bench's users expect an answer or an error, less some time for the way there.
+/// The response time that chistributed's users expect, less some transit time.
 const GET_LIMIT: Duration = Duration::from_millis(2500);
 const SET_LIMIT: Duration = Duration::from_millis(4500);
-/// How much of that a question waits at most for what the same node was to set before.
+/// The part of that limit spent waiting for the node's earlier writes.
 const GET_TURN: Duration = Duration::from_millis(1000);
 const SET_TURN: Duration = Duration::from_millis(4000);
 const MOST_AT_ONCE: usize = 64;

@@ -1,4 +1,4 @@
-//! Where a script's lines come from: a file, which is checked first, a pipe, or a terminal.
+//! Script input: a file, which is checked first, a pipe, or a terminal.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::path::Path;
@@ -13,19 +13,19 @@ use crate::lines::{self, in_utf8, read_line};
 
 /// The lines of a script.
 pub enum Source {
-    /// All of them, and what stands before the number of each one in errors.
+    /// A file's prefix for error messages, and its lines.
     File(String, std::iter::Enumerate<std::vec::IntoIter<String>>),
-    /// Some to come, and how many there were.
+    /// A stream, and the number of lines read so far.
     Pipe(Box<dyn BufRead>, usize),
-    /// Those that somebody types.
+    /// Interactive input.
     Terminal(Box<Editor<(), MemHistory>>),
 }
 
-/// A line, and where it stands, for errors.
+/// A line and its location.
 pub struct Line {
-    /// `first.chi:3: `; nothing at a terminal.
+    /// Such as `first.chi:3: `; empty at a terminal.
     pub at: String,
-    /// What it says, or why it cannot be read.
+    /// The text, or the reason it is unreadable.
     pub text: Result<String, String>,
 }
 
@@ -33,7 +33,7 @@ impl Source {
     /// The lines of this file, or of standard input for `-`.
     ///
     /// # Errors
-    /// Says all that is wrong with a file, each with its line: names and partitions are checked too.
+    /// Lists every invalid line of a file, including bad names and partitions.
     pub fn open(script: &Path, bench: &Bench) -> Result<Self, String> {
         let fail = |error: &dyn std::fmt::Display| format!("standard input: {error}");
         if script != Path::new("-") {
@@ -50,10 +50,10 @@ impl Source {
         editor.map(|editor| Self::Terminal(Box::new(editor))).map_err(|error| fail(&error))
     }
 
-    /// The next line; none at the end.
+    /// The next line, or `None` at the end.
     ///
     /// # Errors
-    /// When there is no telling.
+    /// If reading fails.
     pub fn next(&mut self) -> io::Result<Option<Line>> {
         match self {
             Self::File(name, lines) => Ok(lines.next().map(|(before, text)| {
@@ -83,7 +83,7 @@ impl Source {
     }
 }
 
-/// Says what is wrong with which lines, up to the one that ends the script.
+/// Checks all lines up to the one that ends the script.
 fn check(name: &str, lines: &[String], mut bench: Bench) -> Result<(), String> {
     let (mut wrong, mut is_empty) = (Vec::new(), true);
     for (number, line) in (1..).zip(lines) {
