@@ -1,25 +1,33 @@
-//! Raft consensus without std, without allocation and without I/O.
+//! A `no_std`, allocation-free, sans-IO implementation of Raft for datagram networks.
 //!
 //! # Where to begin
 //!
-//! [`Node`] is one member of a cluster: it replicates a [`StateMachine`] that you write. A program that
-//! embeds one has three parts: the state machine, the [`Platform`] that names the types of the node's parts, and
-//! a loop that moves datagrams and tells the time. [`Client`] and [`MachineClient`] are the other side, for programs that are
-//! no members, and a [`Caller`] lets a member's own program have commands take effect, whichever member leads.
-//! On a server with threads, `coracle-server` has all of that in ten lines. From C there is `coracle.h`
-//! (`docs/embed/c.md`), and `docs/embed/boards.md` has a firmware to copy.
+//! | to | use |
+//! |---|---|
+//! | run a member | [`Node`], [`Platform`], [`Options`], [`Timing`], [`Event`] |
+//! | define the replicated state | [`StateMachine`], with [`Sink`] and [`Source`] for snapshots |
+//! | send commands from any member | [`Caller`] |
+//! | send commands from outside | [`Client`], [`MachineClient`] |
+//! | store state | [`Storage`], [`Volatile`], [`VolatileSnapshots`] |
+//! | change the members | [`Change`], [`Configuration`] |
+//! | monitor a member | [`Status`], [`Condition`] |
+//! | add a third vote on a small board | [`Witness`] |
+//! | use the protocol alone | [`Raft`], [`Output`], [`wire`] |
 //!
-//! # The idea
+//! On a server, `coracle-server` provides the socket, threads and disk. There are also C bindings
+//! (`docs/embed/c.md`) and a firmware template (`docs/embed/boards.md`).
 //!
-//! Nothing here uses sockets, clocks, disks or threads, and all memory is in the values themselves. You hand the
-//! node what has happened, and ask it what is to be done. To the protocol a datagram that was lost, late or
-//! doubled is nothing special, so the network need not do more than UDP does.
+//! # Overview
 //!
-//! - A **command** changes the state. It is proposed on the leader, and each member applies it once a majority
-//!   has it.
-//! - A **query** reads the state on any member, and sees all that was committed when it was asked.
-//! - Each start of a node without its storage is another **incarnation**, which is another member. An **epoch**
-//!   is the life of a cluster, from its first election on. `docs/concepts.md` has a picture.
+//! The crate uses no sockets, clocks, disks or threads. You feed a node datagrams and the time, and
+//! poll it for actions. It tolerates lost, delayed and duplicated datagrams, so plain UDP is
+//! enough.
+//!
+//! - A **command** changes the state. The leader appends it, and every member applies it once a
+//!   majority has it.
+//! - A **query** reads the state on any member, and sees everything committed before it began.
+//! - A node that starts without its data is a new **incarnation**, and counts as a different
+//!   member. An **epoch** is one formation of a cluster. See `docs/concepts.md`.
 //!
 //! # The loop
 //!
@@ -66,9 +74,9 @@
 //!     type Address = core::net::SocketAddr;
 //! }
 //!
-//! type Member = Node<Board, 4, 4, 4>; // three members, and one that takes the place of another
+//! type Member = Node<Board, 4, 4, 4>; // three members, plus one for a replacement
 //!
-//! /// Member 1 of three. A tick is a millisecond here, and `random` asks the hardware.
+//! /// Member 1 of three. Ticks are milliseconds, and `random` is a hardware source.
 //! fn start(random: fn() -> u64) -> Result<Member, SetupError> {
 //!     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
 //!     let others = [NodeId(2), NodeId(3)];
@@ -76,13 +84,13 @@
 //!     Ok(Node::new(raft, Volatile, Sum(0)))
 //! }
 //!
-//! /// A network: whatever sends and receives datagrams.
+//! /// Any datagram transport.
 //! trait Network {
 //!     fn receive(&mut self, into: &mut [u8]) -> Option<(usize, core::net::SocketAddr)>;
 //!     fn send(&mut self, to: Destination<core::net::SocketAddr>, datagram: &[u8]);
 //! }
 //!
-//! /// To be called when datagrams have arrived, and when `next_timeout` has passed.
+//! /// Call this when datagrams arrive, and when `next_timeout` has passed.
 //! fn turn(
 //!     node: &mut Member,
 //!     now: Ticks,
@@ -91,7 +99,7 @@
 //!     let mut buffer = [0; 1200];
 //!     node.tell_time(now);
 //!     while let Some((length, from)) = network.receive(&mut buffer) {
-//!         // What is dropped is counted.
+//!         // Dropped datagrams are counted in the status.
 //!         let _dropped = node.receive(from, &buffer[..length]);
 //!     }
 //!     while let Some(event) = node.poll(&mut buffer)? {
@@ -123,121 +131,107 @@
 //! # assert_eq!(node.machine().query(&()), 7);
 //! ```
 //!
-//! - Hand over **every** datagram that has arrived, then poll until there is nothing left, then
-//!   wait for a datagram or for [`Node::next_timeout`], whichever comes first. So one write covers
-//!   everything that has arrived.
-//! - Call [`Node::tell_time`] before you hand datagrams over. You may call it at a fixed rate, or only
-//!   when something is due; several timeouts within one span fire once.
-//! - Poll again whenever you have called anything else: [`Node::receive`], [`Node::tell_time`],
-//!   [`Node::propose`], [`Node::read`] or [`Node::durable`].
-//! - Drop a datagram that cannot be sent: to the protocol it is a lost one.
-//! - Clients send commands to the leader in a session ([`Client`]), so each takes effect once even
-//!   if it is sent several times. A [`Caller`] does that for the program of a member.
-//! - [`Node::propose`] is for commands of a leader itself, and costs no session. If its leadership ends, the command
-//!   may be lost: [`Node::fate`] says what has become of it.
-//! - When [`Event::Restored`] comes, a leader's snapshot has replaced the state, and there is no
-//!   event for the commands that it covers.
-//! - When too many nodes have lost their data at once, their epoch is dead (`docs/design/protocol.md`). Then a
-//!   node starts anew and says so with [`Event::LeftEpoch`], or its [`Condition`] is `Halted` and it
-//!   keeps its data. To give up the data, start a new node in its place.
-//! - Begin reads with [`Node::read`] on any node. Query the state machine when [`Event::Reads`]
-//!   names the read, or a later one, as ready.
-//! - After any [`NodeError`] except a small buffer the node has stopped for good. With a durable
-//!   storage it can be started again from what is stored.
+//! - Pass in **every** datagram that has arrived, poll until `None`, then wait for a datagram or
+//!   [`Node::next_timeout`]. One write then covers the whole batch.
+//! - Call [`Node::tell_time`] before passing in datagrams, either at a fixed rate or only when
+//!   something is due. A timer that expired several times in between fires once.
+//! - Poll after every call to [`Node::receive`], [`Node::tell_time`], [`Node::propose`],
+//!   [`Node::read`] or [`Node::durable`].
+//! - Drop any datagram that cannot be sent; the protocol retransmits.
+//! - A [`Client`] or [`Caller`] uses a session, so that retried commands take effect once.
+//! - [`Node::propose`] works only on the leader and needs no session. Its command may be lost if
+//!   leadership changes; [`Node::fate`] reports the result.
+//! - After [`Event::Restored`], a leader's snapshot has replaced the state. The commands that it
+//!   covers produce no events.
+//! - If too many nodes lose their data at once, their epoch is dead (`docs/design/protocol.md`). A
+//!   node then either starts over, with [`Event::LeftEpoch`], or keeps its data in the
+//!   [`Condition`] `Halted`. To discard that data, replace it with a new node.
+//! - Start a read with [`Node::read`] on any node. Query the state machine once [`Event::Reads`]
+//!   reports that read, or a later one, as ready.
+//! - Every [`NodeError`] except a small buffer stops the node. With durable storage, restart it
+//!   from what is stored.
 //!
-//! # Where its state is kept
+//! # Storage
 //!
 //! | storage | for | after a restart |
 //! |---|---|---|
-//! | [`Volatile`] | boards and tests without any | another incarnation, which gets everything from the others |
-//! | [`VolatileSnapshots`] | the same, with room for members that were away for long | the same |
-//! | `coracle-flash` | NOR flash behind `embedded-storage` | the same member, with everything that it has acknowledged |
-//! | `coracle-disk` | a directory | the same |
+//! | [`Volatile`] | tests, and boards without storage | a new incarnation, which catches up from the others |
+//! | [`VolatileSnapshots`] | the same, with support for long absences | a new incarnation |
+//! | `coracle-flash` | NOR flash, through `embedded-storage` | the same member, with everything it acknowledged |
+//! | `coracle-disk` | a directory | the same member |
 //!
-//! The last two start a node in one call, `Flash::start_node` and `Disk::start_node`, the first time and every time
-//! after.
-//! For another medium, implement [`Storage`].
+//! `Flash::start_node` and `Disk::start_node` create or resume a node in one call.
 //!
-//! # A storage of your own
+//! A node without durable storage forgets its votes and log in a crash, and restarts as a new
+//! [`Incarnation`]. The leader adds it, and swaps it in for the old one once it has caught up, so
+//! every node needs capacity for one extra member. Such a cluster survives the simultaneous restart
+//! of fewer than half its voters (`docs/operate/recovery.md`). Its voter ids are fixed; other nodes
+//! can only be learners. Before a planned reset, a node can leave an [image](Node::retire) in
+//! memory, from which the next process [resumes](Node::resume) as the same incarnation.
 //!
-//! A [`Storage`] must make its writes durable in the order in which it gets them, and
-//! [`Node::durable`] must not be told of a write before: what the node sends to others depends on
-//! it. A [`Write`] holds the hard state, which must be written first, and entries. In the other
-//! order a crash may leave entries of a term above the one in the stored hard state. They were
-//! never acknowledged: delete them, since [`Raft::recover_run`] would take them for damage. To
+//! # Implementing a storage
+//!
+//! A [`Storage`] must make writes durable in order, and [`Node::durable`] must not be called
+//! earlier, because the node's messages depend on it. Write the hard state of a [`Write`] before
+//! its entries. In the opposite order, a crash can leave entries whose term exceeds the stored hard
+//! state's. Those were never acknowledged: delete them, or [`Raft::recover_run`] reports damage. To
 //! restart a node, call [`Raft::recover`], then [`Raft::recover_run`] for the entries, and
 //! [`Node::restore`] for the snapshot.
 //!
-//! Without a durable storage a crashed node has forgotten its votes and its log. When it is started
-//! again it draws another [`Incarnation`], and is another member to the others: the leader adds it,
-//! and it replaces the old one once it has the log. For that each node needs room for one more
-//! member than the cluster has. It survives the restart of less than half of its voters at once
-//! (`docs/operate/recovery.md`). The voters of such a cluster keep the ids that it was formed with; other
-//! nodes can only be learners.
+//! # The protocol alone
 //!
-//! A node that ends on purpose, for a reset or an update of the firmware, can leave an
-//! [image](Node::retire) of itself in memory. The next process [continues from it](Node::resume) as
-//! the same incarnation.
-//!
-//! # Beneath the node
-//!
-//! Use [`Raft`] alone if you need another kind of storage, of sessions or of commands. Its
-//! [`Raft::poll`] yields guards, which you must complete before it goes on: see [`Output`].
-//! [`wire`] encodes datagrams, which `WIRE.md` describes byte by byte.
+//! Use [`Raft`] directly to supply your own storage, sessions or commands. [`Raft::poll`] yields
+//! guards that you must complete; see [`Output`]. [`wire`] encodes datagrams as specified in
+//! `WIRE.md`.
 //!
 //! # Features
 //!
+//! - `alloc` moves the tables of sessions, requests and clients to the heap.
 //! - `defmt` derives `defmt::Format` for the public types.
-//! - `envelope` brings `Envelope`, which seals datagrams, so that nobody without the cluster's key can
-//!   read, change or forge one.
+//! - `envelope` adds `Envelope`, which encrypts and authenticates datagrams.
 //!
-//! # What an embedder must choose
+//! # Sizing
 //!
-//! All capacities are in types or in [`Options`], and `size_of` of the node is their total cost. What
-//! one more of each costs on a microcontroller is in `docs/figures.md`.
+//! All capacities are in types or in [`Options`], so a node's memory is its `size_of`.
+//! `docs/figures.md` has the unit costs on a microcontroller.
 //!
-//! | choice | where | what it costs, and how to size it |
+//! | setting | where | cost and sizing |
 //! |---|---|---|
-//! | members | `MEMBERS` of [`Node`], `N` of [`Raft`] | memory for each. As many as the cluster ever has at one time, this node included, and one more for each voter that is replaced, since the new one is a member beside the old one until it votes; at most [`MAX_MEMBERS`] |
-//! | log bytes | [`Platform::Memory`], [`Memory`] | themselves, at least [`MIN_LOG_BYTES`]. An entry may have a quarter of them. They should hold what a member misses during a short absence: the rate, times the bytes of an entry, times that span. After a longer absence it gets a snapshot; [without one](#when-a-log-is-full) they must hold everything that it has missed |
-//! | log slots | the same | 4 bytes each, a power of two and at least [`MIN_LOG_SLOTS`]. One for each entry that the bytes may hold. Commands can use three quarters of the slots and seven eighths of the bytes |
-//! | sessions | `SESSIONS` of [`Node`] | one [response](StateMachine::Response) each, and some bytes more. One for each client that should be remembered: when they run out, the session that was silent longest ends. **The same number on every node**, since it decides what commands do. With the feature `alloc` this table and the next one are on the heap, allocated once by [`Node::new`] |
-//! | pending requests | `PENDING` of [`Node`] | the larger of a response and a [query](StateMachine::Query) each, and some bytes more. One for each client that may be waiting at this node at one time; other clients are told to ask again |
-//! | datagram | [`Options::datagram`] | one buffer of this size for [`Node::poll`], and one for what arrives. 1200 bytes cross any network whole. An entry must fit into the smallest datagram of all members, beside 111 bytes |
-//! | window | [`Options::window_bytes`] | nothing, since entries on their way stay in the log. At least the rate in bytes times the round trip |
-//! | chunks | [`Options::snapshot_chunks`] | this many datagrams between two heartbeats, while a member is sent a snapshot |
-//! | tick unit | [`Ticks`] | nothing. Any unit that the clock counts. It must be finer than the round trip for losses to be noticed soon |
-//! | timing | [`Timing`] | a datagram to each follower and back in each [heartbeat](Timing::heartbeat). The shortest election timeout should be several times the slowest round trip, or elections take some round trips more, and with a disk several times the slowest write |
-//! | storage | [`Platform::Storage`], [`Storage`] | with [`Volatile`] nothing: then a node that is started again is another member. [`VolatileSnapshots`] takes two areas of memory, each of which must hold a whole snapshot |
-//! | seal | [`Platform::Seal`], [`Seal`] | [`Checksum`] has a table of 1 KiB. A faster implementation of the same CRC-32 can take its place |
-//! | randomness | [`Platform::Random`] | the size of the generator. It must differ from node to node and from start to start, since identities are drawn from it |
+//! | members | `MEMBERS` of [`Node`], `N` of [`Raft`] | memory per member. Allow for the largest cluster, including this node, plus one per voter being replaced; at most [`MAX_MEMBERS`] |
+//! | log bytes | [`Platform::Memory`], [`Memory`] | at least [`MIN_LOG_BYTES`]; an entry may take a quarter. Size it for a short absence: rate × entry size × duration. Longer absences need a snapshot; [without snapshots](#when-a-log-is-full) the log must cover them too |
+//! | log slots | the same | 4 bytes each; a power of two, at least [`MIN_LOG_SLOTS`]. One per entry. Commands may use three quarters of the slots and seven eighths of the bytes |
+//! | sessions | `SESSIONS` of [`Node`] | one [response](StateMachine::Response) each, plus a few bytes. One per client; the least recently used is evicted. **Must be equal on every node** |
+//! | pending requests | `PENDING` of [`Node`] | the larger of a response and a [query](StateMachine::Query) each, plus a few bytes. One per client waiting at this node; others are told to retry. With `alloc`, [`Node::new`] allocates this table and the sessions once |
+//! | datagram | [`Options::datagram`] | one buffer for [`Node::poll`], and one for receiving. 1200 bytes cross any network unfragmented. An entry plus 111 bytes must fit every member's datagram |
+//! | window | [`Options::window_bytes`] | free, since entries in flight stay in the log. At least byte rate × round-trip time |
+//! | chunks | [`Options::snapshot_chunks`] | this many datagrams per heartbeat during a snapshot transfer |
+//! | tick | [`Ticks`] | any unit. It must be finer than the round-trip time to detect loss quickly |
+//! | timing | [`Timing`] | one round trip per follower and [heartbeat](Timing::heartbeat). The minimum election timeout should be several times the slowest round trip and the slowest write |
+//! | storage | [`Platform::Storage`], [`Storage`] | [`Volatile`] is free. [`VolatileSnapshots`] takes two areas, each large enough for a snapshot |
+//! | seal | [`Platform::Seal`], [`Seal`] | [`Checksum`] has a 1 KiB table. Any faster implementation of the same CRC-32 can replace it |
+//! | randomness | [`Platform::Random`] | the generator's size. Its output must differ between nodes and starts, since identities come from it |
 //!
-//! For larger logs there is [`Buffers`]: slices in boxes or in statics, which never pass through the
-//! stack.
+//! For large logs, [`Buffers`] takes boxed or static slices that never pass through the stack.
 //!
 //! # On a microcontroller
 //!
-//! `docs/figures.md` lists what a member needs on a Cortex-M3: flash, RAM, stack, and
-//! instructions for each call. Whole programs are in `tests/firmware/examples`: a blocking loop, a
-//! task that waits for a datagram or for [`Node::next_timeout`], whichever comes first, as one does
-//! under embassy, and a member that goes on after a reset. The core contains no executor.
+//! `tests/firmware/examples` has complete programs: a blocking loop, an async task as under
+//! embassy, and a member that resumes after a reset. The crate needs no executor.
 //!
-//! - Give the log a static of its own and the node a `&'static mut` of it: an [`Array`] that is
-//!   [zeroed](Array::zeroed) takes no flash and never passes through the stack.
-//! - The stack is deepest while the node is set up, since the node is returned by value. Do it in a
-//!   function that is not inlined, so that the loop does not need this stack.
-//! - At opt-level s and z with fat LTO no panic can be reached. Nothing allocates.
+//! - Put the log in its own static, and give the node a `&'static mut` to it. A
+//!   [zeroed](Array::zeroed) [`Array`] takes no flash and never passes through the stack.
+//! - The stack peaks during setup, because the node is returned by value. Do that in a function
+//!   that is not inlined, so that the main loop does not reserve that stack.
+//! - At opt-level s or z with fat LTO, no panic is reachable.
 //!
 //! # When a log is full
 //!
-//! When a log or a table is full, the error or answer says that nothing happened
-//! ([`ProposeError::LogFull`], [`message::Answer::Busy`]), and there is room again later. The log
-//! drops entries that every member holds, or that a kept snapshot covers. A member that lacks
-//! dropped entries is sent the snapshot, piece by piece, and stages the pieces in its own storage.
+//! A full log or table refuses the request, and nothing happens ([`ProposeError::LogFull`],
+//! [`message::Answer::Busy`]); retry later. The log drops entries that every member holds, or that
+//! a saved snapshot covers. A member that lacks dropped entries receives the snapshot in chunks.
 //!
-//! **Where the storage has no room for snapshots**, as with [`Volatile`], the logs of the others
-//! fill up while a member is away. Then they take no more commands until it is back or
-//! [removed](Change::Remove).
+//! **Without space for snapshots**, as with [`Volatile`], the logs fill while a member is away.
+//! Commands then stop until it returns or is [removed](Change::Remove).
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
