@@ -1,6 +1,5 @@
-//! A client of a cluster. It does one operation at a time, since the commands of a session follow
-//! one another (thesis 6.3), and repeats requests that may have been lost. It has neither socket
-//! nor clock.
+//! A sans-IO client with retries. It runs one operation at a time, since a session's commands are
+//! sequential (thesis 6.3).
 
 mod answer;
 mod event;
@@ -24,15 +23,14 @@ use crate::seal::Seal;
 use crate::status::{PeerPage, Status, count};
 use crate::types::{ClientId, EntryId, Epoch, Index, NodeId, SessionId, Term, Ticks, Told};
 
-/// A client, as a state machine without I/O.
+/// A sans-IO client of a cluster.
 ///
-/// Start an operation, then poll until `None` and send the datagrams. Hand over what arrives with
-/// `receive`, and the time that has passed with `tick`, and poll again after either. The first
-/// command opens a session by itself, so that a command takes effect once even if it is sent
-/// several times.
+/// Start an operation, then poll until `None` and send the datagrams. Pass incoming datagrams to
+/// `receive` and elapsed time to `tick`, and poll again after either. The first command opens a
+/// session, so that retries take effect only once.
 ///
-/// An operation goes on until it is answered or cancelled; it has no timeout of its own. A command
-/// that was cancelled after it was sent leaves a gap in the sequence numbers.
+/// An operation has no timeout: it runs until it is answered or cancelled. Cancelling a command
+/// after it was sent leaves a gap in the sequence numbers.
 ///
 /// ```
 /// use coracle::{Checksum, Client, ClientEvent, ClientOptions, ClusterId, Outcome, RandomFn, Server, Ticks};
@@ -56,39 +54,40 @@ use crate::types::{ClientId, EntryId, Epoch, Index, NodeId, SessionId, Term, Tic
 /// }
 /// ```
 ///
-/// `A` is the address of a server, `SERVERS` the most servers that it can have, and `BYTES` the
-/// room for one command, query, response or answer.
+/// `A` is a server's address, `SERVERS` the maximum number of servers, and `BYTES` the buffer size
+/// for a command, query, response or answer.
 #[derive(Debug)]
 pub struct Client<A, S, R, const SERVERS: usize, const BYTES: usize> {
     options: ClientOptions,
     id: ClientId,
     random: R,
     seal: S,
-    /// At least one.
+    /// Never empty.
     servers: Vec<Server<A>, SERVERS>,
-    /// Whom we ask: the leader, as far as we know.
+    /// The server to ask: the presumed leader.
     target: usize,
-    /// Where the tour of the servers stands. It goes on where redirects run in a circle.
+    /// The position in the round robin, which resumes when redirects form a cycle.
     tour: usize,
-    /// Who was named as the leader too late, when another server was asked already.
+    /// A leader hint that arrived after we had already moved to another server.
     named: Option<usize>,
     /// The time since the start.
     now: Ticks,
     told: Told,
-    /// When the last request was sent, and how long answers take.
+    /// When the last request was sent, and the round-trip estimate.
     asked_at: Ticks,
     round_trip: RoundTrip,
-    /// The number of the last datagram sent. It never falls, so that an answer names one request.
+    /// The number of the last datagram sent. It never decreases, so an answer identifies one
+    /// request.
     number: u64,
     session: Option<Session>,
     phase: Phase,
-    /// What is asked; once the operation is finished, what came back.
+    /// The request or, once the operation has finished, the response.
     bytes: [u8; BYTES],
-    /// How many of `bytes` count; never above `BYTES`.
+    /// The bytes in use; at most `BYTES`.
     length: usize,
-    /// How long a request is at least, in bytes, to leave room for the answer.
+    /// The length to which commands are padded, so that the answer fits.
     command_room: usize,
-    /// The same for queries and status.
+    /// The padded length of queries and status requests.
     query_room: usize,
     counters: ClientCounters,
 }
@@ -97,7 +96,7 @@ pub struct Client<A, S, R, const SERVERS: usize, const BYTES: usize> {
 struct Session {
     id: SessionId,
     epoch: Epoch,
-    /// The sequence number of the command under way, or else of the next one.
+    /// The sequence number of the current command, or else of the next one.
     sequence: u64,
 }
 
@@ -113,18 +112,18 @@ enum Phase {
     Finished(Finish),
 }
 
-/// An operation under way.
+/// An operation in progress.
 #[derive(Clone, Copy, Debug)]
 struct Active {
     kind: Kind,
-    /// Answers to this number and later ones belong to what is asked now.
+    /// The first datagram number of the current request.
     first: u64,
     due: Due,
-    /// How often no good answer has come; the back-off follows it.
+    /// Failed attempts so far, which determine the backoff.
     attempt: u32,
-    /// How often another server was asked at once, since we last waited.
+    /// Immediate redirects followed since the last pause.
     redirects: usize,
-    /// How long the last request was, in bytes.
+    /// The length of the last request, in bytes.
     sent_bytes: usize,
 }
 
@@ -132,22 +131,22 @@ struct Active {
 enum Kind {
     Command,
     Query,
-    /// Of this server, or of any.
+    /// The status of this server, or of any.
     Status(Option<usize>),
-    /// Of this server, or of any: how it sees the others, after skipping this many.
+    /// The peer table of this server, or of any, after skipping this many rows.
     Peers(Option<usize>, u8),
-    /// Of this server, or of the leader, in this term or in any.
+    /// A request to this server or to the leader, optionally bound to a term.
     Admin(Option<usize>, Admin, Term),
 }
 
-/// What an operation waits for.
+/// The event that an operation is waiting for.
 #[derive(Clone, Copy, Debug)]
 enum Due {
-    /// Being polled: a request is to be sent.
+    /// A poll, to send the request.
     Send,
-    /// An answer, until then.
+    /// An answer, until this deadline.
     Answer(Ticks),
-    /// The time to ask again.
+    /// The end of a backoff.
     Pause(Ticks),
 }
 
@@ -159,7 +158,7 @@ struct Finish {
     ending: Ending,
 }
 
-/// An outcome whose bytes are the client's.
+/// An outcome whose payload is in the client's buffer.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
     Applied(EntryId),
@@ -176,7 +175,7 @@ enum Ending {
     SessionExpired,
     EpochEnded,
     AnswerTooLong(usize),
-    /// What has no bytes of its own.
+    /// An answer without a payload.
     Admin(AdminAnswer<'static>),
     Members {
         version: Index,
@@ -187,10 +186,10 @@ enum Ending {
 impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize>
     Client<A, S, R, SERVERS, BYTES>
 {
-    /// A client without a session; its id is drawn from `random`. The first server is asked first.
+    /// Creates a client with an id drawn from `random`. It starts with the first server.
     ///
     /// # Errors
-    /// `ClientSetupError` says what is wrong with the options or the servers.
+    /// `ClientSetupError` if the options or the servers are invalid.
     pub fn new(
         options: ClientOptions,
         servers: &[Server<A>],
@@ -227,8 +226,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         })
     }
 
-    /// Lets `elapsed` ticks pass. A request that was not answered in time is repeated, to another
-    /// server.
+    /// Advances time by `elapsed` ticks. A request that timed out is retried at another server.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);
         let Phase::Active(active) = &self.phase else { return };
@@ -252,14 +250,14 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.phase = Phase::Active(active);
     }
 
-    /// Tells the time, as [`Node::tell_time`](crate::Node::tell_time) does.
+    /// Sets the current time, like [`Node::tell_time`](crate::Node::tell_time).
     pub fn tell_time(&mut self, now: Ticks) {
         let elapsed = self.told.elapsed(now);
         self.tick(elapsed);
     }
 
-    /// How many ticks may pass before `tick` must be called: zero if `poll` has something to do,
-    /// `None` if only a datagram or a new operation can change anything.
+    /// The ticks until `tick` must be called: zero if `poll` has work, or `None` if no timer is
+    /// running.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Ticks> {
         match &self.phase {
@@ -273,10 +271,10 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// The next datagram to be sent, or the outcome of the operation; `None` when there is neither.
+    /// Returns the next datagram to send, or the operation's outcome, if there is either.
     ///
-    /// `buffer` must be as long as the datagram in the options. If a request does not fit a shorter
-    /// one, it is kept and counted.
+    /// `buffer` must be as long as the configured datagram size. A request that does not fit is
+    /// kept and counted.
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> Option<ClientEvent<'b, A>> {
         match &self.phase {
             Phase::Idle | Phase::Abandoned { .. } => None,
@@ -293,7 +291,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// Whether the operation has ended, and its outcome is to be polled.
+    /// Whether an outcome is waiting to be polled.
     pub(crate) const fn is_finished(&self) -> bool {
         matches!(self.phase, Phase::Finished(_))
     }
@@ -316,7 +314,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         matches!(self.phase, Phase::Idle | Phase::Abandoned { .. })
     }
 
-    /// The servers, with the ids that are known so far.
+    /// The servers, with the ids learned so far.
     #[must_use]
     pub fn servers(&self) -> &[Server<A>] {
         &self.servers
@@ -334,7 +332,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// Turns to the next server of the tour, which is another one if there is any.
+    /// Moves to a different server in the round robin, if there is one.
     fn move_on(&mut self) {
         let target = self.target;
         let others = (1..=self.servers.len()).map(|step| self.tour.saturating_add(step));
@@ -346,13 +344,12 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.target = next;
     }
 
-    /// How long an answer is waited for: longer than answers take.
+    /// The timeout for an answer, which exceeds the round-trip estimate.
     fn patience(&mut self, attempt: u32) -> Ticks {
         self.delay(attempt, self.options.retry_min.max(self.round_trip.patience()))
     }
 
-    /// The span before the next attempt: it doubles from one to the next, and lies anywhere in the
-    /// upper half, lest clients that failed together come back together.
+    /// Exponential backoff, with jitter over the upper half so that clients do not retry in step.
     fn delay(&mut self, attempt: u32, least: Ticks) -> Ticks {
         let Ticks(most) = self.options.retry_max;
         let least = least.0.min(most);

@@ -1,4 +1,4 @@
-//! The interface to a state machine, and to the bytes of its snapshots.
+//! The state machine interface, and the byte streams of its snapshots.
 
 use core::any::Any;
 
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::era::{Era, Moment, Time};
 
-/// A deterministic state machine (section 2): the same commands in the same order give the same
-/// state, the same responses and the same snapshot bytes on every node and every machine.
+/// A deterministic state machine (section 2). The same commands in the same order must give the
+/// same state, responses and snapshot bytes on every node and platform.
 ///
-/// The front page of this crate has a whole one. Commands are often an enum that borrows:
+/// The crate's front page has a complete example. Commands are often a borrowing enum:
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -21,48 +21,45 @@ use crate::era::{Era, Moment, Time};
 /// }
 /// ```
 ///
-/// Do not use what differs from node to node: clocks, random numbers, addresses, the order of a hash map.
+/// Avoid anything that differs between nodes: clocks, random numbers, addresses and hash map order.
 pub trait StateMachine {
-    /// A command, which changes the state. It is encoded into the log when it is proposed, and
-    /// decoded there when it is applied, so it may borrow. A `&[u8]` field serialises byte by byte
-    /// unless it is marked `#[serde(with = "serde_bytes")]` or wraps
-    /// `serde::Serializer::serialize_bytes`.
+    /// A command that changes the state. It is decoded from the log when applied, so it may borrow.
+    /// A `&[u8]` field is serialised byte by byte unless it uses `#[serde(with = "serde_bytes")]`
+    /// or `serde::Serializer::serialize_bytes`.
     type Command<'a>: Serialize + Deserialize<'a>;
-    /// The response to a command. It is kept in the client's session, so that a command that is
-    /// sent again gets the same response.
+    /// The response to a command. It is cached in the client's session, so that a retry gets the
+    /// same response.
     type Response: Clone + Serialize + DeserializeOwned;
-    /// A query, which reads the state without changing it. It is kept until the read is known to be
-    /// linearizable, so it must be owned.
+    /// A read-only query. It is kept until the read is confirmed, so it must own its data.
     type Query: Clone + Serialize + DeserializeOwned;
     /// The answer to a query; it may borrow from the state.
     type Answer<'a>: Serialize
     where
         Self: 'a;
 
-    /// Applies one command. It must not fail: a command that cannot be carried out changes nothing,
-    /// and its response says so, the same on every node.
+    /// Applies a command. This must not fail: an invalid command changes nothing and reports that
+    /// in its response, identically on every node.
     fn apply(&mut self, command: Self::Command<'_>) -> Self::Response;
 
     /// Answers a query from the current state.
     fn query<'a>(&'a self, query: &Self::Query) -> Self::Answer<'a>;
 
-    /// Writes the whole state. The same state must give the same bytes on every machine.
+    /// Writes the whole state. Equal states must give equal bytes on every platform.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more; the state is unchanged.
+    /// `Full` if the sink runs out of space; the state is unchanged.
     fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full>;
 
-    /// Replaces the whole state by what a snapshot holds.
+    /// Replaces the whole state with a snapshot's.
     ///
     /// # Errors
-    /// `BadSnapshot` when the bytes are not a snapshot of this state machine; the state must then
-    /// be the initial one.
+    /// `BadSnapshot` if the bytes are not a snapshot of this state machine. The state must then be
+    /// the initial one.
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot>;
 
-    // What follows is for machines that have commands of later levels, or know time. Others keep these
-    // defaults, which cost nothing.
+    // The remaining methods are for machines with levels or timers. The defaults cost nothing.
 
-    /// Time and level, which the node keeps here.
+    /// The machine's [`Era`], in which the node tracks time and level.
     ///
     /// Every command has a level, and a node proposes it only when all members know that level. So
     /// new commands can be added to a machine whose cluster is upgraded node by node: without levels, a node
@@ -71,13 +68,13 @@ pub trait StateMachine {
         None
     }
 
-    /// The same.
+    /// Mutable access to the [`Era`].
     fn era_mut(&mut self) -> Option<&mut Era> {
         None
     }
 
-    /// The level that has brought this command; 1 for those that were always there. `None` if clients may not
-    /// ask for it, since only a leader proposes it.
+    /// The level that introduced this command, starting at 1. `None` for internal commands, which
+    /// only the leader may propose.
     fn level_of(_command: &Self::Command<'_>) -> Option<u8> {
         Some(1)
     }
@@ -91,81 +88,80 @@ pub trait StateMachine {
         true
     }
 
-    /// The level that the cluster is to reach once this node leads and all members know it, although no client has
-    /// asked for such a command; 1 for none. A machine says so if what it must propose needs that level.
+    /// The level that the leader should reach on its own once all members support it, or 1 for
+    /// none. Use it if the machine's own proposals need that level.
     fn wanted_level(&self) -> u8 {
         1
     }
 
-    /// Called before the command of each entry, once the cluster has reached level 2: time has come this far.
-    /// Entries without a command, and commands that take no effect since they were sent twice, let time pass
-    /// too.
+    /// Advances cluster time before each entry is applied, from level 2 on. It is also called for
+    /// entries without a command, and for duplicates.
     fn advance(&mut self, _moment: Moment) {}
 
-    /// This node leads from now on: what is only remembered by leaders begins anew.
+    /// Called when this node becomes leader. Reset any leader-only state here.
     fn lead(&mut self, _now: Time) {}
 
-    /// Whether this query asks the leader to keep something alive, so that no other node may answer it.
+    /// Whether this query is a keep-alive, which only the leader may answer.
     fn is_renewal(_query: &Self::Query) -> bool {
         false
     }
 
-    /// A leader has received such a query now. The machine remembers it outside its replicated state, and the
-    /// query is answered once a majority has confirmed that this node leads. False if the end of what it is
-    /// about is proposed already: the client has to ask again when that is decided.
+    /// Records a keep-alive on the leader, outside the replicated state. The query is answered once
+    /// a majority confirms the leadership. Return false if the subject's expiry has already been
+    /// proposed; the client then retries.
     fn renew(&mut self, _query: &Self::Query, _now: Time) -> bool {
         true
     }
 
-    /// When the machine of a leader has something to propose by itself, such as the end of what was not kept
-    /// alive.
+    /// The time of the machine's next own proposal on the leader, such as an expiry.
     fn next_errand(&self) -> Option<Time> {
         None
     }
 
-    /// What it is. The node proposes one after the other. It asks again where the log had no room, and the machine
-    /// must give the same then; when the entry is lost with the leadership, [`lead`](Self::lead) comes first.
+    /// Returns the machine's next own proposal. The node proposes one at a time. If the log was
+    /// full it asks again, and must get the same command. If the entry is lost with the leadership,
+    /// [`lead`](Self::lead) is called before the next one.
     fn errand(&mut self, _now: Time) -> Option<Self::Command<'_>> {
         None
     }
 }
 
-/// Takes the bytes of a snapshot, in order.
+/// A destination for a snapshot's bytes.
 pub trait Sink {
-    /// Takes all of `bytes`.
+    /// Writes all of `bytes`.
     ///
     /// # Errors
-    /// `Full` when they do not fit; the snapshot cannot be made then.
+    /// `Full` if they do not fit, which aborts the snapshot.
     fn write(&mut self, bytes: &[u8]) -> Result<(), Full>;
 
-    /// Takes something that writes all the rest later, on another thread, if the sink knows its type. Where
-    /// this returns false the rest has to be written now.
+    /// Offers an object that can write the rest later, on another thread. Returns false if the sink
+    /// does not recognise its type; the rest must then be written now.
     fn defer(&mut self, _rest: &dyn Any) -> bool {
         false
     }
 }
 
-/// Returns the bytes of a snapshot, in order.
+/// A source of a snapshot's bytes.
 pub trait Source {
     /// Fills all of `into`.
     ///
     /// # Errors
-    /// `BadSnapshot` when fewer bytes are left.
+    /// `BadSnapshot` if too few bytes remain.
     fn read(&mut self, into: &mut [u8]) -> Result<(), BadSnapshot>;
 
-    /// How many bytes are left, where that is known: the state machine's part is the last of a snapshot, so
-    /// what is left when [`StateMachine::restore`] begins is what it has written.
+    /// The number of bytes remaining, if known. The state machine's data comes last, so at the
+    /// start of [`StateMachine::restore`] this is its length.
     fn left(&self) -> Option<u64> {
         None
     }
 }
 
-/// A sink took no more bytes: the snapshot was not made.
+/// The sink ran out of space, and no snapshot was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Full;
 
-/// The bytes are not a snapshot of this state machine: nothing was restored.
+/// The bytes are not a snapshot of this state machine, and nothing was restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct BadSnapshot;
@@ -196,7 +192,7 @@ impl<const N: usize> Sink for heapless::Vec<u8, N> {
     }
 }
 
-/// A slice is read from its front and left with what has not been read.
+/// Reading advances the slice.
 impl Source for &[u8] {
     fn read(&mut self, into: &mut [u8]) -> Result<(), BadSnapshot> {
         let (taken, rest) = self.split_at_checked(into.len()).ok_or(BadSnapshot)?;

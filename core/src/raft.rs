@@ -1,7 +1,7 @@
-//! The protocol. It takes time, datagrams and proposals, and yields what is to be done.
+//! The protocol: time, datagrams and proposals go in, and actions come out.
 //!
-//! Each chapter of the paper is an `impl Raft` block in a file of its own. They share the fields
-//! below, and seldom call each other. `receive` compares terms once and calls one `on_*`.
+//! Each chapter of the paper is an `impl Raft` block in its own file. They share the fields below
+//! and rarely call each other. `receive` compares terms once and calls one `on_*` handler.
 
 // Terms, roles and time (section 5.1).
 mod receive;
@@ -40,7 +40,7 @@ mod pace;
 mod send_snapshot;
 mod snapshot;
 
-// Epochs: how one begins, and what is done about a dead one.
+// Epochs: formation, and the detection of dead ones.
 mod dead_epoch;
 mod first_start;
 mod formation;
@@ -54,12 +54,12 @@ mod persistence;
 mod recover;
 mod rollback;
 
-// What is to be done, and what is owed to each node.
+// Outputs and per-peer links.
 mod link;
 mod output;
 mod transmit;
 
-// What can be seen from outside, and what must hold.
+// Status and invariants.
 mod fingerprint;
 mod invariant;
 mod levels;
@@ -112,10 +112,10 @@ use read::ReadQueue;
 use role::Role;
 use sighting::Sighting;
 
-/// One member of a cluster, without storage, state machine or clients: see
-/// [`Node`](crate::Node) for all of them together.
+/// The Raft protocol for one member, without storage, state machine or clients.
+/// [`Node`](crate::Node) adds those.
 ///
-/// It has room for `N` members, itself included; at most [`MAX_MEMBERS`](crate::MAX_MEMBERS).
+/// `N` is the member capacity, including this node; at most [`MAX_MEMBERS`](crate::MAX_MEMBERS).
 ///
 /// A cluster of one, which commits at once:
 ///
@@ -149,16 +149,16 @@ use sighting::Sighting;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Raft<M, R, S, const N: usize> {
-    // What never changes.
+    // Fixed at construction.
     options: Options,
     random: R,
     seal: S,
-    /// Drawn once per process: an answer to an earlier process of the same incarnation does not count.
+    /// Drawn per process, so that answers to an earlier process of this incarnation are ignored.
     process: Nonce,
     /// A hash of the id list, which must be the same on every node.
     ids: Nonce,
 
-    // Figure 2, persistent state, and how much of it is on the medium.
+    // Figure 2, persistent state, and how much of it is durable.
     hard: HardState,
     log: Log<M>,
     durability: Durability,
@@ -167,106 +167,102 @@ pub struct Raft<M, R, S, const N: usize> {
     // Figure 2, volatile state.
     /// Never falls, never above the last entry.
     commit: Index,
-    /// Never above `commit`. Entries that are not commands pass by themselves.
+    /// Never above `commit`. Entries other than commands are skipped automatically.
     applied: Index,
     applied_terms: AppliedTerms,
-    /// Every member holds the log up to here, as far as the leader has said. Never above `commit`.
+    /// Every member holds the log up to here, according to the leader. Never above `commit`.
     everywhere: Index,
-    /// The members that count, derived from the log.
+    /// The current configuration, derived from the log.
     configuration: Configuration<N>,
-    /// Those that counted at the log's base.
+    /// The configuration at the log's base.
     base_configuration: Configuration<N>,
-    /// Its voters, and the links that it names; both follow from it.
+    /// The voters and links derived from the configuration.
     quorums: Quorums,
     followers: PeerSet,
-    /// The first configuration that has named this incarnation of this node, if it was not taken
-    /// back; zero while none has.
+    /// The first surviving configuration that lists this incarnation, or zero.
     named_at: Index,
-    /// How far the log is committed, as leaders have stated to this process; [`NOT_STATED`] while none
-    /// has.
+    /// The commit index that leaders have reported to this process, or [`NOT_STATED`].
     stated: Index,
-    /// Whether we knew all that is committed when a leader spoke to us last.
+    /// Whether we knew the full commit index when we last heard a leader.
     knows_all: bool,
-    /// Whether this process has been a member then.
+    /// Whether this process has been a member at such a time.
     has_taken_part: bool,
-    /// Whether a leader has asked it back, and no configuration has named it since.
+    /// Whether a leader has challenged this node, and no configuration has listed it since.
     is_asked_back: bool,
-    /// Whether it goes on in a life that another process has begun.
+    /// Whether this process continues an earlier process's incarnation.
     is_restarted: bool,
-    /// Whether a leader takes in nodes that it was started with and its configuration does not name.
+    /// Whether a leader re-adds nodes from its initial list that the configuration lacks.
     takes_back: bool,
-    /// Whether this node votes without a log, and the links of the voters that do.
+    /// Whether this node is a witness, and the links of the voters that are.
     is_witness: bool,
     witnesses: PeerSet,
-    /// Whether this node leaves leading to others.
+    /// Whether this node never campaigns.
     never_leads: bool,
-    /// How many servers must be there for a leader to take commands, where some voters are witnesses.
+    /// With witnesses: the servers that must be available for a leader to accept commands.
     least_copies: u8,
-    /// How many bytes an entry may take in the log's encoding.
+    /// The maximum encoded size of an entry.
     entry_limit: usize,
     role: Role<N>,
     reads: ReadQueue,
 
     // Snapshots (section 7).
-    /// The one that the medium keeps and that can be sent.
+    /// The stored snapshot, which can be sent to followers.
     snapshot: Option<SnapshotName>,
-    /// Whether a follower may wait for one that is not kept.
+    /// Whether a follower may need a snapshot that does not exist yet.
     is_snapshot_wanted: bool,
-    /// One of our own state that is on its way to the medium. None while one of a leader is.
+    /// Our own snapshot, while it is being saved. `None` while a leader's is.
     saving: Option<Submitted>,
-    /// None is taken before then, since there was no room for the last one.
+    /// When to retry after a snapshot did not fit.
     snapshot_retry_at: Ticks,
-    /// The one that is being received.
+    /// The snapshot being received.
     incoming: Option<Incoming>,
 
     // Time.
     now: Ticks,
     told: Told,
-    /// Nothing is due before; it may be earlier than the next deadline, never later.
+    /// A lower bound on the next deadline.
     wake: Ticks,
-    /// The election timeout drawn last.
+    /// The current election timeout.
     timeout: Ticks,
-    /// Until then a leader that we have heard may be alive, so we vote for no other node (thesis 4.2.3).
+    /// Until then our last leader may be alive, so we vote for no other node (thesis 4.2.3).
     loyal_until: Ticks,
     /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
     promise_microseconds: u64,
-    /// The latest term that pre-votes were asked for.
+    /// The latest term for which we requested pre-votes.
     surveyed: Term,
-    /// How long a question to the voters and their answers take (section 5.6), as the last election or
-    /// leadership has shown; zero while nothing has.
+    /// The broadcast time (section 5.6) measured in the last election or leadership, or zero.
     broadcast: Ticks,
 
-    /// The nodes that it was started with.
+    /// The other nodes that this one was started with.
     others: Vec<NodeId, N>,
-    /// What is learned of them while no leader is heard.
+    /// Evidence gathered about them while there is no leader.
     inquiry: Inquiry,
     /// Until when a blank node listens for an existing cluster; `None` if it ignores them.
     listens_until: Option<Ticks>,
     other_cluster: Sighting,
     rolled_back: Sighting,
 
-    // What is owed to each node.
+    // Per-peer state.
     links: Vec<Link, N>,
-    /// The nodes that are owed a datagram that acknowledges nothing.
+    /// Peers due a datagram that acknowledges nothing.
     sends: PeerSet,
-    /// The nodes that are owed a reply; it may have to wait for the medium.
+    /// Peers due a reply, which may have to wait for storage.
     replies: PeerSet,
-    /// The nodes to which a chunk of a snapshot may be due.
+    /// Peers that may be due a snapshot chunk.
     chunks: PeerSet,
 
     counters: Counters,
     crowding: Crowding,
-    /// What `news` has told last.
+    /// The last value returned by `news`.
     told_situation: Option<Situation>,
     fault: Fault,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// A node without data. It draws a new incarnation, and is blank until it forms or joins an
-    /// epoch.
+    /// Creates a node with a new incarnation. It is blank until it forms or joins an epoch.
     ///
     /// # Errors
-    /// [`SetupError`] says what is wrong with the options, the ids or the memory.
+    /// [`SetupError`] if the options, ids or memory are invalid.
     pub fn new(
         options: &Options,
         others: &[NodeId],
@@ -276,7 +272,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ) -> Result<Self, SetupError> {
         let incarnation = Incarnation(nonzero(&mut random)).of_kind(false);
         let hard = HardState { incarnation, ..HardState::default() };
-        // A node that hears of this incarnation counts on it: it must be on the medium first.
+        // Peers will rely on this incarnation, so it must be durable first.
         let mut durability = Durability::default();
         durability.hard_changed();
         Self::with_hard_state(options, others, memory, random, seal, (hard, durability))
@@ -307,7 +303,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             room.map_err(|_| SetupError::TooManyMembers { capacity: N })?;
         }
         let process = Nonce(nonzero(&mut random));
-        // Changed where it is returned: on its way out it would be on the stack twice.
+        // Built in its return slot, to avoid a second copy on the stack.
         let mut set_up = Ok(Self {
             ids: ids_hash(options.id, &ids),
             entry_limit: log.largest_entry(),
@@ -381,10 +377,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// No index reaches it.
+/// A sentinel above every index.
 const NOT_STATED: Index = Index(u64::MAX);
 
-/// A random number other than zero, which everywhere means none.
+/// Draws a nonzero random number, since zero means "none".
 fn nonzero<R: Rng>(random: &mut R) -> u64 {
     random.next_u64().max(1)
 }

@@ -1,8 +1,8 @@
-//! A witness for small machines: a voter without a log, without the rest of the protocol.
+//! A standalone witness for microcontrollers: a voter without a log or the rest of the protocol.
 //!
-//! On the wire it is what a [`Raft`](crate::Raft) is that was told to [be one](crate::Raft::be_witness), with
-//! a fifth of the code. Nearly all that it sends answers something. It speaks first only when it hears no
-//! leader: so a leader finds it again when it has lost its storage, and it finds out that its epoch is dead.
+//! On the wire it behaves like a [`Raft`](crate::Raft) in [witness mode](crate::Raft::be_witness),
+//! with a fifth of the code. It initiates traffic only when it hears no leader, so that it is found
+//! again after losing its storage, and can detect a dead epoch.
 
 mod epoch;
 mod record;
@@ -27,14 +27,16 @@ use servers::{Owed, Server};
 
 pub use record::WITNESS_RECORD;
 
-/// The third vote beside two servers, for a microcontroller: it votes and counts for commits, keeps 56 bytes,
-/// and takes a fifth of the flash of a whole member. It never leads, and answers no reads.
+/// A third vote for two servers, sized for a microcontroller.
 ///
-/// The driver's loop is that of a [`Node`](crate::Node): tell it the time, hand over each datagram, and then do
-/// what [`poll`](Self::poll) says until it says nothing. Servers find it as they find one that runs as a process.
+/// It votes and counts towards commits, stores 56 bytes, and needs a fifth of a member's flash. It
+/// never leads or serves reads.
 ///
-/// `A` is the address of a client, and `N` the number of members that there is room for, itself included: one more
-/// than the cluster has, so that one can be replaced.
+/// Drive it like a [`Node`](crate::Node): set the time, pass in each datagram, and
+/// [`poll`](Self::poll) until `None`. Servers treat it like any other witness.
+///
+/// `A` is a client's address. `N` is the member capacity including this node; allow one extra for
+/// replacements.
 ///
 /// ```
 /// use coracle::{Checksum, ClusterId, NodeId, Options, Ticks, Timing, Witness, WitnessEvent};
@@ -70,70 +72,71 @@ pub struct Witness<A, R, S, const N: usize> {
     ids: Nonce,
     others: Vec<NodeId, N>,
 
-    /// What it must never forget: its vote, and the last entry that a leader has shown it.
+    /// The persistent state: the vote, and the last entry shown by a leader.
     hard: HardState,
     seen: EntryId,
-    /// Whether that is kept at all, and how far the record of it has come.
+    /// Whether that state is stored at all, and the progress of its write.
     is_stored: bool,
     record: Progress,
 
     servers: Vec<Server, N>,
-    /// The leader of the term, once it was heard.
+    /// The current term's leader, once heard.
     leader: Option<usize>,
     now: Ticks,
     told: Told,
-    /// Until then a leader that it has heard may be alive, so it votes for no other node.
+    /// Until then the last leader may be alive, so we vote for no other node.
     loyal_until: Ticks,
     /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
     promise_microseconds: u64,
     /// The promise that is granted to the leader and not sent yet.
     promise: Option<Promise>,
-    /// When it has taken the last entry that a leader has shown it, and how long it waits at least for the next.
+    /// When the last shown entry was accepted, and the minimum interval before the next.
     taken_at: Ticks,
     pause: Ticks,
-    /// When it asks the others who they are, unless it hears a leader.
+    /// When to send hellos, unless a leader is heard.
     ask_at: Ticks,
     round: Round,
-    /// The number of the last datagram, to whomever it was.
+    /// The number of the last datagram sent to anyone.
     number: u64,
-    /// The client that has asked last. It is told who leads, or how the witness is.
+    /// The last client to ask. It is told the leader, or the witness's status.
     client: Option<Client<A>>,
 }
 
-/// What the driver of a [`Witness`] must do.
+/// An action for the driver of a [`Witness`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum WitnessEvent<'b, A> {
-    /// Store this in place of what was stored before, and tell [`Witness::stored`] when it is durable. It is
-    /// offered again until then, and nothing is sent.
+    /// Store this record in place of the previous one, and call [`Witness::stored`] once it is
+    /// durable. Until then it is offered again, and nothing is sent.
     Store([u8; WITNESS_RECORD]),
     /// Send this datagram.
     Send {
         /// The receiver.
         to: Destination<A>,
-        /// The datagram, in the buffer that `poll` was given.
+        /// The datagram, in the buffer passed to `poll`.
         datagram: &'b [u8],
     },
 }
 
-/// A client that waits for an answer.
+/// A client waiting for an answer.
 #[derive(Clone, Copy, Debug)]
 struct Client<A> {
     from: A,
     route: ClientRoute,
     number: u64,
-    /// What it asks for: the first byte of its request.
+    /// The request type: the first byte of its request.
     want: u8,
 }
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
-    /// A witness that keeps nothing when it is switched off. Each start is another member then, which the
-    /// leader takes in the place of the one before; until that is done a server must not fail.
+    /// Creates a witness without storage. Each start is a new member that the leader must swap in;
+    /// a server failure before then stops the cluster.
     ///
-    /// Of the options it heeds `cluster`, `id`, `timing`, `datagram`, `lease`, `address` and `is_joining`.
+    /// It uses the options `cluster`, `id`, `timing`, `datagram`, `lease`, `address` and
+    /// `is_joining`.
     ///
     /// # Errors
-    /// [`SetupError`] says what is wrong with the options or the ids.
+    /// [`SetupError`] if the options or ids are invalid.
     pub fn new(
         options: &Options,
         others: &[NodeId],
@@ -143,11 +146,11 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Self::set_up(options, others, random, seal, false)
     }
 
-    /// A witness that keeps its vote: `record` is what was [stored](WitnessEvent::Store) last, or `None` if
-    /// nothing ever was.
+    /// Creates a durable witness from the last [stored](WitnessEvent::Store) record, or `None` on
+    /// the first start.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and `SetupError::Stored` if that is no record of a witness.
+    /// As for [`new`](Self::new), or `SetupError::Stored` if the record is not a witness's.
     pub fn recover(
         options: &Options,
         others: &[NodeId],
@@ -206,11 +209,11 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(witness)
     }
 
-    /// Spares its storage: between two records that are due to commands only there are this many ticks at least.
+    /// Limits flash wear: records caused only by commands are at least `pause` ticks apart.
     ///
-    /// While a server is gone, a witness stores one record for each round of commands, which are hundreds in a second
-    /// in a busy cluster. With a pause those commands share a record, and each waits for up to the pause and a
-    /// heartbeat longer. All else is as without: votes, and commands while both servers are there.
+    /// While a server is down, a witness stores a record per batch of commands, which can be
+    /// hundreds per second. With a pause they share a record, and each waits up to the pause plus a
+    /// heartbeat. Votes, and commands while both servers are up, are unaffected.
     pub const fn spare_storage(&mut self, pause: Ticks) {
         self.pause = pause;
     }
@@ -220,7 +223,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.promise_microseconds = promise_microseconds(&self.options.timing, millisecond);
     }
 
-    /// Lets `elapsed` ticks pass.
+    /// Advances time by `elapsed` ticks.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);
         if self.now >= self.ask_at {
@@ -228,23 +231,23 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// Tells the time, as [`Node::tell_time`](crate::Node::tell_time) does.
+    /// Sets the current time, like [`Node::tell_time`](crate::Node::tell_time).
     pub fn tell_time(&mut self, now: Ticks) {
         let elapsed = self.told.elapsed(now);
         self.tick(elapsed);
     }
 
-    /// How many ticks may pass before something is due; `None` when nothing is.
+    /// The ticks until the next timer, or `None` if none is running.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Ticks> {
         (self.ask_at != Ticks::NEVER).then(|| self.ask_at.since(self.now))
     }
 
-    /// Takes a datagram, and says which member it is from, if it is from one: it was genuine, so that member is
-    /// where the datagram came from.
+    /// Handles a datagram. Returns the sender if it is a verified member, so that the driver can
+    /// learn its address.
     ///
     /// # Errors
-    /// [`Dropped`] says why the datagram was dropped. Nothing has changed then.
+    /// [`Dropped`] gives the reason if the datagram was dropped. Nothing has changed.
     pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<Option<NodeId>, Dropped> {
         let (header, kind, rest) = Header::read(datagram)?;
         let open = |seal: &S| wire::open(datagram, rest, seal);
@@ -280,7 +283,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(self.servers.get(place).map(|server| server.id))
     }
 
-    /// Whether it is addressed to us, and from another node.
+    /// Checks that the datagram is addressed to us, and comes from another node.
     fn check_introduction(&self, introduction: &Introduction, kind: Kind) -> Result<(), Dropped> {
         let Introduction { cluster, from, to, .. } = *introduction;
         let is_open = kind == Kind::Hello && to.incarnation.0 == 0;
@@ -292,10 +295,11 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         is_other.then_some(()).ok_or(Dropped::UnknownSender)
     }
 
-    /// The next thing to be done, in the order that is safe.
+    /// Returns the next action. Writes come before the datagrams that depend on them.
     ///
     /// # Errors
-    /// `BufferTooSmall`: the buffer has fewer bytes than the options' datagram; nothing was lost.
+    /// `BufferTooSmall` if the buffer is shorter than the configured datagram size. Nothing was
+    /// lost.
     pub fn poll<'b>(
         &mut self,
         buffer: &'b mut [u8],
@@ -311,14 +315,15 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(Some(WitnessEvent::Send { to, datagram }))
     }
 
-    /// Tells that the record which `poll` has offered last is durable. What has changed since is offered next.
+    /// Confirms that the record last offered by `poll` is durable. Any later changes are offered
+    /// next.
     pub fn stored(&mut self) {
         if self.record == Progress::Offered {
             self.record = Progress::Durable;
         }
     }
 
-    /// What it must never forget, beside [`seen`](Self::seen).
+    /// The persistent state, apart from [`seen`](Self::seen).
     #[must_use]
     pub const fn hard_state(&self) -> HardState {
         self.hard
@@ -330,26 +335,26 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         MemberId { id: self.options.id, incarnation: self.hard.incarnation }
     }
 
-    /// The epoch that it is in; zero while it waits to be taken in.
+    /// The epoch, or zero until the witness has joined one.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
         self.hard.epoch
     }
 
-    /// The leader, while it is heard.
+    /// The leader, while it is being heard.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let server = self.leader.and_then(|place| self.servers.get(place));
         server.filter(|_| self.hears_leader()).map(|server| server.id)
     }
 
-    /// The last entry that a leader has shown it, since a server was gone; zero if none ever was.
+    /// The last entry that a leader showed it while a server was down, or zero.
     #[must_use]
     pub const fn seen(&self) -> EntryId {
         self.seen
     }
 
-    /// Owes a member an answer, in place of any that it has not got yet.
+    /// Queues a reply to a member, replacing any unsent one.
     fn owe(&mut self, place: usize, owed: Owed) {
         if let Some(server) = self.servers.get_mut(place) {
             server.owed = Some(owed);

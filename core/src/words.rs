@@ -1,4 +1,4 @@
-//! What errors say in words, where their own files do not: for logs and operators.
+//! `Display` messages for errors that do not define their own.
 
 use core::error::Error;
 use core::fmt::{Debug, Display, Formatter, Result};
@@ -12,7 +12,7 @@ use crate::raft::{BufferTooSmall, Dropped, ProposeError, ReadError, RecoverError
 use crate::types::{Epoch, NodeId};
 use crate::wire::DecodeError;
 
-/// A sentence for each case, as arguments of `write!`.
+/// Implements `Display` from one `write!` format per variant.
 macro_rules! words {
     ($($error:ty { $($case:pat => $words:tt),* $(,)? })*) => { $(
         impl Display for $error {
@@ -148,7 +148,7 @@ words! {
     }
 }
 
-/// Who does what this node cannot, since it does not lead.
+/// Describes the leader in a "not leader" error.
 struct Elsewhere(Option<NodeId>);
 
 impl Display for Elsewhere {

@@ -41,10 +41,11 @@ pub use script::run as run_script;
 #[cfg(feature = "http")]
 use stage::Stage;
 
-/// Starts a cluster, says how to reach it, and returns it with its leader. Its nodes end with it.
+/// Starts a cluster, prints how to reach it, and returns it with its leader. Dropping it stops the
+/// nodes.
 ///
 /// # Errors
-/// When the nodes do not start, or nothing can be written.
+/// If the nodes do not start, or the output fails.
 pub fn start(arguments: &ClusterArguments) -> io::Result<(Cluster, NodeId)> {
     let mut cluster = Cluster::launch(arguments)?;
     let members = cluster.nodes.members().iter();
@@ -64,26 +65,26 @@ pub fn start(arguments: &ClusterArguments) -> io::Result<(Cluster, NodeId)> {
     Ok((cluster, leader))
 }
 
-/// Nodes, the network between them, and a client of theirs.
+/// The nodes, the network between them, and their clients.
 pub struct Cluster {
     nodes: Nodes,
     network: Network,
     paused: Vec<NodeId>,
     /// Where the search for a free port begins.
     base_port: u16,
-    /// The highest id that a node of this cluster has had.
+    /// The highest node id used so far.
     last: NodeId,
-    /// The processes, which must end even if this value is in use elsewhere.
+    /// The processes, shared so that they can be killed while this value is in use.
     children: Children,
-    /// What browsers see.
+    /// The state shown to browsers.
     #[cfg(feature = "http")]
     stage: Stage,
     #[cfg(feature = "http")]
     gateway: Option<coracle_http::Gateway>,
-    /// For commands.
+    /// The session for commands.
     pub session: Session,
-    /// For whatever has no effect. It is another client, so that a command whose outcome is unknown
-    /// can still be asked for again.
+    /// A separate session for reads, so that a command with an unknown outcome can still be
+    /// retried.
     pub observer: Session,
 }
 
@@ -94,7 +95,7 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// Starts its nodes, which end with this process.
+    /// Starts the nodes, which exit with this process.
     fn launch(arguments: &ClusterArguments) -> io::Result<Self> {
         let children = Children::default();
         end_on_signal(children.clone())?;
@@ -128,7 +129,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Answers HTTP, if that is asked for, and says where.
+    /// Starts the HTTP server if requested, and prints its address.
     #[cfg(feature = "http")]
     fn open_page(&mut self, arguments: &ClusterArguments) -> io::Result<()> {
         let stage = self.stage.clone();
@@ -138,13 +139,13 @@ impl Cluster {
             .map_or(Ok(()), |gateway| print(&format_args!("in a browser: {}", gateway.link())))
     }
 
-    /// Has browsers see the nodes and the network as they are now.
+    /// Publishes the current nodes and network to browsers.
     fn show(&self) {
         #[cfg(feature = "http")]
         self.stage.show(self.nodes.members(), &self.paused, &self.network);
     }
 
-    /// Has this answer lines that come from browsers.
+    /// Sets the handler of prompt lines from browsers.
     #[cfg(feature = "http")]
     pub fn answer_by(
         &self,
@@ -158,7 +159,7 @@ impl Cluster {
         &self.children
     }
 
-    /// Has the clients ask the nodes that there are now.
+    /// Points the clients at the current nodes.
     fn reconnect(&mut self) -> io::Result<()> {
         let servers = servers(&self.nodes);
         self.session = self.session.with_servers(&servers)?;
@@ -213,8 +214,7 @@ fn common_leader(statuses: &[Option<Status>]) -> Option<NodeId> {
     statuses.iter().all(|status| status.as_ref().is_some_and(agrees)).then_some(leader)
 }
 
-/// Starts nodes on the first free ports. A port that another program takes in the moment between
-/// makes for another try.
+/// Starts nodes on the first free ports, retrying if another program takes one meanwhile.
 fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<Nodes> {
     let ids = folder::ids(arguments)?;
     let witness = folder::witness(arguments, &ids)?;
@@ -240,14 +240,14 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
     )))
 }
 
-/// Differs from one process to the next, so that two processes do not collide every time.
+/// A backoff that differs between processes, so that two do not collide repeatedly.
 fn pause_before(attempt: u32) -> Duration {
     PAUSE_STEP * (attempt + 1) * (1 + std::process::id() % 7)
 }
 
-/// The first free ports from `base` on, without those of nodes that are down.
+/// The first free ports from `base`, excluding those of stopped nodes.
 fn free_ports(count: usize, base: u16, but: &[u16]) -> io::Result<Vec<u16>> {
-    // All are held until the last is found, so that no other program gets the same.
+    // Hold all until the last is found, so that no other program takes one.
     let ports = (base..=u16::MAX).filter(|port| !but.contains(port));
     let sockets = ports.filter_map(|port| UdpSocket::bind(loopback(port)).ok());
     let held: Vec<UdpSocket> = sockets.take(count).collect();
@@ -258,8 +258,7 @@ fn free_ports(count: usize, base: u16, but: &[u16]) -> io::Result<Vec<u16>> {
     held.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
 }
 
-/// Ends the nodes, then this process, when a signal asks for it. A line editor that is in the
-/// middle of a line leaves the terminal as it was before.
+/// On a signal, kills the nodes, restores the terminal and exits.
 fn end_on_signal(children: Children) -> io::Result<()> {
     let terminal = tcgetattr(io::stdin()).ok();
     let end = move || {
@@ -275,14 +274,14 @@ fn end_on_signal(children: Children) -> io::Result<()> {
     signals::heed(end, || ())
 }
 
-/// A path that a shell reads as it is, from whatever directory.
+/// An absolute path, quoted for a shell.
 fn quoted(path: &Path) -> String {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
     let is_plain = |letter: char| letter.is_alphanumeric() || "/._-".contains(letter);
     if path.chars().all(is_plain) { path } else { format!("'{}'", path.replace('\'', r"'\''")) }
 }
 
-/// This program as it was called, if that can be called again from the same place.
+/// The name by which this program was called, if it works from the current directory.
 fn program() -> String {
     let called = std::env::args().next().unwrap_or_default();
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
