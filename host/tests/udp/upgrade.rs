@@ -96,6 +96,52 @@ fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
     }
 }
 
+/// The nodes store nothing, so each mix of versions is a new epoch. The versions take turns in opening its locks.
+#[test]
+#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
+fn holders_of_two_versions_take_turns_with_growing_tokens() {
+    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
+    let (old, new) = (earlier.as_str(), CORACLE);
+    let folder = tempfile::TempDir::new().unwrap();
+    let path = folder.path().to_str().unwrap();
+    let ports = free_ports::<3>().map(|port| port.to_string());
+    let servers = ports.clone().map(|port| format!("127.0.0.1:{port}")).join(",");
+    let start = |programs: [&str; 3]| {
+        NODES.map(|own| {
+            let [first, second] = [1, 2].map(|next| ports[(own + next) % 3].as_str());
+            let words = ["node", "-m", &ports[own], "-o", first, second];
+            Process::start_program(programs[own], &words)
+        })
+    };
+    let hold = |program: &str, work: &str| {
+        // The second of two commands that overlap fails.
+        let script = format!(
+            "cd {path} && mkdir runs && echo $CORACLE_TOKEN >> tokens && {work} && rmdir runs"
+        );
+        let lock = ["hold", "db", "--servers", &servers, "--directory", path];
+        Process::start_program(program, &[&lock[..], &["--", "sh", "-c", &script]].concat())
+    };
+    let tokens = || -> Vec<u64> {
+        let lines = std::fs::read_to_string(folder.path().join("tokens")).unwrap();
+        lines.lines().map(|token| token.parse().unwrap()).collect()
+    };
+    let succeeds =
+        |mut process: Process| assert!(process.status().success(), "{}", process.errors());
+    for (programs, opener) in [([old; 3], new), ([new, old, new], old), ([old, new, old], new)] {
+        let _nodes = start(programs);
+        succeeds(hold(opener, "true"));
+        [old, new, old, new].map(|it| hold(it, "sleep 0.2")).into_iter().for_each(succeeds);
+    }
+
+    // A current leader protects the lock of an earlier holder from an earlier client.
+    let _nodes = start([new; 3]);
+    let revoke = format!("'{old}' client --servers {servers} lease revoke $id");
+    let list = format!("'{old}' hold --list --servers {servers} | grep -q 'db: held'");
+    succeeds(hold(old, &format!("for id in $(seq 20); do {revoke}; done; {list}")));
+    let tokens = tokens();
+    assert!(tokens.len() == 16 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+}
+
 /// The variable names the earlier program.
 fn upgrade(seed: u64, variable: &str, more: &[&str]) {
     let earlier = std::env::var(variable).expect("the program of an earlier version");
