@@ -183,14 +183,24 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
             }
             at += Self::slot();
         }
+        // An intact record behind that may have been acknowledged, and have lost its mark since.
+        let first = page + records_at::<F>() + mark_bytes::<F>();
+        let behind = last.map_or(first, |at| at + Self::slot());
+        if behind - mark_bytes::<F>() + Self::slot() <= end
+            && !is_blank(&mut self.flash, behind, bytes_of(SUM_BYTES + BYTES))
+            && let Ok(record) = self.record_at(behind)
+        {
+            return Ok(Some((record, false)));
+        }
         let Some(at) = last else { return Ok(None) };
+        Ok(Some((self.record_at(at)?, are_whole)))
+    }
+
+    fn record_at(&mut self, at: u32) -> Result<[u8; BYTES], F> {
         let (mut stored, mut record) = ([0; SUM_BYTES], [0; BYTES]);
         read(&mut self.flash, at, &mut stored)?;
         read(&mut self.flash, at + bytes_of(SUM_BYTES), &mut record)?;
-        if stored != sum(&record) {
-            return Err(FlashError::Damaged(at));
-        }
-        Ok(Some((record, are_whole)))
+        if stored == sum(&record) { Ok(record) } else { Err(FlashError::Damaged(at)) }
     }
 
     fn page_after(&self, page: u32) -> u32 {

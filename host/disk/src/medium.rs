@@ -375,11 +375,17 @@ impl<F: Files> Medium<F> {
 
 /// Takes away what a crash has left behind and nobody needs.
 pub(crate) fn clear<F: Files>(files: &F, void: &[u64]) -> Result<(), DiskError> {
+    let sync_names =
+        || files.sync_names().map_err(|error| DiskError::io(files.path(""), "synced", error));
     for name in [SNAPSHOT_NEW, STAGED, SPARE] {
         remove(files, name)?;
     }
+    if !void.is_empty() {
+        // The rename that made them void may not be durable yet, if its process was killed.
+        sync_names()?;
+    }
     void.iter().try_for_each(|number| remove(files, &segment_name(*number)))?;
-    files.sync_names().map_err(|error| DiskError::io(files.path(""), "synced", error))
+    sync_names()
 }
 
 impl Options {

@@ -4,6 +4,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use coracle::{EntryId, HardState, Receipt, Write};
 
@@ -94,30 +95,38 @@ impl Shared {
 
     /// Writes until it is closed, or something fails.
     fn write_all<F: Files>(&self, mut ballots: Ballots<F>, wake: &impl Fn()) {
-        let mut queue = self.queue();
-        loop {
-            let Some((hard, seen, receipt)) = queue.next.take() else {
-                if queue.is_closed {
-                    return;
-                }
-                queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            };
-            drop(queue);
-            let written = ballots.write(hard, seen);
-            queue = self.queue();
-            let has_failed = written.is_err();
-            match written {
-                Ok(()) => queue.durable = Some(receipt),
-                Err(error) => queue.failure = Some(error),
-            }
-            // The loop that wakes up looks into the queue, and would wait for it.
-            drop(queue);
+        // The queue is unlocked before each `wake`: the loop that wakes up looks into it.
+        if let Err(error) = self.write_until_closed(&mut ballots, wake) {
+            self.queue().failure = Some(error);
             wake();
-            if has_failed {
-                return;
+        }
+    }
+
+    fn write_until_closed<F: Files>(
+        &self,
+        ballots: &mut Ballots<F>,
+        wake: &impl Fn(),
+    ) -> Result<(), DiskError> {
+        let is_idle = |queue: &mut Queue| queue.next.is_none() && !queue.is_closed;
+        loop {
+            let mut queue = if ballots.is_settled() {
+                let waited = self.changed.wait_while(self.queue(), is_idle);
+                waited.unwrap_or_else(PoisonError::into_inner)
+            } else {
+                let waited = self.changed.wait_timeout_while(self.queue(), SETTLE_AFTER, is_idle);
+                waited.unwrap_or_else(PoisonError::into_inner).0
+            };
+            let (next, is_closed) = (queue.next.take(), queue.is_closed);
+            drop(queue);
+            match next {
+                Some((hard, seen, receipt)) => {
+                    ballots.write(hard, seen)?;
+                    self.queue().durable = Some(receipt);
+                    wake();
+                }
+                None if is_closed => return ballots.settle(),
+                None => ballots.settle()?,
             }
-            queue = self.queue();
         }
     }
 }
@@ -134,3 +143,5 @@ impl Drop for WitnessDisk {
 }
 
 const STACK_BYTES: usize = 128 << 10;
+/// How long a witness is idle before it syncs its last confirmation.
+const SETTLE_AFTER: Duration = Duration::from_secs(1);

@@ -37,7 +37,8 @@ struct Seen {
 /// Why no witness can go on from it.
 pub fn look(path: &Path) -> Result<Option<WitnessReport>, String> {
     let files = ReadOnly::look(path).map_err(|error| explain(&error))?;
-    let Ok(Some(ballot)) = Ballot::read(&files) else { return Ok(None) };
+    let ballot = Ballot::read(&files).map_err(|error| explain(&error))?;
+    let Some(ballot) = ballot else { return Ok(None) };
     let Ballot { identity, hard, seen, is_repaired, .. } = ballot;
     Ok(Some(WitnessReport {
         directory: path.display().to_string(),

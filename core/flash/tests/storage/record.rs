@@ -2,6 +2,7 @@
 
 use coracle::{ClusterId, NodeId};
 use coracle_flash::{Flash, FlashError, Identity, LastRecord, LayoutError};
+use embedded_storage::nor_flash::NorFlash;
 
 use crate::nor::{Fault, Nor};
 use crate::script::{IDENTITY, State, act, layout, script};
@@ -176,7 +177,43 @@ fn a_record_whose_mark_was_being_written_is_written_anew() {
             assert_eq!(look(&damaged, 2), Ok(Some(last)), "bit {bit}");
         }
     }
-    assert!(found[0] > 100 && found[1] > 30, "{found:?}");
+    assert!(found[0] > 80 && found[1] > 100, "{found:?}");
+}
+
+/// Cells that leak their charge read as erased again.
+#[test]
+fn a_record_whose_mark_has_faded_is_not_replaced_by_an_older_one() {
+    for count in 1..=7 {
+        let (before, chip) = (written(count - 1, 2), written(count, 2));
+        let bytes = chip.bytes();
+        let at = bytes.windows(56).position(|window| window == record(count)).unwrap();
+        // The mark stands before the sum.
+        assert_eq!(bytes[at - 8..at - 4], [0; 4]);
+        ((at - 8) * 8..(at - 4) * 8).for_each(|bit| chip.flip(bit));
+        assert_ne!(look(&before, 2), Ok(Some(record(count))));
+        assert_eq!(look(&chip, 2), Ok(Some(record(count))), "{count} records");
+    }
+}
+
+/// As when a new firmware gives the records fewer pages, or erases one of them.
+#[test]
+fn a_lost_page_never_brings_back_an_older_record() {
+    let mut refused = 0;
+    for count in 1..=20 {
+        let chip = written(count, 4);
+        let erased = (1..=4).map(|page| {
+            let mut left = chip.copy();
+            NorFlash::erase(&mut left, page * 256, (page + 1) * 256).unwrap();
+            look(&left, 4)
+        });
+        for found in erased.chain([look(&chip.copy(), 2), look(&chip.copy(), 3)]) {
+            match found {
+                Err(FlashError::Damaged(_)) => refused += 1,
+                found => assert_eq!(found, Ok(Some(record(count))), "{count} records"),
+            }
+        }
+    }
+    assert!(refused >= 20, "{refused}");
 }
 
 #[test]

@@ -1,13 +1,17 @@
 //! What a witness keeps, when the power goes at any step and when a block goes bad.
 
-use coracle::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term};
-use coracle_disk::{Ballot, Ballots, Batch, DiskError, Files, Medium, Recovered};
+use coracle::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term, Write};
+use coracle_disk::{Ballot, Ballots, Batch, DiskError, Files, Medium, Recovered, WitnessDisk};
 use rand_core::SeedableRng;
 
 use crate::fake::Fake;
 use crate::script::{Chance, IDENTITY, OPTIONS, open};
+use crate::slow::{begin, is_soon};
 
 type Kept = Option<(HardState, EntryId)>;
+
+/// The two pairs, and their confirmations.
+const PLACES: [usize; 6] = [0, 65_536, 4096, 69_632, 32_768, 36_864];
 
 /// Changes of the vote, of the term, and of the entry alone.
 fn changes() -> Vec<(Option<HardState>, EntryId)> {
@@ -74,6 +78,119 @@ fn what_a_witness_has_acknowledged_is_there_whenever_the_power_goes() {
                 assert_eq!(reopen(&left).unwrap().1, last);
             }
         }
+    }
+}
+
+#[test]
+fn what_a_witness_has_found_after_a_kill_outlives_a_loss_of_power() {
+    let whole = Fake::default();
+    run(&whole);
+    for step in 1..=whole.steps() {
+        let files = Fake::default();
+        files.die_at(step);
+        run(&files);
+        let files = files.after_kill();
+        let found = reopen(&files).unwrap().1;
+        for seed in 0..8 {
+            let left = files.after_unordered_crash(&mut Chance::seed_from_u64(seed));
+            assert_eq!(reopen(&left).unwrap().1, found, "step {step}, seed {seed}");
+        }
+    }
+}
+
+/// The file after this many changes, and the last of them.
+fn after(count: usize) -> (Fake, Kept) {
+    let files = Fake::default();
+    let (mut ballots, _) = reopen(&files).unwrap();
+    changes().into_iter().take(count).for_each(|(hard, seen)| ballots.write(hard, seen).unwrap());
+    let kept = reopen(&files.copy()).unwrap().1;
+    (files, kept)
+}
+
+/// A copy of the directory in which these places are zeros.
+fn without(files: &Fake, places: impl IntoIterator<Item = usize>) -> Fake {
+    let (left, mut bytes) = (files.copy(), files.bytes("state").unwrap());
+    places.into_iter().for_each(|at| bytes[at..at + 4096].fill(0));
+    left.replace("state", bytes);
+    left
+}
+
+/// Whether the witness starts. If it does it has its last change, and otherwise it has changed nothing.
+#[track_caller]
+fn starts(files: &Fake, last: Kept, place: &str) -> bool {
+    let steps = files.steps();
+    match reopen(files) {
+        Ok((_, kept)) => assert_eq!(kept, last, "{place}"),
+        Err(DiskError::Damaged(_)) => assert_eq!(files.steps(), steps, "{place}"),
+        Err(error) => panic!("{place}: {error}"),
+    }
+    files.steps() > steps
+}
+
+#[test]
+fn a_truncated_file_never_brings_back_an_earlier_change() {
+    for count in 2..=changes().len() {
+        let (files, last) = after(count);
+        let bytes = files.bytes("state").unwrap();
+        for length in [0, 111, 112, 4096, 4207, 4208, 8192, 36_864, 65_536, 69_632, 69_700] {
+            let left = files.copy();
+            left.replace("state", bytes[..length].to_vec());
+            let place = format!("{count} changes, {length} bytes");
+            assert_eq!(starts(&left, last, &place), length >= 4208, "{place}");
+        }
+    }
+}
+
+#[test]
+fn no_set_of_lost_copies_brings_back_an_earlier_change() {
+    for count in 2..=changes().len() {
+        let (files, last) = after(count);
+        for lost in 0..64_u32 {
+            let is_lost = |number: &usize| lost >> number & 1 == 1;
+            let left = without(&files, (0..6).filter(is_lost).map(|number| PLACES[number]));
+            let has_started = starts(&left, last, &format!("{count} changes, {lost:06b}"));
+            assert!(has_started || lost.count_ones() > 2, "{count} changes, {lost:06b}");
+        }
+    }
+}
+
+/// Earlier versions write no confirmations.
+#[test]
+fn a_start_does_not_overwrite_the_only_good_copy_first() {
+    for count in 2..=3 {
+        let (files, last) = after(count);
+        for lost in [0, 65_536].map(|at| at + count % 2 * 4096) {
+            let damaged = without(&files, [lost, PLACES[4], PLACES[5]]);
+            let whole = damaged.copy();
+            assert!(starts(&whole, last, "undisturbed"));
+            for step in damaged.steps()..whole.steps() {
+                let left = damaged.copy();
+                left.die_at(step);
+                assert!(reopen(&left).is_err());
+                // The power has garbled whichever place was being written.
+                let left = without(&left.after_kill(), left.unsynced_offsets("state"));
+                assert!(starts(&left, last, &format!("{count} changes, {lost} lost, step {step}")));
+            }
+        }
+    }
+}
+
+#[test]
+fn an_idle_or_stopped_witness_makes_its_last_confirmation_durable() {
+    let (_, _, receipt) = begin();
+    for is_stopped in [false, true] {
+        let (files, _) = after(1);
+        let (disk, _) = WitnessDisk::open(files.clone(), IDENTITY, || ()).unwrap();
+        let (hard, last) = changes()[1];
+        disk.submit(&Write { hard, first: Index(1), runs: [&[], &[]], last }, receipt).unwrap();
+        assert!(is_soon(|| disk.take_durable().unwrap().is_some()));
+        let found = || reopen(&without(&files.cut_off_at(0), [0, 65_536])).unwrap().1;
+        if is_stopped {
+            drop(disk);
+        } else {
+            assert!(is_soon(|| files.unsynced_offsets("state").is_empty()));
+        }
+        assert_eq!(found(), after(2).1);
     }
 }
 

@@ -183,6 +183,39 @@ fn a_crash_in_a_recovery_loses_no_more_than_the_first() {
     assert!(points > 1000, "{points}");
 }
 
+/// The start reads names that are not durable yet, and must not build on them before they are.
+#[test]
+fn a_kill_and_then_a_loss_of_power_in_the_next_start_lose_nothing() {
+    let script = script(QUICK, QUICK_STEPS);
+    let whole = Fake::default();
+    run(&whole, &script);
+    let mut points = 0;
+    for step in 0..whole.steps() {
+        let files = Fake::default();
+        files.die_at(step);
+        let possible = run(&files, &script);
+        if !files.has_unsynced_names() {
+            continue;
+        }
+        let started = files.after_kill();
+        let state = recover(&started, &possible, &format!("step {step}"));
+        for second in files.steps()..=started.steps() {
+            let again = files.after_kill();
+            again.die_at(second);
+            // After a whole start the others may have heard what it found.
+            let possible =
+                if open(&again).is_ok() { std::slice::from_ref(&state) } else { &possible };
+            for survivors in 0..4 {
+                let mut chance = Chance::seed_from_u64(second * 4 + survivors);
+                let left = again.after_unordered_crash(&mut chance);
+                recover(&left, possible, &format!("step {step}, then {second}, {survivors}"));
+                points += 1;
+            }
+        }
+    }
+    assert!(points > 1000, "{points}");
+}
+
 #[test]
 fn a_recovered_medium_takes_more_and_keeps_it() {
     let script = script(2, STEPS);

@@ -60,7 +60,7 @@ enum Write {
 #[derive(Clone)]
 enum Change {
     Name(String, usize),
-    Rename(String, String),
+    Rename(String, String, usize),
     Remove(String),
 }
 
@@ -72,6 +72,17 @@ impl Fake {
     /// Whether all that was written is durable.
     pub fn is_synced(&self) -> bool {
         self.world().contents.iter().all(|contents| contents.pending.is_empty())
+    }
+
+    /// Where the writes to a file begin that are not synced.
+    pub fn unsynced_offsets(&self, name: &str) -> Vec<usize> {
+        let world = self.world();
+        let writes = world.contents[world.names[name]].pending.iter();
+        let offset = |write: &Write| match write {
+            Write::Bytes(offset, _) => Some(*offset),
+            Write::Length(_) => None,
+        };
+        writes.filter_map(offset).collect()
     }
 
     /// How many steps were taken.
@@ -106,12 +117,37 @@ impl Fake {
         Self(Arc::new(Mutex::new(world)))
     }
 
+    /// What the next process finds if only this one has died: what was not synced still is not.
+    pub fn after_kill(&self) -> Self {
+        let next = self.copy();
+        let mut world = next.world();
+        (world.dies_at, world.is_dead) = (None, false);
+        drop(world);
+        next
+    }
+
+    /// Whether names have changed since they were synced.
+    pub fn has_unsynced_names(&self) -> bool {
+        !self.world().pending_names.is_empty()
+    }
+
     /// What is there when the power is back.
     pub fn after_crash(&self, chance: &mut impl Rng) -> Self {
+        let kept = below(chance, self.world().pending_names.len() + 1);
+        self.crash(|number| number < kept, chance)
+    }
+
+    /// The same on a file system that keeps changes of names in any order.
+    pub fn after_unordered_crash(&self, chance: &mut impl Rng) -> Self {
+        let kept = chance.next_u64();
+        self.crash(|number| kept >> (number % 64) & 1 == 1, chance)
+    }
+
+    fn crash(&self, is_kept: impl Fn(usize) -> bool, chance: &mut impl Rng) -> Self {
         let world = self.world();
         let mut names = world.durable_names.clone();
-        let kept = below(chance, world.pending_names.len() + 1);
-        world.pending_names.iter().take(kept).for_each(|change| change.apply(&mut names));
+        let kept = world.pending_names.iter().enumerate().filter(|(number, _)| is_kept(*number));
+        kept.for_each(|(_, change)| change.apply(&mut names));
         let contents = world.contents.iter().map(|contents| contents.after_crash(chance));
         let contents = contents.collect();
         let durable_names = names.clone();
@@ -269,10 +305,9 @@ impl Change {
             Self::Name(name, place) => {
                 names.insert(name.clone(), *place);
             }
-            Self::Rename(from, to) => {
-                if let Some(place) = names.remove(from) {
-                    names.insert(to.clone(), place);
-                }
+            Self::Rename(from, to, place) => {
+                names.retain(|name, other| name != from || other != place);
+                names.insert(to.clone(), *place);
             }
             Self::Remove(name) => {
                 names.remove(name);
@@ -305,7 +340,9 @@ impl Files for Fake {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         assert!(self.world().is_dead || self.world().names.contains_key(from), "no {from}");
-        self.change(|world| world.name(Change::Rename(from.to_owned(), to.to_owned())))
+        self.change(|world| {
+            world.name(Change::Rename(from.to_owned(), to.to_owned(), world.names[from]));
+        })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
