@@ -67,6 +67,15 @@ pub(crate) struct SegmentHead {
     pub previous: EntryId,
 }
 
+/// How far the log is confirmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogEnd {
+    pub incarnation: Incarnation,
+    pub segment: u64,
+    /// The sequence number of the record that comes next.
+    pub sequence: u64,
+}
+
 /// What a record of entries begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordHead {
@@ -201,6 +210,26 @@ impl SegmentHead {
         let (incarnation, salt) = (Incarnation(word()?), word()?);
         let previous = EntryId { term: Term(word()?), index: Index(word()?) };
         Ok(Self { number, size, first, incarnation, salt, previous })
+    }
+}
+
+impl LogEnd {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(LOG_END_BYTES);
+        bytes.extend(LOG_END_MAGIC);
+        words(
+            &mut bytes,
+            &[u64::from(VERSION), 0, self.incarnation.0, self.segment, self.sequence],
+        );
+        seal(&mut bytes);
+        bytes
+    }
+
+    /// `Err` has the version, if it is another one.
+    pub(crate) fn decode(bytes: &[u8; LOG_END_BYTES]) -> Result<Self, Option<u64>> {
+        let mut rest = checked(bytes, LOG_END_MAGIC)?;
+        let mut word = || take(&mut rest).ok_or(None);
+        Ok(Self { incarnation: Incarnation(word()?), segment: word()?, sequence: word()? })
     }
 }
 
@@ -386,6 +415,7 @@ fn node_id(word: u64) -> Option<NodeId> {
 
 const SLOT_MAGIC: [u8; 8] = *b"corstate";
 const SEGMENT_MAGIC: [u8; 8] = *b"corlog\0\0";
+const LOG_END_MAGIC: [u8; 8] = *b"corend\0\0";
 const SNAPSHOT_MAGIC: [u8; 8] = *b"corsnap\0";
 const RECORD_MAGIC: [u8; 4] = *b"run\0";
 const MARK_MAGIC: [u8; 4] = *b"ack\0";
@@ -394,6 +424,7 @@ const SUM_AT: usize = 16;
 
 pub(crate) const SLOT_BYTES: usize = 14 * 8;
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 10 * 8;
+pub(crate) const LOG_END_BYTES: usize = 6 * 8;
 pub(crate) const RECORD_HEAD_BYTES: usize = 24;
 /// What stands before a run of entries in a record: the index of the first, and how many bytes.
 pub(crate) const SECTION_BYTES: usize = 16;

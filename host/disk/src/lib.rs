@@ -113,6 +113,7 @@ mod ahead;
 mod aside;
 mod ballot;
 mod disk;
+mod end;
 mod entry;
 mod error;
 mod files;

@@ -7,8 +7,8 @@ use crate::entry::{fitting, walk};
 use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::format::{
-    MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES, SegmentHead,
-    mark, salted,
+    LogEnd, MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES,
+    SegmentHead, mark, salted,
 };
 use crate::medium::Options;
 use crate::scan::ALIGN;
@@ -113,8 +113,10 @@ impl<F: Files> Log<F> {
         self.head.number
     }
 
-    pub(crate) const fn is_settled(&self) -> bool {
-        self.is_settled
+    /// All records before this are durable.
+    pub(crate) const fn end(&self) -> LogEnd {
+        let SegmentHead { incarnation, number, .. } = self.head;
+        LogEnd { incarnation, segment: number, sequence: self.sequence }
     }
 
     /// How many bytes of the segment are left.

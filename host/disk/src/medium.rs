@@ -2,6 +2,7 @@
 
 use coracle::{Contents, EntryId, HardState, Incarnation, Index, Snapshot, Summary};
 
+use crate::end::EndFile;
 use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::format::{Founding, Identity, Origin, SEGMENT_HEAD_BYTES, Slot, SnapshotHead};
@@ -38,6 +39,7 @@ pub struct Medium<F: Files> {
     files: F,
     identity: Identity,
     reserve: Reserve<F>,
+    end: EndFile<F>,
     /// None until the first hard state.
     written: Option<Written<F>>,
 }
@@ -64,7 +66,8 @@ impl<F: Files> Medium<F> {
             return Err(DiskError::Foreign { file: files.path(""), what });
         }
         let reserve = Reserve::new(files.clone(), options);
-        let mut medium = Self { files, identity, reserve, written: None };
+        let end = EndFile::new(files.clone());
+        let mut medium = Self { files, identity, reserve, end, written: None };
         clear(&medium.files, &found.void)?;
         let Found { recovered, slot, is_far_trusted, tail, next, .. } = found;
         match slot {
@@ -78,6 +81,7 @@ impl<F: Files> Medium<F> {
         if medium.written.is_none() {
             Slots::take_far_room(&medium.files)?;
         }
+        medium.settle()?;
         Ok((medium, recovered))
     }
 
@@ -321,18 +325,21 @@ impl<F: Files> Medium<F> {
         synced.map_err(|error| DiskError::io(self.files.path(""), "synced", error))
     }
 
-    /// Makes durable that the last batch was acknowledged. Then damage to it is never mistaken for
-    /// a write that a crash has interrupted.
+    /// Records where the log ends, in a file of its own. Then damage to the last batches is never
+    /// mistaken for a write that a crash has interrupted. Call it when idle and before a stop.
     ///
     /// # Errors
     /// [`DiskError`]: the medium must not be used any more.
     pub fn settle(&mut self) -> Result<(), DiskError> {
-        self.written.as_mut().map_or(Ok(()), |written| written.log.settle())
+        let unsettled = self.written.as_mut().filter(|it| !self.end.has_seen(it.log.end()));
+        let Some(Written { log, .. }) = unsettled else { return Ok(()) };
+        // On a full disk the mark behind the last record has to do.
+        if self.end.record(log.end())? { Ok(()) } else { log.settle() }
     }
 
     /// Whether this is already done.
     pub fn is_settled(&self) -> bool {
-        self.written.as_ref().is_none_or(|written| written.log.is_settled())
+        self.written.as_ref().is_none_or(|written| self.end.has_seen(written.log.end()))
     }
 
     /// Allocates the next segment, or more of it, if there is room.

@@ -2,10 +2,13 @@
 
 use coracle::{EntryId, HardState, Index, Members, Saved, Term};
 
+use crate::end::{self, END};
 use crate::entry::walk;
 use crate::error::{Damage, DiskError};
 use crate::files::{File, Files};
-use crate::format::{Identity, Origin, SEGMENT_HEAD_BYTES, SegmentHead, Slot, SnapshotHead};
+use crate::format::{
+    Identity, LogEnd, Origin, SEGMENT_HEAD_BYTES, SegmentHead, Slot, SnapshotHead,
+};
 use crate::log::{Tail, segment_name, segment_number};
 use crate::scan::{End, Section, scan};
 use crate::slots::{self, STATE, STATE_NEW};
@@ -52,7 +55,8 @@ pub struct Summary {
     pub records: u64,
     /// How many bytes behind them belong to a record that was never acknowledged.
     pub torn: u64,
-    /// Whether one copy of the hard state is damaged, or they differ.
+    /// Whether one copy of the hard state is damaged, or they differ; or the record of the log's end is
+    /// damaged. A start rewrites both.
     pub is_state_repaired: bool,
 }
 
@@ -135,6 +139,13 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
     let mut replay = Replay::default();
     let mut summary = Summary { is_state_repaired: !is_whole, ..Summary::default() };
     let mut tail = replay.read_segments(files, &numbers, &slot, &mut summary)?;
+    if has(END) {
+        match (end::read(files)?, &tail) {
+            (Some(end), Some(tail)) => check_end(files, tail, end)?,
+            (Some(_), None) => {}
+            (None, _) => summary.is_state_repaired = true,
+        }
+    }
     let base = replay.rebase(files, head.as_ref(), may_begin, from)?;
     check_terms(files, &replay, slot.hard.term)?;
     let last = replay.last(base);
@@ -210,6 +221,22 @@ fn check_numbers<F: Files>(
             Err(DiskError::Damaged(Damage { file, offset: 0, what }))
         }
     }
+}
+
+/// The last segment must reach as far as it was confirmed. Earlier ones are checked against the next one's head.
+fn check_end<F: Files>(files: &F, tail: &Tail, end: LogEnd) -> Result<(), DiskError> {
+    let is_meant = (end.incarnation, end.segment) == (tail.head.incarnation, tail.head.number);
+    if !is_meant || tail.sequence >= end.sequence {
+        return Ok(());
+    }
+    let what = match end.sequence - tail.sequence {
+        1 => "a record that was confirmed is not as it was written".to_owned(),
+        count => {
+            format!("the last {count} records that were confirmed are not as they were written")
+        }
+    };
+    let file = files.path(&segment_name(end.segment));
+    Err(DiskError::Damaged(Damage { file, offset: tail.offset, what }))
 }
 
 /// Entries are written when the hard state of their term is durable.

@@ -2,7 +2,8 @@
 //!
 //! At most one record is being written at a time; the next follows when it is durable. So an
 //! incomplete record was either never acknowledged, and then it is the last one, or it is damaged.
-//! A mark behind each acknowledged record tells this of the last one too.
+//! A mark behind each acknowledged record tells this of the last one too, and the file `end` does
+//! when the mark is lost with its record.
 
 use coracle::Index;
 

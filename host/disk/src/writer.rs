@@ -187,7 +187,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 queue.is_saving = aside.is_some();
                 queue = self.tell(queue, wake);
             } else if queue.is_at_end() {
-                return;
+                return drop(self.work(queue, |medium, _| medium.settle()));
             }
             let (is_settled, is_prepared) = {
                 let medium = self.medium();
@@ -336,7 +336,7 @@ impl<F: Files, T: Copy + Send + 'static> Drop for OnWritten<F, T> {
     }
 }
 
-/// How long nothing is to be written before the last mark is made durable.
+/// How long nothing is to be written before the log's end is recorded.
 const SETTLE_AFTER: Duration = Duration::from_millis(20);
 /// How often room for the next segment is looked for where there is none.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(200);

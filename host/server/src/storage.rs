@@ -18,7 +18,7 @@ use coracle::{
 use coracle_disk::{
     Ballot, Directory, Disk, DiskError, Identity, Kept, News, Options, Recovered, WitnessDisk,
 };
-use log::info;
+use log::{info, warn};
 use rand_core::Rng;
 
 use crate::limits::DATAGRAM_BYTES;
@@ -99,6 +99,18 @@ impl HostStorage {
         let options = Options::new(DATAGRAM_BYTES, random.next_u64());
         let files = Metered::new(take(path)?, traffic);
         let (disk, recovered) = Disk::open(files, identity, options, wake)?;
+        if recovered.summary.is_state_repaired {
+            warn_of_repair(path);
+        }
+        if recovered.summary.torn > 0 {
+            warn!(
+                "{}: cut {} bytes off the log behind index {}. They are no whole record, and nothing says \
+                 that they were confirmed. That is normal after a crash; otherwise check the disk",
+                path.display(),
+                recovered.summary.torn,
+                recovered.last.index
+            );
+        }
         let timed = Timed {
             disk,
             saving: None,
@@ -125,6 +137,9 @@ impl HostStorage {
         let Some(path) = path else { return Ok((Self::Witness(Box::default()), None)) };
         let files = Metered::new(take(path)?, traffic);
         let (disk, ballot) = WitnessDisk::open(files, identity, wake)?;
+        if ballot.is_some_and(|ballot| ballot.is_repaired) {
+            warn_of_repair(path);
+        }
         Ok((Self::Witness(Box::new(Ballots::on(disk))), ballot))
     }
 
@@ -382,6 +397,14 @@ impl Storage for HostStorage {
             Self::Witness(_) => Ok(Persisted::Done),
         }
     }
+}
+
+fn warn_of_repair(path: &Path) {
+    warn!(
+        "{}: rewrote a redundant record that was damaged or unfinished; nothing is lost. That is \
+         normal after a crash; otherwise check the disk",
+        path.display()
+    );
 }
 
 /// Zero where nothing has begun.

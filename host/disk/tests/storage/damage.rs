@@ -235,14 +235,13 @@ fn no_bit_of_a_snapshot_flips_unnoticed() {
 #[test]
 fn a_file_that_is_missing_is_missed() {
     let (files, state) = log_of(64);
-    for name in
-        files.list().unwrap().iter().filter(|name| !["spare", "state.new"].contains(&name.as_str()))
-    {
+    let dispensable = ["end", "spare", "state.new"];
+    for name in files.list().unwrap().iter().filter(|name| !dispensable.contains(&name.as_str())) {
         let left = files.copy();
         left.remove(name).unwrap();
         assert!(!all_or_error(&left, name, &state, name));
     }
-    for name in ["spare", "state.new"] {
+    for name in dispensable {
         let left = files.copy();
         left.remove(name).unwrap();
         assert!(all_or_error(&left, name, &state, name));

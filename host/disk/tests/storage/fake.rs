@@ -69,9 +69,17 @@ impl Fake {
         self.0.lock().unwrap()
     }
 
-    /// Whether all that was written is durable.
-    pub fn is_synced(&self) -> bool {
-        self.world().contents.iter().all(|contents| contents.pending.is_empty())
+    /// Whether the log's end is recorded, and all that was written is durable but for the last mark.
+    pub fn is_settled(&self) -> bool {
+        let world = self.world();
+        let Some(end) = world.durable_names.get("end") else { return false };
+        let Some(next) = world.contents[*end].durable.get(40..48) else { return false };
+        let confirmed = (u64::from_le_bytes(next.try_into().unwrap()) - 1).to_le_bytes();
+        let is_last_mark = |write: &Write| match write {
+            Write::Bytes(_, bytes) => bytes.starts_with(b"ack\0") && bytes.ends_with(&confirmed),
+            Write::Length(_) => false,
+        };
+        world.contents.iter().all(|contents| contents.pending.iter().all(is_last_mark))
     }
 
     /// Where the writes to a file begin that are not synced.

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use coracle::{
     EntryId, HardState, Incarnation, Index, Persisted, SaveOutcome, Storage, Term, Write,
 };
-use coracle_disk::Disk;
+use coracle_disk::{Disk, DiskError, Files};
 
+use crate::fake::Fake;
 use crate::script::{open, summary, with_snapshot};
 use crate::slow::{Slow, begin, entries, is_soon, picture, wait_for};
 
@@ -26,6 +27,61 @@ fn a_disk_that_is_left_alone_makes_durable_what_it_has_confirmed() {
         open(&left).is_err()
     };
     assert!(is_soon(is_damage_noticed));
+}
+
+/// Zeros take the records and their marks, and leave no trace in the segment.
+fn is_lost_tail_noticed(files: &Fake) -> bool {
+    let left = files.cut_off_at(0);
+    let mut bytes = left.bytes("log-00000001").unwrap();
+    let last = bytes.windows(4).rposition(|part| part == b"run\0").unwrap();
+    bytes[last..].fill(0);
+    left.replace("log-00000001", bytes);
+    matches!(open(&left), Err(DiskError::Damaged(damage)) if damage.offset == last as u64)
+}
+
+#[test]
+fn an_idle_disk_records_the_end_of_its_log_once() {
+    let (files, mut disk, receipt) = begin();
+    let before = files.files.steps();
+    entries(&mut disk, receipt, 2, 1);
+    assert!(is_soon(|| files.files.steps() > before && files.files.is_settled()));
+    assert!(is_lost_tail_noticed(&files.files));
+    drop(disk);
+    // The record, its sync and its mark; then the end and its sync. The stop has nothing left to do.
+    assert_eq!(files.files.steps() - before, 5);
+}
+
+#[test]
+fn a_disk_that_is_stopped_at_once_records_the_end_of_its_log() {
+    let (files, mut disk, receipt) = begin();
+    entries(&mut disk, receipt, 2, 1);
+    drop(disk);
+    assert!(is_lost_tail_noticed(&files.files));
+}
+
+#[test]
+fn a_start_records_the_end_of_a_log_that_an_earlier_version_has_written() {
+    let (files, disk, _) = begin();
+    drop(disk);
+    files.files.remove("end").unwrap();
+    drop(open(&files.files).unwrap());
+    assert!(is_lost_tail_noticed(&files.files));
+}
+
+#[test]
+fn a_damaged_record_of_the_end_is_reported_and_rewritten() {
+    let (files, disk, _) = begin();
+    drop(disk);
+    let (flipped, unreadable) = (files.files.copy(), files.files.copy());
+    let mut bytes = flipped.bytes("end").unwrap();
+    bytes[41] ^= 1;
+    flipped.replace("end", bytes);
+    unreadable.spoil("end", 0);
+    for files in [flipped, unreadable] {
+        let is_repaired = || open(&files).unwrap().1.summary.is_state_repaired;
+        assert!(is_repaired() && !is_repaired());
+        assert!(is_lost_tail_noticed(&files));
+    }
 }
 
 #[cfg(target_os = "linux")]
@@ -96,7 +152,7 @@ fn a_cluster_is_founded_when_the_disk_has_done_what_it_does_for_itself() {
     let held = loop {
         last = entries(&mut disk, receipt, last.index.0 + 1, 1);
         wait_for(&mut disk, |news| news.durable.is_some());
-        // It makes the mark of the last write durable.
+        // It records the log's end.
         let held = files.hold();
         if is_soon(|| files.is_held()) {
             break held;

@@ -120,7 +120,7 @@ fn what_finds_room_while_a_snapshot_is_put_in_place_finds_it_behind_that() {
     let count = disk.room() / 104;
     entries(&mut disk, receipt, 2, count);
     wait_for(&mut disk, |news| news.durable.is_some());
-    assert!(is_soon(|| files.files.is_synced()));
+    assert!(is_soon(|| files.files.is_settled()));
     let new = picture(99, 1000);
     disk.stage(name_of(&new), 0, &new.contents).unwrap();
     let before = disk.room();

@@ -254,8 +254,8 @@ pub fn begin() -> (Slow, Disk<Slow>, Receipt) {
     assert_eq!(disk.persist(&write, receipt).unwrap(), Persisted::Submitted);
     let news = wait_for(&mut disk, |news| news.durable.is_some());
     assert_eq!(news.durable, Some(receipt));
-    // It takes room for the next segment, and makes its mark durable.
-    assert!(is_soon(|| files.files.is_synced()));
+    // It takes room for the next segment, and records the log's end.
+    assert!(is_soon(|| files.files.is_settled()));
     (files, disk, receipt)
 }
 

@@ -99,7 +99,7 @@ fn a_node_is_woken_for_what_is_durable_and_for_nothing_else() {
         assert_eq!(witness.take_durable().unwrap(), Some(receipt));
         assert_eq!(witness.take_durable().unwrap(), None);
     }
-    // It makes the last mark durable.
+    // It records the log's end.
     thread::sleep(Duration::from_millis(50));
     assert_eq!((disks.count(), witnesses.count()), (40, 40));
     save(&mut disk, &picture(40, 100));

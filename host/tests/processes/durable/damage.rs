@@ -3,7 +3,9 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use super::Cluster;
+use rustix::process::Signal;
+
+use super::{Cluster, signal};
 use crate::process::{Process, free_ports};
 
 const NAME: &str = "log-00000001";
@@ -40,6 +42,24 @@ fn a_node_refuses_to_start_with_a_byte_of_an_acknowledged_entry_changed() {
 }
 
 #[test]
+fn a_bad_last_block_of_the_log_is_not_taken_for_a_torn_write() {
+    let mut nodes = Cluster::form::<1>("last-block");
+    for key in 0..8 {
+        nodes.done(&["set", &format!("key{key}"), &"v".repeat(700)]);
+    }
+    signal(nodes.node(0), Signal::TERM);
+    nodes.node(0).status();
+    let path = nodes.data(0).join(NAME);
+    let used = fs::read(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+    let log = fs::OpenOptions::new().write(true).open(&path).unwrap();
+    for byte in [0xa5, 0] {
+        log.write_at(&[byte; 4096], (used / 4096 * 4096) as u64).unwrap();
+        let errors = nodes.refused(0);
+        assert!(errors.contains("records that were confirmed are not as they were"), "{errors}");
+    }
+}
+
+#[test]
 fn a_node_starts_with_a_record_that_a_crash_cut_short() {
     let mut nodes = Cluster::form::<3>("torn");
     nodes.done(&["add", "5"]);
@@ -53,6 +73,8 @@ fn a_node_starts_with_a_record_that_a_crash_cut_short() {
         log.write_at(&[0xa5; 100], used.next_multiple_of(8) as u64).unwrap();
     }
     nodes.start_all();
+    (0..3)
+        .for_each(|place| nodes.node(place).expect_error("cut 100 bytes off the log behind index"));
     nodes.done(&["add", "1"]);
     nodes.settle();
     nodes.kill_all();
