@@ -483,8 +483,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 Some(Output::Chunk(chunk)) => {
                     let to = Destination::Peer(chunk.to(), chunk.address());
                     let sent = snapshot::send(chunk, &mut self.storage, buffer);
-                    self.is_dead |= matches!(sent, Err(NodeError::Storage(_)));
-                    let length = sent?;
+                    let length = self.on_chunk_written(sent)?;
                     if length > 0 {
                         return Ok(send(to, buffer, length));
                     }

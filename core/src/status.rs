@@ -424,7 +424,7 @@ counters! {
     chunks_taken,
     /// Snapshots of a leader that have taken the place of our state.
     snapshots_installed,
-    /// Snapshots of a leader that did not have the sum of their name.
+    /// Snapshots of a leader that did not have the sum of their name, and own ones that could not be read.
     snapshots_damaged,
     /// Chunks of a leader's snapshot refused: the medium has no room for it, or it names more members
     /// than we have room for.

@@ -69,13 +69,20 @@ pub trait Storage {
     /// Reads bytes of a snapshot. It has as many.
     ///
     /// # Errors
-    /// The storage failed; the node stops for good.
+    /// The storage failed; the node stops for good, unless the snapshot was read for a follower and
+    /// [can be replaced](Self::can_replace_snapshot).
     fn read_snapshot(
         &mut self,
         place: Place,
         offset: u64,
         into: &mut [u8],
     ) -> Result<(), Self::Error>;
+
+    /// Whether the storage still works after the kept snapshot has turned out unreadable or damaged.
+    /// A leader then saves a new one from its memory, and sends that.
+    fn can_replace_snapshot(&self) -> bool {
+        false
+    }
 
     /// Keeps a piece of a leader's snapshot beside the kept one. Pieces come in any order. A piece
     /// of another snapshot than the piece before replaces all that was staged. Nothing need be

@@ -132,6 +132,21 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
+    /// Takes the result of [`send`]. A read error ends the node, unless a new snapshot can help.
+    #[inline]
+    pub(super) fn on_chunk_written(
+        &mut self,
+        written: Result<usize, NodeError<ErrorOf<P>>>,
+    ) -> Result<usize, NodeError<ErrorOf<P>>> {
+        let has_failed = matches!(written, Err(NodeError::Storage(_)));
+        if has_failed && self.storage.can_replace_snapshot() {
+            self.raft.snapshot_lost();
+            return Ok(0);
+        }
+        self.is_dead |= has_failed;
+        written
+    }
+
     /// Has the medium keep a piece of a leader's snapshot.
     pub(super) fn on_piece(&mut self, piece: &Piece<'_>) {
         match self.storage.stage(piece.name, piece.offset, piece.bytes) {

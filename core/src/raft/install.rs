@@ -220,6 +220,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.refuse_snapshot();
     }
 
+    /// Whether the staged pieces of a leader's snapshot may still be needed. Otherwise the storage
+    /// can free them.
+    #[must_use]
+    pub fn is_receiving_snapshot(&self) -> bool {
+        self.is_gathering() && self.incoming.is_some_and(|it| !self.has_no_use_for(it.name))
+    }
+
     /// Whether the leader of our term is sending us a snapshot.
     pub(super) fn is_gathering(&self) -> bool {
         self.incoming

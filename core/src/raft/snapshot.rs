@@ -84,8 +84,21 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// longest election timeout at the earliest.
     pub fn snapshot_refused(&mut self) {
         count(&mut self.counters.snapshots_refused);
-        (self.saving, self.snapshot) = (None, None);
-        self.snapshot_retry_at = self.now.plus(self.options.timing.election_max);
+        self.saving = None;
+        self.forget_snapshot(self.options.timing.election_max);
+    }
+
+    /// The kept snapshot cannot be read. Followers that were being sent it wait for a new one.
+    #[cold]
+    pub(crate) fn snapshot_lost(&mut self) {
+        count(&mut self.counters.snapshots_damaged);
+        self.forget_snapshot(self.options.timing.heartbeat);
+    }
+
+    /// No snapshot can be sent, and the next one is taken after this pause at the earliest.
+    fn forget_snapshot(&mut self, pause: Ticks) {
+        self.snapshot = None;
+        self.snapshot_retry_at = self.now.plus(pause);
         let Role::Leader(leader) = &mut self.role else { return };
         for progress in &mut leader.progress {
             if let CatchUp::Sending(_) = progress.catch_up {

@@ -1,8 +1,9 @@
 //! A snapshot's file as it is read for other nodes: a few bytes at a time, now here and now there.
 //! Another thread reads it, a block at a time and one block ahead of what was asked for.
+//! Each block is verified: a follower would refuse the damaged snapshot, and get the same one again.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
@@ -10,11 +11,12 @@ use std::time::{Duration, Instant};
 
 use crate::files::File;
 use crate::snapshot::CONTENTS_AT;
+use crate::sums::{BLOCK_BYTES, Sums};
 
 /// A file that is read ahead. No thread is begun before the first read.
 pub(crate) struct ReadAhead<T> {
     file: Arc<T>,
-    length: u64,
+    sums: Arc<Sums>,
     /// The blocks that were read last, each with its number.
     blocks: VecDeque<(u64, Vec<u8>)>,
     /// The numbers of those that are being read.
@@ -28,10 +30,10 @@ struct Reader {
 }
 
 impl<T: File> ReadAhead<T> {
-    /// A file whose contents have this length.
-    pub(crate) fn new(file: T, length: u64) -> Self {
+    /// A file whose contents have these checksums.
+    pub(crate) fn new((file, sums): (T, Sums)) -> Self {
         let (blocks, asked) = (VecDeque::new(), Vec::new());
-        Self { file: Arc::new(file), length, blocks, asked, reader: None }
+        Self { file: Arc::new(file), sums: Arc::new(sums), blocks, asked, reader: None }
     }
 
     /// The file, which may take a while to close.
@@ -59,7 +61,7 @@ impl<T: File> ReadAhead<T> {
         offset: u64,
         into: &mut [u8],
     ) -> io::Result<bool> {
-        let end = offset.checked_add(into.len() as u64).filter(|end| *end <= self.length);
+        let end = offset.checked_add(into.len() as u64).filter(|end| *end <= self.sums.length());
         let Some(end) = end else { return Err(io::ErrorKind::UnexpectedEof.into()) };
         let last = end.saturating_sub(1) / BLOCK_BYTES;
         let began = Instant::now();
@@ -81,10 +83,19 @@ impl<T: File> ReadAhead<T> {
                 Some(Err(RecvTimeoutError::Timeout)) => return Ok(false),
                 // Without another thread, which a system may not have to give, the node waits.
                 Some(Err(RecvTimeoutError::Disconnected)) | None => {
-                    return self.file.read_at(CONTENTS_AT + offset, into).map(|()| true);
+                    return self.read_here(offset, into).map(|()| true);
                 }
             }
         }
+    }
+
+    fn read_here(&self, mut offset: u64, mut into: &mut [u8]) -> io::Result<()> {
+        while !into.is_empty() {
+            let block = read_block(&*self.file, &self.sums, offset / BLOCK_BYTES)?;
+            let start = usize::try_from(offset % BLOCK_BYTES).unwrap_or_default();
+            offset += into.write(block.get(start..).unwrap_or_default())? as u64;
+        }
+        Ok(())
     }
 
     fn keep(&mut self, (number, read): (u64, io::Result<Vec<u8>>)) -> io::Result<()> {
@@ -98,11 +109,11 @@ impl<T: File> ReadAhead<T> {
 
     fn ask(&mut self, number: u64) {
         let is_there = self.asked.contains(&number) || self.block(number).is_some();
-        if is_there || number * BLOCK_BYTES >= self.length || self.asked.len() == ASKED_MAX {
+        if is_there || number * BLOCK_BYTES >= self.sums.length() || self.asked.len() == ASKED_MAX {
             return;
         }
         if self.reader.is_none() {
-            self.reader = Reader::begin(&self.file, self.length);
+            self.reader = Reader::begin(&self.file, &self.sums);
         }
         if self.reader.as_ref().is_some_and(|reader| reader.asks.send(number).is_ok()) {
             self.asked.push(number);
@@ -135,17 +146,13 @@ impl<T: File> ReadAhead<T> {
 
 impl Reader {
     /// Begins a thread, which ends when nobody can ask any more.
-    fn begin<T: File>(file: &Arc<T>, length: u64) -> Option<Self> {
+    fn begin<T: File>(file: &Arc<T>, sums: &Arc<Sums>) -> Option<Self> {
         let (asks, numbers) = channel::<u64>();
         let (found, read) = channel();
-        let file = Arc::clone(file);
+        let (file, sums) = (Arc::clone(file), Arc::clone(sums));
         let thread = thread::Builder::new().name("reading".to_owned()).spawn(move || {
             for number in numbers {
-                let start = number * BLOCK_BYTES;
-                let length = length.saturating_sub(start).min(BLOCK_BYTES);
-                let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];
-                let done = file.read_at(CONTENTS_AT + start, &mut bytes);
-                if found.send((number, done.map(|()| bytes))).is_err() {
+                if found.send((number, read_block(&*file, &sums, number))).is_err() {
                     return;
                 }
             }
@@ -154,7 +161,19 @@ impl Reader {
     }
 }
 
-const BLOCK_BYTES: u64 = 1 << 16;
+fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Result<Vec<u8>> {
+    let start = number * BLOCK_BYTES;
+    let length = sums.length().saturating_sub(start).min(BLOCK_BYTES);
+    let mut bytes = vec![0; usize::try_from(length).unwrap_or_default()];
+    let at = CONTENTS_AT + start;
+    file.read_at(at, &mut bytes)?;
+    if sums.is_block(number, &bytes) {
+        return Ok(bytes);
+    }
+    let what = format!("the {length} bytes from byte {at} on are not as they were written");
+    Err(io::Error::new(io::ErrorKind::InvalidData, what))
+}
+
 /// Several followers may be sent different parts.
 const BLOCKS_MAX: usize = 8;
 const ASKED_MAX: usize = 4;

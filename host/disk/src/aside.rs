@@ -4,11 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
-use coracle::Summary;
-
-use crate::error::DiskError;
 use crate::files::Files;
-use crate::plan::Plan;
+use crate::plan::{Outcome, Plan};
 use crate::snapshot::Blocks;
 
 /// A snapshot whose file is being written.
@@ -23,9 +20,6 @@ enum Writing<F: Files> {
     Elsewhere(JoinHandle<Outcome<F>>),
     Done(Outcome<F>),
 }
-
-/// The file and what was written, or none for want of room.
-pub(crate) type Outcome<F> = Result<Option<(<F as Files>::File, Summary)>, DiskError>;
 
 impl<F: Files> Aside<F> {
     /// Begins to write. `at_end` is dropped when [`end`](Self::end) need not wait any more, also
@@ -60,5 +54,5 @@ impl<F: Files> Aside<F> {
 }
 
 fn write<F: Files>(plan: &Plan<F>, blocks: &Blocks) -> Outcome<F> {
-    plan.write(&|sink| blocks.write_to(sink))
+    plan.write_summed(&|sink| blocks.write_to(sink))
 }

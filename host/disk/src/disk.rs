@@ -15,10 +15,11 @@ use crate::ahead::ReadAhead;
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::Identity;
-use crate::gathered::{Gathered, Room};
+use crate::gathered::{Gathered, Removal, Room};
 use crate::medium::{Batch, Medium, Options};
 use crate::recovered::{Kept, Recovered};
 use crate::snapshot::{self, Blocks, Described, Reading, SNAPSHOT, STAGED};
+use crate::sums::Sums;
 use crate::writer::{self, Complete, Shared};
 
 /// Storage on a directory.
@@ -40,6 +41,8 @@ pub struct Disk<F: Files> {
     kept: Option<Sendable<F>>,
     /// One that is being gathered.
     staged: Option<Staged<F>>,
+    /// One that was abandoned. The next one's file is not made before this one's is gone.
+    removal: Option<Removal>,
 }
 
 /// A snapshot that the node may send.
@@ -82,9 +85,7 @@ impl<F: Files> Disk<F> {
         let (medium, recovered) = Medium::open(files.clone(), identity, options)?;
         let kept = match &recovered.snapshot {
             None => None,
-            Some(kept) => {
-                Some(Sendable::File(ReadAhead::new(snapshot::read(&files)?.1, kept.length)))
-            }
+            Some(_) => Some(Sendable::File(ReadAhead::new(snapshot::read(&files)?.1))),
         };
         let shared = Shared::new(medium);
         let writer = Arc::clone(&shared);
@@ -98,7 +99,10 @@ impl<F: Files> Disk<F> {
             }
         });
         let thread = thread.map_err(|error| DiskError::io(files.path(""), "written", error))?;
-        Ok((Self { files, shared, thread: Some(thread), kept, staged: None }, recovered))
+        Ok((
+            Self { files, shared, thread: Some(thread), kept, staged: None, removal: None },
+            recovered,
+        ))
     }
 
     /// What has been done since the last call.
@@ -109,16 +113,17 @@ impl<F: Files> Disk<F> {
         let writer::News { durable, saved, installed } = self.shared.take_news()?;
         let saved = saved.map(|saved| self.on_saved(saved));
         let is_installed = installed.is_some();
-        if let Some((file, length)) = installed {
-            self.replace_kept(Sendable::File(ReadAhead::new(file, length)));
+        if let Some(installed) = installed {
+            self.replace_kept(Sendable::File(ReadAhead::new(installed)));
         }
         Ok(News { durable, saved, is_installed })
     }
 
     /// From here on the node reads the snapshot that it is told of.
-    fn on_saved(&mut self, saved: Option<(F::File, Summary)>) -> SaveOutcome {
-        let Some((file, summary)) = saved else { return SaveOutcome::NoRoom };
-        self.replace_kept(Sendable::File(ReadAhead::new(file, summary.length)));
+    fn on_saved(&mut self, saved: Option<(F::File, Sums)>) -> SaveOutcome {
+        let Some((file, sums)) = saved else { return SaveOutcome::NoRoom };
+        let summary = sums.summary();
+        self.replace_kept(Sendable::File(ReadAhead::new((file, sums))));
         SaveOutcome::Kept(summary)
     }
 
@@ -172,16 +177,24 @@ impl<F: Files> Disk<F> {
     }
 
     fn staged_as(&mut self, name: SnapshotName) -> &mut Staged<F> {
-        let (same, other) = match self.staged.take() {
-            Some(staged) if staged.name == name => (Some(staged), None),
-            other => (None, other.map(|other| other.room)),
-        };
-        let begin = || Staged {
+        if self.staged.as_ref().is_some_and(|staged| staged.name != name) {
+            self.discard_staged();
+        }
+        self.staged.get_or_insert_with(|| Staged {
             name,
             gathered: Gathered::new(name.length),
-            room: Room::take(&self.files, name.length, other),
-        };
-        self.staged.insert(same.unwrap_or_else(begin))
+            room: Room::take(&self.files, name.length, self.removal.take()),
+        })
+    }
+
+    /// Frees the file and the memory of a leader's snapshot that will not be completed, without waiting for
+    /// the disk. Call it only while [`coracle::Raft::is_receiving_snapshot`] is false, as
+    /// [`tell_node`](Self::tell_node) does.
+    pub fn discard_staged(&mut self) {
+        if let Some(Staged { gathered, room, .. }) = self.staged.take() {
+            let shared = Arc::clone(&self.shared);
+            self.removal = Some(Removal::begin(gathered, room, move |error| shared.fail(error)));
+        }
     }
 
     /// Reads bytes of the kept snapshot, but waits for the disk no longer than a few milliseconds.
@@ -189,7 +202,7 @@ impl<F: Files> Disk<F> {
     /// on reading them for a later call.
     ///
     /// # Errors
-    /// [`DiskError`]: the snapshot cannot be read.
+    /// [`DiskError`]: the snapshot cannot be read, or is not as it was written. A new one can still be saved.
     pub fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
         let read = match &mut self.kept {
             Some(Sendable::File(file)) => file.read_within(PATIENCE, offset, into),
@@ -244,10 +257,10 @@ impl<F: Files> Storage for Disk<F> {
         contents: Contents<'_>,
     ) -> Result<SaveOutcome, DiskError> {
         // Nothing else is written to the directory any more when this begins.
-        if let Some(mut staged) = self.staged.take() {
-            staged.room.wait();
-        }
-        let saved = self.shared.after_all(|medium| medium.found(hard, snapshot, contents))?;
+        self.discard_staged();
+        self.removal = None;
+        let saved =
+            self.shared.after_all(|medium| medium.found_summed(hard, snapshot, contents))?;
         Ok(self.on_saved(saved))
     }
 
@@ -268,6 +281,10 @@ impl<F: Files> Storage for Disk<F> {
             (Place::Staged, _, None) => (STAGED, Err(missing.into())),
         };
         read.map_err(|error| DiskError::io(self.files.path(name), "read", error))
+    }
+
+    fn can_replace_snapshot(&self) -> bool {
+        true
     }
 
     fn stage(

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::log::remove;
 use crate::snapshot::{CONTENTS_AT, STAGED};
+use crate::sums::Sums;
 
 /// The bytes of a snapshot, as far as they have come.
 pub(crate) struct Gathered {
@@ -63,6 +64,17 @@ impl Gathered {
         Ok(())
     }
 
+    /// The checksums of what [`read`](Self::read) returns.
+    pub(crate) fn sums(&self) -> Sums {
+        let (mut sums, zeros) = (Sums::default(), vec![0; BLOCK_BYTES]);
+        while sums.length() < self.length {
+            let block = self.blocks.get(&place(sums.length()).0).unwrap_or(&zeros);
+            let left = usize::try_from(self.length - sums.length()).unwrap_or(usize::MAX);
+            sums.add(block.get(..left).unwrap_or(block));
+        }
+        sums
+    }
+
     /// Writes all that has come behind the head.
     ///
     /// # Errors
@@ -96,13 +108,13 @@ pub(crate) struct Room<F: Files> {
 type Made<F> = Result<<F as Files>::File, DiskError>;
 
 impl<F: Files> Room<F> {
-    /// Has another thread make a file for contents of this length, when it has closed the one before.
-    pub(crate) fn take(files: &F, length: u64, before: Option<Self>) -> Self {
+    /// Has another thread make a file for contents of this length, once the one before is removed.
+    pub(crate) fn take(files: &F, length: u64, before: Option<Removal>) -> Self {
         let there = files.clone();
         let (open, done) = channel();
         let thread = thread::Builder::new().name("staging".to_owned()).spawn(move || {
             let _open: Sender<()> = open;
-            before.into_iter().for_each(Self::end);
+            drop(before);
             make(&there, length)
         });
         let (thread, made) = match thread {
@@ -134,9 +146,10 @@ impl<F: Files> Room<F> {
         }
     }
 
-    /// Waits for the thread, and closes the file.
-    fn end(mut self) {
+    /// Waits for the thread, and deletes the file.
+    fn remove(mut self) -> Result<(), DiskError> {
         self.wait();
+        remove(&self.files, STAGED)
     }
 
     /// Writes the snapshot into the file, when the thread has ended.
@@ -149,6 +162,38 @@ impl<F: Files> Room<F> {
         let written = gathered.write_to(&file);
         written.map_err(|error| DiskError::io(self.files.path(STAGED), "written", error))?;
         Ok(file)
+    }
+}
+
+/// An abandoned snapshot whose file and memory another thread frees. Dropping this waits for it.
+pub(crate) struct Removal(Option<JoinHandle<()>>);
+
+impl Removal {
+    /// Begins to free them. `fail` is told if the file cannot be deleted.
+    pub(crate) fn begin<F: Files>(
+        gathered: Gathered,
+        room: Room<F>,
+        fail: impl FnOnce(DiskError) + Send + 'static,
+    ) -> Self {
+        let work = move || {
+            drop(gathered);
+            room.remove().unwrap_or_else(fail);
+        };
+        let (hand_over, handed) = channel::<Box<dyn FnOnce() + Send>>();
+        let thread = thread::Builder::new().name("staging".to_owned());
+        let thread = thread.spawn(move || handed.into_iter().for_each(|work| work()));
+        // A system that has no thread to give has everything wait.
+        if let Err(SendError(work)) = hand_over.send(Box::new(work)) {
+            work();
+        }
+        Self(thread.ok())
+    }
+}
+
+impl Drop for Removal {
+    fn drop(&mut self) {
+        // After a panic the file is left to the next snapshot, or the next start.
+        let _ended = self.0.take().map(JoinHandle::join);
     }
 }
 

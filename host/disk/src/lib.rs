@@ -129,6 +129,7 @@ mod set_aside;
 mod slots;
 mod snapshot;
 mod start;
+mod sums;
 mod witness;
 mod writer;
 

@@ -7,7 +7,7 @@ use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::format::{Founding, Identity, Origin, SEGMENT_HEAD_BYTES, Slot, SnapshotHead};
 use crate::log::{Log, RECORD_OVERHEAD, Reserve, SPARE, Tail, remove, segment_name};
-use crate::plan::Plan;
+use crate::plan::{Outcome, Plan};
 use crate::recovered::{Found, Recovered, find};
 use crate::slots::{STATE, STATE_NEW, Slots};
 use crate::snapshot::{CONTENTS_AT, SNAPSHOT, SNAPSHOT_NEW, STAGED};
@@ -221,6 +221,17 @@ impl<F: Files> Medium<F> {
         snapshot: &Snapshot<'_>,
         contents: Contents<'_>,
     ) -> Result<Option<(F::File, Summary)>, DiskError> {
+        let saved = self.found_summed(hard, snapshot, contents)?;
+        Ok(saved.map(|(file, sums)| (file, sums.summary())))
+    }
+
+    /// The same, with the checksum of each block.
+    pub(crate) fn found_summed(
+        &mut self,
+        hard: &HardState,
+        snapshot: &Snapshot<'_>,
+        contents: Contents<'_>,
+    ) -> Outcome<F> {
         let Some(written) = &mut self.written else { return Ok(None) };
         written.log.settle()?;
         let number = written.log.number() + 1;
@@ -228,7 +239,7 @@ impl<F: Files> Medium<F> {
         let former = written.slots.slot.hard.incarnation;
         let origin = Origin::Founding(Founding { former, epoch, term });
         let plan = self.plan(snapshot, (number, incarnation, origin));
-        let saved = plan.write(contents)?;
+        let saved = plan.write_summed(contents)?;
         if saved.is_some() {
             self.reserve.prepare()?;
             if self.reserve.left() == 0 {

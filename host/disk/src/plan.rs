@@ -9,6 +9,7 @@ use crate::files::{File, Files};
 use crate::format::SnapshotHead;
 use crate::log::remove;
 use crate::snapshot::{SNAPSHOT_NEW, Writing};
+use crate::sums::Sums;
 
 /// A snapshot that [`Medium::begin_save`](crate::Medium::begin_save) has begun.
 ///
@@ -20,6 +21,9 @@ pub struct Plan<F> {
     /// The length and the checksum are not known yet.
     head: SnapshotHead,
 }
+
+/// The file and what was written, or none for want of room.
+pub(crate) type Outcome<F> = Result<Option<(<F as Files>::File, Sums)>, DiskError>;
 
 impl<F: Files> Plan<F> {
     pub(crate) const fn new(files: F, head: SnapshotHead) -> Self {
@@ -37,6 +41,11 @@ impl<F: Files> Plan<F> {
     /// # Errors
     /// [`DiskError`]: the kept snapshot is intact, and the medium must not be used any more.
     pub fn write(&self, contents: Contents<'_>) -> Result<Option<(F::File, Summary)>, DiskError> {
+        Ok(self.write_summed(contents)?.map(|(file, sums)| (file, sums.summary())))
+    }
+
+    /// The same, with the checksum of each block.
+    pub(crate) fn write_summed(&self, contents: Contents<'_>) -> Outcome<F> {
         match self.write_file(contents) {
             Ok(None) => {}
             Ok(written) => return Ok(written),
@@ -47,19 +56,19 @@ impl<F: Files> Plan<F> {
         Ok(None)
     }
 
-    fn write_file(&self, contents: Contents<'_>) -> Result<Option<(F::File, Summary)>, DiskError> {
+    fn write_file(&self, contents: Contents<'_>) -> Outcome<F> {
         let fail = |doing| move |error| self.fail(doing, error);
         let file = self.files.create(SNAPSHOT_NEW).map_err(fail("made"))?;
         let mut writing = Writing::new(&file);
-        let summary = contents(&mut writing).and_then(|()| writing.finish());
+        let sums = contents(&mut writing).and_then(|()| writing.finish());
         if let Some(error) = writing.error.take() {
             return Err(fail("written")(error));
         }
-        let Ok(summary) = summary else { return Ok(None) };
-        let Some(head) = self.encode(summary) else { return Ok(None) };
+        let Ok(sums) = sums else { return Ok(None) };
+        let Some(head) = self.encode(sums.summary()) else { return Ok(None) };
         file.write_at(0, &head).map_err(fail("written"))?;
         file.sync().map_err(fail("synced"))?;
-        Ok(Some((file, summary)))
+        Ok(Some((file, sums)))
     }
 
     /// What a file with such contents begins with; none if the members do not fit.

@@ -4,12 +4,13 @@ use std::any::Any;
 use std::io;
 use std::ops::Deref;
 
-use coracle::{BadSnapshot, EntryId, Full, Index, Members, Sink, Snapshot, Source, Summary};
+use coracle::{BadSnapshot, EntryId, Full, Index, Members, Sink, Snapshot, Source};
 
 use crate::error::{Damage, DiskError};
 use crate::files::{File, Files};
 use crate::format::{SNAPSHOT_HEAD_BYTES, SnapshotHead};
 use crate::later::Later;
+use crate::sums::Sums;
 
 /// Where the node's own bytes begin.
 pub(crate) const CONTENTS_AT: u64 = SNAPSHOT_HEAD_BYTES as u64;
@@ -28,22 +29,20 @@ pub(crate) struct Writing<'f, F> {
     /// How many of the bytes before `offset` are not synced.
     unsynced: usize,
     buffer: Vec<u8>,
-    hasher: crc32fast::Hasher,
+    sums: Sums,
     pub(crate) error: Option<io::Error>,
 }
 
 impl<'f, F: File> Writing<'f, F> {
     pub(crate) fn new(file: &'f F) -> Self {
         let buffer = Vec::with_capacity(BLOCK_BYTES);
-        let hasher = crc32fast::Hasher::new();
-        Self { file, offset: CONTENTS_AT, unsynced: 0, buffer, hasher, error: None }
+        Self { file, offset: CONTENTS_AT, unsynced: 0, buffer, sums: Sums::default(), error: None }
     }
 
     /// What was written, when there is no more.
-    pub(crate) fn finish(&mut self) -> Result<Summary, Full> {
+    pub(crate) fn finish(&mut self) -> Result<Sums, Full> {
         self.flush()?;
-        let checksum = self.hasher.clone().finalize();
-        Ok(Summary { length: self.offset - CONTENTS_AT, checksum })
+        Ok(std::mem::take(&mut self.sums))
     }
 
     fn flush(&mut self) -> Result<(), Full> {
@@ -51,7 +50,7 @@ impl<'f, F: File> Writing<'f, F> {
             self.error = Some(error);
             return Err(Full);
         }
-        self.hasher.update(&self.buffer);
+        self.sums.add(&self.buffer);
         self.offset += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
@@ -211,7 +210,7 @@ impl<T: Deref<Target: File>> Source for Reading<T> {
 }
 
 /// Reads the snapshot's head and checks all of its bytes.
-pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, F::File), DiskError> {
+pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, (F::File, Sums)), DiskError> {
     let path = || files.path(SNAPSHOT);
     let damage = |offset, what: &str| {
         DiskError::Damaged(Damage { file: path(), offset, what: what.to_owned() })
@@ -235,20 +234,20 @@ pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, F::File), DiskE
     if length != CONTENTS_AT + head.length {
         return Err(damage(length.min(CONTENTS_AT + head.length), "it has another length"));
     }
-    let mut hasher = crc32fast::Hasher::new();
+    let mut sums = Sums::default();
     let mut reading = Reading::new(&file, head.length);
     loop {
         let block = reading.block().map_err(fail("read"))?;
         if block.is_empty() {
             break;
         }
-        hasher.update(block);
+        sums.add(block);
         reading.used = reading.ahead.len();
     }
-    if hasher.finalize() != head.checksum {
+    if sums.summary().checksum != head.checksum {
         return Err(damage(CONTENTS_AT, "the contents are not as they were written"));
     }
-    Ok((head, file))
+    Ok((head, (file, sums)))
 }
 
 const BLOCK_BYTES: usize = 1 << 16;

@@ -84,7 +84,8 @@ impl<F: Files> Disk<F> {
     }
 
     /// Tells a node what its disk has done since this was called last: which writes are durable, and whether a
-    /// snapshot is kept. Call it in each turn, before the node is polled.
+    /// snapshot is kept. Also frees a leader's snapshot that the node has abandoned. Call it in each turn,
+    /// before the node is polled.
     ///
     /// # Errors
     /// [`DiskError`]: a write has failed, and the node must stop.
@@ -101,6 +102,9 @@ impl<F: Files> Disk<F> {
         }
         if let Some(outcome) = saved {
             node.saved(outcome);
+        }
+        if !node.raft().is_receiving_snapshot() {
+            node.storage_mut().discard_staged();
         }
         Ok(())
     }

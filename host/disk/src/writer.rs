@@ -238,10 +238,10 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             }
             Job::Install(mut complete, receipt) => {
                 let file = self.fill(&mut complete)?;
-                let Complete { described, summary, .. } = *complete;
+                let Complete { gathered, described, summary, .. } = *complete;
                 let extent = (summary.length, summary.checksum);
                 medium.install(&file, &described.snapshot()?, extent)?;
-                (news.durable, news.installed) = (Some(receipt), Some((file, summary.length)));
+                (news.durable, news.installed) = (Some(receipt), Some((file, gathered.sums())));
             }
             Job::Close(file) => drop(file),
         }
@@ -279,7 +279,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         let done = act(&mut medium, &mut news);
         let mut queue = self.queue();
         queue.is_writing = false;
-        queue.failure = done.err();
+        queue.failure = queue.failure.take().or(done.err());
         queue.is_untold |= news.is_any() || queue.failure.is_some();
         queue.news.add(news);
         queue.measure(&medium);

@@ -474,6 +474,9 @@ impl<M: ThreadMachine> Steps<M> {
                 self.other_cluster.rejoin(&self.node, &self.roster, &mut self.moving, self.now);
             }
         }
+        if !self.node.raft().is_receiving_snapshot() {
+            self.node.storage_mut().discard_staged();
+        }
         self.start_over_if_halted()?;
         if self.view.is_outdated(&self.node) {
             self.view = View::of(&self.node);

@@ -167,6 +167,15 @@ impl HostStorage {
             Self::Disk(timed) => std::mem::replace(&mut timed.is_missing, false),
         }
     }
+
+    /// Frees a leader's snapshot that will not be completed.
+    pub(crate) fn discard_staged(&mut self) {
+        match self {
+            Self::Memory(_) | Self::Witness(_) => {}
+            Self::Background(background) => background.snapshots.discard_staged(),
+            Self::Disk(timed) => timed.disk.discard_staged(),
+        }
+    }
 }
 
 impl Background {
@@ -216,7 +225,14 @@ impl Timed {
         match place {
             Place::Staged => self.disk.read_snapshot(place, offset, into),
             Place::Kept => {
-                self.is_missing |= !self.disk.read_soon(offset, into)?;
+                let read = self.disk.read_soon(offset, into);
+                if let Err(DiskError::Io { file, error, .. }) = &read {
+                    warn!(
+                        "{file} is damaged ({error}): this node writes a new snapshot from its memory. \
+                         Check the disk"
+                    );
+                }
+                self.is_missing |= !read?;
                 Ok(())
             }
         }
@@ -342,6 +358,13 @@ impl Storage for HostStorage {
             }
             Self::Disk(timed) => timed.read_snapshot(place, offset, into),
             Self::Witness(_) => Ok(()),
+        }
+    }
+
+    fn can_replace_snapshot(&self) -> bool {
+        match self {
+            Self::Memory(_) | Self::Background(_) | Self::Witness(_) => false,
+            Self::Disk(timed) => timed.disk.can_replace_snapshot(),
         }
     }
 

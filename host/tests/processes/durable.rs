@@ -15,6 +15,7 @@ mod removed;
 mod rolled_back;
 mod sizes;
 mod told;
+mod transfers;
 
 use std::fs;
 use std::path::{Path, PathBuf};

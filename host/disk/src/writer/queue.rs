@@ -11,6 +11,7 @@ use crate::gathered::{Gathered, Room};
 use crate::log::RECORD_OVERHEAD;
 use crate::medium::{Batch, Medium};
 use crate::snapshot::{Blocks, Described};
+use crate::sums::Sums;
 
 /// Locked by either thread for a moment only.
 pub(super) struct Queue<F: Files, T> {
@@ -61,9 +62,9 @@ pub(crate) struct News<F: Files, T> {
     /// The last receipt.
     pub(crate) durable: Option<T>,
     /// The snapshot of the node's own state, or none for want of room.
-    pub(crate) saved: Option<Option<(F::File, Summary)>>,
-    /// The file of a leader's snapshot that is in place, and the length of its contents.
-    pub(crate) installed: Option<(F::File, u64)>,
+    pub(crate) saved: Option<Option<(F::File, Sums)>>,
+    /// The file of a leader's snapshot that is in place, and the checksums of its contents.
+    pub(crate) installed: Option<(F::File, Sums)>,
 }
 
 impl<F: Files, T> Queue<F, T> {

@@ -16,6 +16,7 @@ mod lost;
 mod node;
 mod script;
 mod segments;
+mod sending;
 mod simulated;
 mod slow;
 mod start;

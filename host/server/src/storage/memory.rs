@@ -108,6 +108,11 @@ impl Snapshots {
         }
     }
 
+    /// Frees a leader's snapshot that will not be completed.
+    pub fn discard_staged(&mut self) {
+        self.staged = None;
+    }
+
     /// Keeps the leader's snapshot, whose pieces have all come.
     pub fn install(&mut self) {
         if let Some((_, area)) = self.staged.take() {

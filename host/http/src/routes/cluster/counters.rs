@@ -37,7 +37,7 @@ const HELP: [(&str, &str); 43] = [
     ("chunks_sent", "Pieces of snapshots sent."),
     ("chunks_taken", "Pieces of snapshots received and kept."),
     ("snapshots_installed", "Snapshots of a leader that have replaced the state of the node."),
-    ("snapshots_damaged", "Snapshots of a leader that arrived damaged."),
+    ("snapshots_damaged", "Snapshots that arrived damaged, or were read damaged from the disk."),
     ("snapshots_too_large", "Pieces of snapshots refused because there is no room for the whole."),
     ("changes", "Changes of the members begun."),
     ("transfers", "Transfers of leadership begun."),
