@@ -121,6 +121,8 @@ pub enum FoundAloneError {
     Failed,
     /// The node is in another term than the one in which this was to be done.
     OtherTerm(Term),
+    /// The log holds a command of another state machine, or of a later version. It would be lost.
+    Undecodable,
 }
 
 /// The earlier name of [`FoundAloneError`].

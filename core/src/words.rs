@@ -129,6 +129,7 @@ words! {
         Self::NotAllowed => "the node does not allow it",
         Self::NoRoom => "the storage has no room for a snapshot",
         Self::Exhausted => "the terms or the indices are used up",
+        Self::Undecodable => "the log holds a command that this program cannot decode",
         Self::Failed => "the node has failed",
         Self::OtherTerm(term) => ("the node is in term {term}"),
     }

@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
-use coracle::{Address, EntryId, Index, Member, NodeId, Status};
+use coracle::{EntryId, Index, Member, NodeId, Status};
 use coracle_disk::{Kept, Recovered};
 use coracle_server::address::server;
-use coracle_server::limits::DATAGRAM_BYTES;
-use coracle_server::{Failure, found_error, survivor};
+use coracle_server::{Failure, Recovery};
 use coracle_store::STANDARD_CAPACITY;
 use num_bigint::BigInt;
 
@@ -82,39 +81,23 @@ enum End {
 }
 
 fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
+    // How much the store holds is in the state, until the node is started with another limit.
+    let recovery = Recovery::read(path, machine(&BigInt::ZERO, STANDARD_CAPACITY));
+    // Read second, so that a change between both readings refuses the recovery. Its errors say more.
     let (seen, report) = inspect::look(path, false).map_err(|why| {
         let is_address = !path.exists() && path.to_string_lossy().contains(':');
         End::Said(if is_address { format!("{why}. A running node takes --server") } else { why })
     })?;
-    let (Some(identity), Some(hard)) = (seen.identity, seen.hard) else {
+    let recovery = recovery.map_err(|failure| End::Nothing(failure.why()))?;
+    let Some(identity) = seen.identity else {
         return Err(End::Nothing("the directory holds no state".to_owned()));
     };
-    if seen.last.index == Index::ZERO {
-        let why = format!("{} holds no entries: there is nothing to recover", path.display());
-        return Err(End::Nothing(why));
-    }
     say(&format_args!("{report}\n\n{}", warning(identity.id, &seen)))?;
     ask(is_wanted)?;
-    // How much the store holds is in the state, until the node is started with another limit.
-    let empty = machine(&BigInt::ZERO, STANDARD_CAPACITY);
-    let (mut node, found) = survivor(path, identity, own_address(identity.id, &seen), empty)
-        .map_err(|error| End::Said(error.to_string()))?;
-    // It may have run since.
-    if found.hard != Some(hard) || found.last != seen.last {
-        return Err(End::Nothing(
-            "the directory has changed in the meantime: look again".to_owned(),
-        ));
-    }
-    let founded = node.found_alone();
-    if let Err(error) = founded {
-        let mut buffer = vec![0; usize::from(DATAGRAM_BYTES)];
-        // A medium that has failed says how.
-        return Err(match node.poll(&mut buffer) {
-            Err(coracle::NodeError::Storage(error)) => End::Unknown(error.to_string()),
-            Ok(_) | Err(_) => End::Nothing(found_error(error)),
-        });
-    }
-    drop(node);
+    recovery.run().map_err(|failure| match failure {
+        Failure::Refused(why) => End::Nothing(why),
+        Failure::Unknown(why) => End::Unknown(why),
+    })?;
     let (_, report) = inspect::look(path, false).map_err(End::Unknown)?;
     Ok(format!(
         "{report}\n\nrecovered: node {} is now a cluster of its own. {START_IT}",
@@ -157,12 +140,6 @@ fn others(id: NodeId, seen: &Recovered) -> Vec<NodeId> {
     others.dedup();
     others.retain(|other| *other != id);
     others
-}
-
-/// How the others reached it, in whichever incarnation.
-fn own_address(id: NodeId, seen: &Recovered) -> Address {
-    let own = members(seen).into_iter().filter(|member| member.member.id == id);
-    own.map(|member| member.address).next_back().unwrap_or(Address::EMPTY)
 }
 
 fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End> {

@@ -1,9 +1,14 @@
 //! How one survivor starts a new cluster alone, with its state.
 
+use super::command::Content;
 use super::pending::Work;
 use super::{Node, Platform, apply, state};
 use crate::admin::FoundAloneError;
 use crate::configuration::MembersBuffer;
+use crate::encode::read_whole;
+use crate::era::Era;
+use crate::log::{Entry, EntryKind};
+use crate::machine::StateMachine;
 use crate::message::AdminAnswer;
 use crate::raft::Founding;
 use crate::snapshot::{Snapshot, Summary};
@@ -54,6 +59,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if self.is_dead || self.failure.is_some() {
             return Err(FoundAloneError::Failed);
         }
+        let mut index = self.raft.applied();
+        while index < self.raft.last().index {
+            index = index.next();
+            if self.raft.entry(index).is_some_and(|it| !Self::can_decode(&self.machine, &it)) {
+                return Err(FoundAloneError::Undecodable);
+            }
+        }
         // Whether what waits here is applied in this epoch is not for this node to say.
         self.raft.take_all_for_committed()?;
         self.pending.give_up_entries();
@@ -71,6 +83,26 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let kept = if self.storage.is_durable() { Some(self.keep(&founding)?) } else { None };
         self.raft.found(&founding, kept);
         Ok(founding.last)
+    }
+
+    /// Whether a node with this state machine understands an entry. It does not if the entry is a
+    /// command of another state machine, or of a later version.
+    #[must_use]
+    pub fn can_decode(machine: &P::Machine, entry: &Entry<'_>) -> bool {
+        if entry.kind != EntryKind::Command {
+            return true;
+        }
+        if entry.level > machine.era().map_or(1, Era::known) {
+            return false;
+        }
+        match Content::read(entry.content()) {
+            Some(Content::Plain(command) | Content::Session { command, .. }) => {
+                read_whole::<<P::Machine as StateMachine>::Command<'_>>(command).is_some()
+            }
+            Some(Content::Open(..)) => true,
+            // An entry in which only time passes.
+            None => entry.level > 1 && entry.content().is_empty(),
+        }
     }
 
     /// Has the medium keep the new cluster, all or nothing.

@@ -18,7 +18,7 @@ use crate::format::Identity;
 use crate::gathered::{Gathered, Removal, Room};
 use crate::medium::{Batch, Medium, Options};
 use crate::recovered::{Kept, Recovered};
-use crate::snapshot::{self, Blocks, Described, Reading, SNAPSHOT, STAGED};
+use crate::snapshot::{self, Blocks, Described, Reading, SNAPSHOT, STAGED, SnapshotReader};
 use crate::sums::Sums;
 use crate::writer::{self, Complete, Shared};
 
@@ -139,13 +139,18 @@ impl<F: Files> Disk<F> {
     /// # Errors
     /// [`DiskError`]: the snapshot cannot be opened.
     pub fn contents(&self, kept: &Kept) -> Result<impl Source + use<F>, DiskError> {
-        self.reading(kept)
+        self.reader(kept)
     }
 
-    pub(crate) fn reading(&self, kept: &Kept) -> Result<Reading<Box<F::File>>, DiskError> {
+    /// The same, as a type that tells a read error from contents that the state machine refuses.
+    ///
+    /// # Errors
+    /// [`DiskError`]: the snapshot cannot be opened.
+    pub fn reader(&self, kept: &Kept) -> Result<SnapshotReader<F>, DiskError> {
         let file = self.files.open(SNAPSHOT);
         let fail = |error| DiskError::io(self.files.path(SNAPSHOT), "opened", error);
-        Ok(Reading::new(Box::new(file.map_err(fail)?), kept.length))
+        let reading = Reading::new(Box::new(file.map_err(fail)?), kept.length);
+        Ok(SnapshotReader { path: self.files.path(SNAPSHOT), reading })
     }
 
     /// As [`stage`](Storage::stage), but waits for the disk no longer than a few milliseconds, and

@@ -144,7 +144,7 @@ impl fmt::Display for StartError {
             Self::Snapshot(file) => write!(
                 f,
                 "{file} was written by a program with another state machine, or with room for more \
-                 members or sessions; nothing in it was changed"
+                 members or sessions, or by a later version; nothing in it was changed"
             ),
         }
     }
@@ -166,5 +166,6 @@ impl std::error::Error for StartError {}
 
 const ADVICE: &str = "The node does not start, since data that it has acknowledged would be missing; \
 nothing was changed. If more than half of the members are well, move the whole directory away and \
-start this node with an empty one: it joins again, and gets everything from the others. Do not put \
-back an older copy: it would lack later votes and entries";
+start this node with an empty one: it joins again, and gets everything from the others. Otherwise \
+keep the directory: it may hold the only copy of the data. Do not put back an older copy: it would \
+lack later votes and entries";

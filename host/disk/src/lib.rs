@@ -144,4 +144,5 @@ pub use medium::{Batch, Medium, Options};
 pub use plan::Plan;
 pub use recovered::{Kept, Recovered, Summary};
 pub use set_aside::set_aside;
+pub use snapshot::SnapshotReader;
 pub use witness::WitnessDisk;

@@ -6,7 +6,7 @@ use std::ops::Deref;
 
 use coracle::{BadSnapshot, EntryId, Full, Index, Members, Sink, Snapshot, Source};
 
-use crate::error::{Damage, DiskError};
+use crate::error::{Damage, DiskError, StartError};
 use crate::files::{File, Files};
 use crate::format::{SNAPSHOT_HEAD_BYTES, SnapshotHead};
 use crate::later::Later;
@@ -146,6 +146,33 @@ impl Sink for Blocks {
     }
 }
 
+/// The contents of a directory's snapshot, for [`coracle::Node::restore`].
+pub struct SnapshotReader<F: Files> {
+    pub(crate) path: String,
+    pub(crate) reading: Reading<Box<F::File>>,
+}
+
+impl<F: Files> SnapshotReader<F> {
+    /// Why a restore from this has failed: the file could not be read, or its contents were refused.
+    #[must_use]
+    pub fn into_error(self) -> StartError {
+        match self.reading.error {
+            Some(error) => StartError::Disk(DiskError::io(self.path, "read", error)),
+            None => StartError::Snapshot(self.path),
+        }
+    }
+}
+
+impl<F: Files> Source for SnapshotReader<F> {
+    fn read(&mut self, into: &mut [u8]) -> Result<(), BadSnapshot> {
+        self.reading.read(into)
+    }
+
+    fn left(&self) -> Option<u64> {
+        self.reading.left()
+    }
+}
+
 /// Reads the node's own bytes, in order.
 pub(crate) struct Reading<T> {
     file: T,
@@ -161,11 +188,6 @@ pub(crate) struct Reading<T> {
 impl<T: Deref<Target: File>> Reading<T> {
     pub(crate) const fn new(file: T, length: u64) -> Self {
         Self { file, offset: 0, length, ahead: Vec::new(), used: 0, error: None }
-    }
-
-    /// What the system said when it could not be read, if it could not.
-    pub(crate) fn take_error(&mut self) -> Option<io::Error> {
-        self.error.take()
     }
 
     /// The next bytes; none at the end.

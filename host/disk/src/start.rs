@@ -14,7 +14,6 @@ use crate::files::{Directory, Files};
 use crate::format::Identity;
 use crate::medium::Options;
 use crate::recovered::Recovered;
-use crate::snapshot::SNAPSHOT;
 
 impl Disk<Directory> {
     /// Starts a node from its directory, which is created if it does not exist. If that holds nothing, the
@@ -63,22 +62,19 @@ impl<F: Files> Disk<F> {
     where
         P: Platform<Storage = Self>,
     {
-        let (directory, snapshot) = (files.path(""), files.path(SNAPSHOT));
+        let directory = files.path("");
         let identity = Identity::new(options.cluster, options.id);
         let opened = Self::open(files, identity, disk_options, wake);
         let (disk, recovered) = opened.map_err(StartError::Disk)?;
         let raft: Result<RaftOf<P, MEMBERS>, _> = recovered.raft(options, others, parts);
         let raft = raft.map_err(|error| StartError::Raft { directory, error })?;
-        let contents = recovered.snapshot.as_ref().map(|kept| disk.reading(kept)).transpose();
+        let contents = recovered.snapshot.as_ref().map(|kept| disk.reader(kept)).transpose();
         let contents = contents.map_err(StartError::Disk)?;
         let mut node = Node::new(raft, disk, machine);
         if let Some(mut contents) = contents
             && node.restore(&mut contents).is_err()
         {
-            return Err(match contents.take_error() {
-                Some(error) => StartError::Disk(DiskError::io(snapshot, "read", error)),
-                None => StartError::Snapshot(snapshot),
-            });
+            return Err(contents.into_error());
         }
         Ok(node)
     }

@@ -68,6 +68,9 @@
 //! log, so the member panics again when it is started again, and so do all others. Have it answer with an
 //! error instead: a state machine must carry out or refuse every command that can be decoded.
 //!
+//! When a majority is permanently lost, [`recover`] starts a new cluster from the directory of one stopped
+//! member. Offer it in your own program: `coracle recover` knows only the state machine of `coracle node`.
+//!
 //! # The loop in hand
 //!
 //! [`Server::open`] gives the member as [`Steps`], for a program that has a loop of its own. The program
@@ -133,8 +136,8 @@ pub use socket::Socket;
 pub use socket::{Endpoint, enlarge_buffers};
 pub use span::Span;
 pub use steps::{Questions, Steps};
-pub use storage::HostStorage;
-pub use survivor::{members, survivor};
+pub use storage::{HostStorage, members};
+pub use survivor::{Recovery, recover, survivor};
 pub use traffic::{Counted, Traffic};
 pub use view::View;
 pub use witness::{Anything, Witness};

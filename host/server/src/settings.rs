@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coracle::{
-    Address, Buffers, EntryId, Epoch, HardState, Lease, MIN_LOG_SLOTS, Node, NodeId, Options, Raft,
-    SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
+    Address, Buffers, EntryId, Epoch, HardState, Lease, MIN_LOG_SLOTS, Memory as _, Node, NodeId,
+    Options, Raft, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
 };
 use coracle_disk::{Identity, RaftError, Recovered};
 use log::{info, warn};
@@ -22,7 +22,7 @@ use crate::limits::{DATAGRAM_BYTES, MAX_NODES, MAX_PENDING};
 use crate::platform::{CLUSTER, HostNode, Memory, random};
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
-use crate::storage::HostStorage;
+use crate::storage::{self, HostStorage};
 use crate::traffic::Traffic;
 
 type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
@@ -270,7 +270,7 @@ pub fn memory(bytes: usize, entries: usize) -> Memory {
 }
 
 /// Takes the state of the snapshot that a directory holds, if there is one.
-pub fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<()> {
+fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<()> {
     if let Some(hard) = recovered.hard {
         info!(
             "Node {} continues from its directory, in term {} with entries up to index {}",
@@ -279,14 +279,7 @@ pub fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -
             recovered.last.index
         );
     }
-    if let (HostStorage::Disk(timed), Some(kept)) = (node.storage(), &recovered.snapshot) {
-        let mut contents = timed.contents(kept).map_err(io::Error::other)?;
-        let restored = node.restore(&mut contents);
-        restored.map_err(|_| {
-            io::Error::other("not started: another program has written its snapshot")
-        })?;
-    }
-    Ok(())
+    storage::restore(node, recovered).map(drop)
 }
 
 /// The protocol's part, which begins or goes on.
@@ -297,8 +290,16 @@ pub fn raft(
     random: ChaCha8Rng,
     recovered: &Recovered,
 ) -> io::Result<HostRaft> {
+    let size = (memory.bytes().len(), memory.slots().len());
     let raft = recovered.raft(options, others, (memory, random, FastChecksum));
     raft.map_err(|error| match error {
+        RaftError::Setup(error @ SetupError::LogShrunk) => {
+            let (bytes, entries) = storage::log_needed(recovered, size);
+            io::Error::other(format!(
+                "not started: {error}; start it with at least --log-bytes {bytes} and --log-entries \
+                 {entries}. Its data is unchanged"
+            ))
+        }
         RaftError::Setup(error) => io::Error::other(why(&error, others.len() + 1)),
         error => io::Error::other(format!("not started: {error}")),
     })
@@ -310,11 +311,6 @@ fn why(error: &SetupError, members: usize) -> String {
         SetupError::Datagram { least } if *least > DATAGRAM_BYTES => format!(
             "not started: a list of {members} members with addresses this long, and room for a \
              replacement, takes {least} bytes, but a datagram has at most {DATAGRAM_BYTES}"
-        ),
-        SetupError::LogShrunk => format!(
-            "not started: {error}, or the snapshot is missing; start it with room \
-             for at least as many bytes and entries as before, or with an empty directory, so that it joins \
-             again"
         ),
         error => error.to_string(),
     }

@@ -3,6 +3,7 @@
 mod area;
 mod memory;
 mod metered;
+mod stored;
 mod unwritten;
 mod witness;
 
@@ -26,6 +27,7 @@ use crate::traffic::Traffic;
 
 use memory::Snapshots;
 use metered::Metered;
+pub use stored::{log_needed, members, restore, stated_log};
 use unwritten::Unwritten;
 use witness::Ballots;
 

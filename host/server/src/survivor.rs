@@ -1,91 +1,174 @@
-//! The state of a stopped node, for a new cluster that it begins alone.
+//! A new cluster from the directory of one stopped member.
 
+use std::fmt::Display;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use coracle::{
-    Address, EntryKind, Index, LogSize, Member, MemberId, Members, Node, NodeId, Options,
+    Address, EntryId, Index, LogSize, Member, Node, NodeError, NodeId, Options, SetupError,
     StateMachine, Ticks, Timing,
 };
-use coracle_disk::{Identity, Recovered, walk};
+use coracle_disk::{Identity, RaftError, ReadOnly, Recovered, StartError, walk};
 
+use crate::failure::Failure;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, random};
-use crate::settings::{memory, raft, restore};
-use crate::storage::HostStorage;
+use crate::seal::FastChecksum;
+use crate::session::found_error;
+use crate::settings::{Settings, memory};
+use crate::storage::{HostStorage, log_needed, members, restore, stated_log};
 use crate::traffic::Traffic;
 
-/// The node of this directory, which is to start a new cluster. It has no network. Nodes that join it
-/// later reach it at this address.
+/// Starts a new cluster from the directory of a stopped member, after a majority is permanently lost. Returns
+/// the new cluster's first entry.
+///
+/// `machine` is the state machine in its first state, as for [`Server::new`](crate::Server::new). Every entry
+/// of the log is applied to it, committed or not. Afterwards start the member as before: it leads alone, and
+/// others join it with empty directories.
+///
+/// Commands that this member lacks are lost. **Never start another member with its old directory again**: it
+/// could go on as a second cluster. [`Recovery`] does the same in two steps, so that an operator can confirm.
 ///
 /// # Errors
-/// When the directory cannot be used, or its state belongs to another program.
+/// [`Failure::Refused`] leaves the data as it was: the directory is in use, damaged, empty or full, or holds
+/// anything that `machine` cannot decode. After [`Failure::Unknown`] it holds the old cluster or the new one.
+pub fn recover<M: StateMachine>(path: impl AsRef<Path>, machine: M) -> Result<EntryId, Failure> {
+    Recovery::read(path, machine)?.run()
+}
+
+/// A [recovery](recover) whose directory is read and checked, and not changed yet.
+pub struct Recovery<M> {
+    path: PathBuf,
+    identity: Identity,
+    stored: Recovered,
+    machine: M,
+}
+
+impl<M: StateMachine> Recovery<M> {
+    /// Reads a directory, and checks that `machine` can decode its commands. Writes nothing.
+    ///
+    /// # Errors
+    /// [`Failure::Refused`]: it cannot be recovered.
+    pub fn read(path: impl AsRef<Path>, machine: M) -> Result<Self, Failure> {
+        let path = path.as_ref().to_owned();
+        let stored = ReadOnly::look(&path).and_then(|files| Recovered::read(&files));
+        let stored = stored.map_err(refused)?;
+        let Some(identity) = stored.identity.filter(|_| stored.last.index > Index::ZERO) else {
+            let path = path.display();
+            return Err(refused(format!("{path} holds no entries: there is nothing to recover")));
+        };
+        check_entries(&path, &stored, &machine).map_err(refused)?;
+        Ok(Self { path, identity, stored, machine })
+    }
+
+    /// What the directory holds.
+    pub const fn stored(&self) -> &Recovered {
+        &self.stored
+    }
+
+    /// Starts the new cluster, and returns its first entry.
+    ///
+    /// # Errors
+    /// As [`recover`]. It is also refused if the member has run since the directory was read.
+    pub fn run(self) -> Result<EntryId, Failure> {
+        let Self { path, identity, stored, machine } = self;
+        let address = own_address(&stored, identity.id);
+        let (mut node, found) = survivor(&path, identity, address, machine).map_err(refused)?;
+        if (found.hard, found.last) != (stored.hard, stored.last) {
+            return Err(refused("the directory has changed in the meantime: look again"));
+        }
+        node.found_alone().map_err(|error| {
+            // A storage that has failed says how.
+            match node.poll(&mut vec![0; usize::from(DATAGRAM_BYTES)]) {
+                Err(NodeError::Storage(error)) => Failure::Unknown(error.to_string()),
+                Ok(_) | Err(_) => refused(found_error(error)),
+            }
+        })
+    }
+}
+
+/// The node of this directory, which is to start a new cluster. It has no network. Nodes that join it
+/// later reach it at this address. [`recover`] does all of a recovery.
+///
+/// # Errors
+/// When the directory cannot be used, or its state belongs to another program or a later version.
 pub fn survivor<M: StateMachine>(
     path: &Path,
     identity: Identity,
     address: Address,
     machine: M,
 ) -> io::Result<(Box<HostNode<M>>, Recovered)> {
-    let mut random = random()?;
-    let opened = HostStorage::open(path, identity, &mut random, || (), Traffic::default());
+    let opened = HostStorage::open(path, identity, &mut random()?, || (), Traffic::default());
     let (storage, recovered) = opened.map_err(io::Error::other)?;
+    check_entries(path, &recovered, &machine)?;
     let Identity { cluster, id } = identity;
     let timing = Timing::from_heartbeat(Ticks(1));
     let options =
         Options { datagram: DATAGRAM_BYTES, address, ..Options::new(cluster, id, timing) };
-    let (bytes, entries) = survivor_log(&recovered, id);
-    let raft = raft(&options, &[], memory(bytes, entries), random, &recovered)?;
-    let mut node = Box::new(Node::new(raft, storage, machine));
-    restore(&mut node, &recovered)?;
+    let start = |(bytes, entries)| -> io::Result<_> {
+        Ok(recovered.raft(&options, &[], (memory(bytes, entries), random()?, FastChecksum)))
+    };
+    let size = survivor_log(&recovered);
+    let raft = match start(size)? {
+        Err(RaftError::Setup(SetupError::LogShrunk)) => start(log_needed(&recovered, size))?,
+        raft => raft,
+    };
+    let mut node = Box::new(Node::new(raft.map_err(io::Error::other)?, storage, machine));
+    if !restore(&mut node, &recovered)? {
+        // What the state machine has not read would be missing from the new snapshot.
+        let snapshot = path.join("snapshot").display().to_string();
+        return Err(io::Error::other(StartError::Snapshot(snapshot)));
+    }
     Ok((node, recovered))
 }
 
-/// How many bytes and entries hold all that is there, and are as many as the node had.
-fn survivor_log(recovered: &Recovered, id: NodeId) -> (usize, usize) {
-    // A node that no configuration lists has stated no size.
-    let told = log_size(recovered, id).unwrap_or_else(|| LogSize::new(0, 0));
-    // Twice what is there: a ring's end may waste room, and commands leave some to other entries.
-    let bytes = recovered.run.len().saturating_mul(2).max(told.bytes());
-    let entries = recovered.last.index.since(recovered.base.index).saturating_mul(2);
-    let entries = usize::try_from(entries).unwrap_or(usize::MAX / 4).next_power_of_two();
-    (bytes.max(SURVIVOR_LOG_BYTES), entries.max(told.slots()))
+/// A recovery deletes the log, so an entry that it cannot apply would be lost.
+fn check_entries<M: StateMachine>(path: &Path, stored: &Recovered, machine: &M) -> io::Result<()> {
+    let applied = stored.snapshot.as_ref().map_or(Index::ZERO, |kept| kept.applied.index);
+    let entries = walk(&stored.run, stored.base.index.next()).flatten();
+    let unknown = entries
+        .filter(|stored| stored.id.index > applied)
+        .find(|it| it.entry().is_none_or(|entry| !HostNode::<M>::can_decode(machine, &entry)));
+    let Some(unknown) = unknown else { return Ok(()) };
+    Err(io::Error::other(format!(
+        "this program cannot decode entry {} in {}, which another program or a later version has \
+         written: recover it with that program (`coracle_server::recover`)",
+        unknown.id.index,
+        path.display()
+    )))
 }
 
-/// How large a log the node had when it was taken in.
-fn log_size(recovered: &Recovered, id: NodeId) -> Option<LogSize> {
-    let incarnation = recovered.hard?.incarnation;
-    let (_, members) = members(recovered)?;
-    let us = members?.into_iter().find(|it| it.member == MemberId { id, incarnation })?;
-    Some(us.sizes.log)
+/// The bytes and entries of the survivor's log, which the new cluster keeps: those that it had, or else those
+/// of the smallest server of its cluster.
+fn survivor_log(stored: &Recovered) -> (usize, usize) {
+    let size = |log: LogSize| (log.bytes(), log.slots());
+    let servers = listed(stored).into_iter().filter(|member| !member.is_witness());
+    let sizes = servers.map(|member| size(member.sizes.log));
+    let smallest = sizes.reduce(|one, other| (one.0.min(other.0), one.1.min(other.1)));
+    stated_log(stored).map(size).or(smallest).unwrap_or_else(|| {
+        let Settings { log_bytes, log_entries, .. } = Settings::default();
+        (log_bytes, log_entries)
+    })
 }
 
-/// The members that count, which need not be committed, and the entry that names them. None of them
-/// if that is not understood.
-pub fn members(recovered: &Recovered) -> Option<(Index, Option<Vec<Member>>)> {
-    let stored = walk(&recovered.run, recovered.base.index.next()).flatten();
-    let entries = stored.filter_map(|stored| stored.entry());
-    let last = entries.filter(|entry| entry.kind == EntryKind::Configuration).last();
-    let kept = || recovered.snapshot.as_ref().map(|kept| (kept.configuration, &*kept.members));
-    let (index, bytes) = last.map(|entry| (entry.id.index, entry.data)).or_else(kept)?;
-    Some((index, Members::parse(bytes).map(|members| members.iter().collect())))
+/// How the others reached it, in whichever incarnation.
+fn own_address(stored: &Recovered, id: NodeId) -> Address {
+    let own = listed(stored).into_iter().rfind(|member| member.member.id == id);
+    own.map_or(Address::EMPTY, |member| member.address)
 }
 
-/// The least log of a survivor: any list of members fits it.
-const SURVIVOR_LOG_BYTES: usize = 1 << 20;
+fn listed(stored: &Recovered) -> Vec<Member> {
+    members(stored).and_then(|(_, members)| members).unwrap_or_default()
+}
+
+/// A [`Failure`] says itself that nothing happened.
+fn refused(why: impl Display) -> Failure {
+    let why = why.to_string();
+    let endings = ["; nothing was changed", "; nothing in it was changed"];
+    Failure::Refused(
+        endings.iter().find_map(|end| why.strip_suffix(end)).unwrap_or(&why).to_owned(),
+    )
+}
 
 #[cfg(test)]
-mod tests {
-    use coracle::{EntryId, HardState, Incarnation, MIN_LOG_SLOTS, Term};
-
-    use super::*;
-
-    #[test]
-    fn the_log_of_a_survivor_holds_the_members_whatever_else_is_there() {
-        let hard = Some(HardState { incarnation: Incarnation(7), ..HardState::default() });
-        let little = Recovered { hard, run: vec![2, 0, 1, 0], ..Recovered::default() };
-        assert_eq!(survivor_log(&little, NodeId(1)), (SURVIVOR_LOG_BYTES, MIN_LOG_SLOTS));
-        let last = EntryId { term: Term(1), index: Index(1025) };
-        let much = Recovered { run: vec![0; SURVIVOR_LOG_BYTES], last, ..little };
-        assert_eq!(survivor_log(&much, NodeId(1)), (2 * SURVIVOR_LOG_BYTES, 4096));
-    }
-}
+mod tests;

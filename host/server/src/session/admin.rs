@@ -465,7 +465,7 @@ pub fn found_error(error: FoundAloneError) -> String {
         FoundAloneError::Exhausted => "the terms or indices are used up".to_owned(),
         FoundAloneError::Failed => "the node has failed".to_owned(),
         FoundAloneError::OtherTerm(_) => "others have elected a leader meanwhile".to_owned(),
-        other => format!("{other:?}"),
+        other => other.to_string(),
     }
 }
 

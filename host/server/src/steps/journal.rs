@@ -323,7 +323,8 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
         Condition::Halted => {
             let way_out = if node.storage().is_durable() {
                 "Stop it, then run `coracle recover` on its data directory to start a new cluster with \
-                 this data, or move the directory away to start an empty one"
+                 this data (a program with its own state machine calls `coracle_server::recover`), or \
+                 move the directory away to start an empty one"
                     .to_owned()
             } else {
                 format!(

@@ -4,6 +4,7 @@ use std::fs;
 use std::thread::sleep;
 use std::time::Instant;
 
+use coracle_disk::{Batch, Directory, Medium, Options, Recovered};
 use serde_json::Value;
 
 use super::Cluster;
@@ -123,6 +124,23 @@ fn two_recoveries_from_one_backup_use_different_indexes() {
     let (key, value) = ("k".repeat(512), "v".repeat(20_000));
     cluster.done(&["set", &key, &value]);
     assert_eq!(cluster.done(&["get", "--raw", &key]), value);
+}
+
+#[test]
+fn the_directory_of_another_program_is_left_alone() {
+    let cluster = Cluster::destroyed("foreign");
+    let files = Directory::take(&cluster.data(2)).unwrap();
+    let identity = Recovered::read(&files).unwrap().identity.unwrap();
+    let (mut medium, found) = Medium::open(files, identity, Options::new(1200, 7)).unwrap();
+    // A command whose variant the store does not have.
+    let entry = vec![4, 0, u8::try_from(found.last.term.0).unwrap(), 2, 0, 99];
+    medium.write(&Batch { hard: None, runs: vec![(found.last.index.next(), entry)] }).unwrap();
+    drop(medium);
+    let before = cluster.files(2);
+    let ended = cluster.recover(2, &["--yes"]);
+    assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{ended:?}");
+    assert!(ended.errors.contains("this program cannot decode entry"), "{ended:?}");
+    assert!(cluster.files(2) == before, "the directory was changed");
 }
 
 #[test]

@@ -40,11 +40,11 @@ fn a_node_does_not_come_back_with_a_smaller_log_than_it_had() {
     let errors = cluster.refused(2);
     for said in [
         "not started: the log is smaller than when the node was taken in",
-        "room for at least as many bytes and entries as before",
-        "or with an empty directory, so that it joins again",
+        "start it with at least --log-bytes 1048576 and --log-entries 1024",
     ] {
         assert!(errors.contains(said), "{said}: {errors}");
     }
+    assert!(!errors.contains("empty directory"), "{errors}");
     let named = |(name, bytes): &(String, Vec<u8>)| name.starts_with("log-") && !bytes.is_empty();
     assert!(before.iter().any(named), "there is a log");
     cluster.more = LARGE;

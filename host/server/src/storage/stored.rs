@@ -1,0 +1,58 @@
+//! What a directory says about its node: the members, the size of its log, and its state.
+
+use std::io;
+
+use coracle::{EntryKind, Index, LogSize, Member, Members, Source, StateMachine};
+use coracle_disk::{Recovered, walk};
+
+use super::HostStorage;
+use crate::platform::HostNode;
+
+/// The members that count, which need not be committed, and the entry that names them. None of them
+/// if that is not understood.
+pub fn members(recovered: &Recovered) -> Option<(Index, Option<Vec<Member>>)> {
+    let (index, bytes) = configurations(recovered).last()?;
+    Some((index, Members::parse(bytes).map(|members| members.iter().collect())))
+}
+
+/// The encoded configurations of the snapshot and the log, oldest first.
+fn configurations(recovered: &Recovered) -> impl Iterator<Item = (Index, &[u8])> {
+    let stored = walk(&recovered.run, recovered.base.index.next()).flatten();
+    let entries = stored.filter_map(|stored| stored.entry());
+    let entries = entries.filter(|entry| entry.kind == EntryKind::Configuration);
+    let kept = recovered.snapshot.as_ref().map(|kept| (kept.configuration, &*kept.members));
+    kept.into_iter().chain(entries.map(|entry| (entry.id.index, entry.data)))
+}
+
+/// The size of the node's log in the last configuration that lists it.
+pub fn stated_log(recovered: &Recovered) -> Option<LogSize> {
+    let own = (recovered.identity?.id, recovered.hard?.incarnation);
+    let is_own = |it: &Member| (it.member.id, it.member.incarnation) == own;
+    let lists = configurations(recovered).filter_map(|(_, bytes)| Members::parse(bytes));
+    lists.filter_map(|members| members.iter().find(is_own)).last().map(|us| us.sizes.log)
+}
+
+/// The bytes and entries of a log with which the node certainly starts, where one of this size was too small.
+pub fn log_needed(recovered: &Recovered, (bytes, entries): (usize, usize)) -> (usize, usize) {
+    let stated = stated_log(recovered).unwrap_or_else(|| LogSize::new(0, 0));
+    if bytes < stated.bytes() || entries < stated.slots() {
+        return (stated.bytes(), stated.slots());
+    }
+    // Twice what is stored: a ring's end may waste room, and commands leave some to other entries.
+    let count = recovered.last.index.since(recovered.base.index).saturating_mul(2);
+    let count = usize::try_from(count).unwrap_or(usize::MAX / 4).next_power_of_two();
+    (recovered.run.len().saturating_mul(2).max(bytes), count.max(entries))
+}
+
+/// Takes the state of the directory's snapshot, if there is one. Returns whether the state machine has read all
+/// of it.
+pub fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<bool> {
+    let (HostStorage::Disk(timed), Some(kept)) = (node.storage(), &recovered.snapshot) else {
+        return Ok(true);
+    };
+    let mut reader = timed.disk.reader(kept).map_err(io::Error::other)?;
+    match node.restore(&mut reader) {
+        Ok(()) => Ok(reader.left() == Some(0)),
+        Err(_) => Err(io::Error::other(reader.into_error())),
+    }
+}
