@@ -60,7 +60,7 @@ errors! {
     FlashFailed = -20, "the flash's driver has refused an operation";
     FlashLayout = -21, "the flash's layout cannot be used: whole pages, and a log above CORACLE_LOG_BYTES";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
-    FlashDamaged = -23, "the flash is damaged, and was not changed: erase it, and the node joins again";
+    FlashDamaged = -23, "the flash is damaged, and was not changed: if a majority is well, erase it to join again";
     FlashFull = -24, "the flash's log is full";
     Buffer = -30, "the buffer is smaller than a datagram";
     Dropped = -31, "the datagram was dropped: it is damaged, or not for this node";

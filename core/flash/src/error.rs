@@ -79,7 +79,8 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
             Self::Unreadable(at, error) => write!(
                 f,
                 "the flash cannot be read at {at:#x}, in what was acknowledged: {error:?}. Nothing \
-                 of it was changed. If this stays so, erase the flash, and the node joins again"
+                 of it was changed. If this stays so and a majority of the members is well, erase \
+                 the flash, and the node joins again"
             ),
             Self::Layout(error) => write!(f, "{error}; nothing was changed"),
             Self::NotErased(at) => write!(
@@ -93,7 +94,7 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
             Self::Damaged(at) => write!(
                 f,
                 "the flash is damaged at {at:#x}, where it held acknowledged data; nothing was \
-                 changed. Erase it, and the node joins again"
+                 changed. If a majority of the members is well, erase it, and the node joins again"
             ),
             Self::Full => f.write_str("the log's flash is full; nothing was written"),
             Self::Dead => f.write_str("the flash has failed before; nothing was written"),

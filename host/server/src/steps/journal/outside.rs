@@ -74,7 +74,7 @@ impl Outside {
         if raft.role() != RoleName::Blank {
             return warn!(
                 "this node hears no leader, and its log does not list it as a member; if it was removed, start \
-                 it with an empty directory to let it join again"
+                 it with an empty directory to let it join again, and keep the old directory until it has"
             );
         }
         if raft.next_timeout().is_none() {
