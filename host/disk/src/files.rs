@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::end::END;
 use crate::error::DiskError;
 use crate::log::segment_number;
 use crate::set_aside;
@@ -306,7 +307,7 @@ fn foreign(names: &[String]) -> Option<&String> {
 
 /// Whether a node would continue from this file.
 fn is_node_data(name: &str) -> bool {
-    [STATE, STATE_NEW, SNAPSHOT].contains(&name) || segment_number(name).is_some()
+    [STATE, STATE_NEW, SNAPSHOT, END].contains(&name) || segment_number(name).is_some()
 }
 
 fn list(path: &Path) -> io::Result<Vec<String>> {
