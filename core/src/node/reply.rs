@@ -77,13 +77,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             }
             Work::Status { with_health } => {
                 let status = self.status();
-                let health = Behind(status.health.filter(|_| *with_health));
+                let health = Behind(status.health.as_ref().filter(|_| *with_health));
                 let upgrade = Behind(with_health.then(|| status.upgrade.unwrap_or_default()));
                 let witness = Behind(status.witness.filter(|_| *with_health));
                 let crowding = Behind(status.crowding.filter(|_| *with_health));
                 let host = Behind(health.0.map(|health| (health.stale, health.date)));
                 let alarms = Behind(health.0.map(|it| (it.other_cluster, it.rolled_back)));
-                let payload = (status, health, upgrade, witness, crowding, host, alarms);
+                let payload = (&status, health, upgrade, witness, crowding, host, alarms);
                 return self.write_payload(asker, STATUS, &[], &payload, buffer);
             }
             Work::Members => return self.write_members(asker, buffer),
