@@ -302,7 +302,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.session.map(|session| session.epoch)
     }
 
-    /// The id that this client has drawn. It draws a new one whenever its session ends.
+    /// The client's random id, which is redrawn whenever its session ends.
     #[must_use]
     pub const fn id(&self) -> ClientId {
         self.id

@@ -61,9 +61,8 @@ pub trait StateMachine {
 
     /// The machine's [`Era`], in which the node tracks time and level.
     ///
-    /// Every command has a level, and a node proposes it only when all members know that level. So
-    /// new commands can be added to a machine whose cluster is upgraded node by node: without levels, a node
-    /// of an earlier version stops at the first of them until it is upgraded.
+    /// A node proposes a command only once all members support its level, which allows rolling
+    /// upgrades. Without levels, an older node stops at the first new command until it is upgraded.
     fn era(&self) -> Option<&Era> {
         None
     }

@@ -162,7 +162,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         if let Some(record) = record {
             (witness.hard, witness.seen) = record::read(record).ok_or(SetupError::Stored)?;
             witness.record = Progress::Durable;
-            // The leader that it heard before may still be there, and hold a lease.
+            // The previous leader may still be alive and hold a lease.
             witness.loyal_until = options.timing.loyalty();
             witness.hear();
         }
