@@ -1,4 +1,4 @@
-//! What an operator may ask of a cluster beside its status, and why it is refused.
+//! Administrative requests and their errors.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,120 +6,118 @@ use crate::configuration::Address;
 use crate::sizes::Sizes;
 use crate::types::{Epoch, MemberId, NodeId, Term};
 
-/// One change of the members.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Change {
-    /// Adds a member. It receives the whole log, and a voter votes once it has it. If another
-    /// incarnation of its id is a member, that one is removed when this one gets its vote. A member
-    /// that is there already gets this address, and keeps its part.
+    /// Adds a member, which receives the whole log. A voter gets its vote once it has caught up,
+    /// replacing any other incarnation of its id. For an existing member, only the address is
+    /// updated.
     Add {
-        /// The node, and its incarnation.
+        /// Its id and incarnation.
         member: MemberId,
-        /// What it has room for.
+        /// Its datagram and log capacities.
         sizes: Sizes,
-        /// How others reach it.
+        /// The address at which others reach it.
         address: Address,
         /// Whether it becomes a voter.
         is_voter: bool,
     },
     /// Removes a member.
     Remove(NodeId),
-    /// Makes a learner a voter, once it has the log.
+    /// Makes a learner a voter, once it has caught up.
     Promote(NodeId),
     /// Makes a voter a learner.
     Demote(NodeId),
 }
 
-/// Why a change of the members is refused. Nothing has changed.
+/// The reason a membership change was refused. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// Another node leads: this one, if it is known.
+    /// This node is not the leader. Holds the leader, if known.
     NotLeader(Option<NodeId>),
-    /// We lead, but the first entry of our term is not committed yet, or we are handing over.
+    /// The leader has not yet committed an entry of its term, or is handing over.
     NotReady,
-    /// An earlier change is still under way.
+    /// An earlier change is still in progress.
     InProgress,
-    /// The node is a member already, at this address.
+    /// The node is already a member at this address.
     AlreadyMember,
     /// No member has this id.
     UnknownMember,
-    /// The member is a voter, or a learner, already.
+    /// The member already has this role.
     NothingToDo,
     /// No voter would be left.
     LastVoter,
-    /// A node has no room for more members than this.
+    /// The change exceeds a node's member capacity.
     TooManyMembers {
         /// The capacity.
         capacity: u8,
     },
-    /// The new member takes smaller datagrams than the others, whose commands might not fit.
+    /// The new member's datagrams are too small for the cluster's commands.
     DatagramTooSmall {
-        /// The smallest datagram that it must take, in bytes.
+        /// The required datagram size, in bytes.
         least: u16,
     },
-    /// The voters of a cluster that stores nothing keep the ids that it was formed with; only
-    /// learners can be added.
+    /// A cluster that stores nothing keeps its original voter ids; only learners can be added.
     FixedVoters,
     /// The log is full.
     LogFull,
     /// The node has failed.
     Failed,
-    /// Witnesses would be a majority of the voters, and nobody might hold the data.
+    /// Witnesses would be a majority of the voters, so a quorum might hold no data.
     TooManyWitnesses,
 }
 
-/// Why a transfer of leadership is refused. Nothing has changed.
+/// The reason a leadership transfer was refused. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum TransferError {
-    /// Another node leads: this one, if it is known.
+    /// This node is not the leader. Holds the leader, if known.
     NotLeader(Option<NodeId>),
-    /// A transfer or a change of members is under way.
+    /// A transfer or a membership change is in progress.
     InProgress,
     /// No member has this id, or it is this node.
     UnknownMember,
     /// That member does not vote.
     NotAVoter,
-    /// The member, or every other voter, has not been heard for the shortest election timeout, or
-    /// lacks too much of the log.
+    /// The target, or every other voter, lags too far or has been silent for the minimum election
+    /// timeout.
     Unreachable,
     /// The node has failed.
     Failed,
-    /// That member is a witness, which has no log to lead with.
+    /// The target is a witness, which cannot lead.
     Witness,
 }
 
-/// Why a node does not start a new cluster alone. Nothing has changed.
+/// The reason a node refused to start a new cluster alone. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum FoundAloneError {
-    /// The node is in another epoch than the one to be given up; zero if it is in none.
+    /// The node is not in the epoch to be abandoned. Holds its epoch, or zero.
     OtherEpoch(Epoch),
     /// The node holds no data.
     Blank,
-    /// There is a leader, or there was one within the shortest election timeout: this one, if it is
-    /// known.
+    /// A leader was heard within the minimum election timeout. Holds it, if known.
     HasLeader(Option<NodeId>),
     /// A majority of the voters answers, and will elect a leader.
     HasQuorum,
-    /// The node has not asked the others for their votes yet, or only just now.
+    /// The node has not yet had time to ask the others for votes.
     TooEarly,
-    /// The node stores its state: stop it, and recover from its storage.
+    /// The node is durable. Stop it and recover from its storage.
     Stored,
-    /// The embedder does not allow it: see [`Node::allow_founding`](crate::Node::allow_founding).
+    /// Not enabled; see [`Node::allow_founding`](crate::Node::allow_founding).
     NotAllowed,
-    /// The storage has no room for a snapshot.
+    /// The storage has no space for a snapshot.
     NoRoom,
-    /// The terms or the indices are used up.
+    /// The terms or indices are exhausted.
     Exhausted,
     /// The node has failed.
     Failed,
-    /// The node is in another term than the one in which this was to be done.
+    /// The node is not in the term that the request named.
     OtherTerm(Term),
     /// The log holds a command of another state machine, or of a later version. It would be lost.
     Undecodable,

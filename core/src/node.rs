@@ -1,7 +1,6 @@
-//! A whole member of a cluster: the protocol, its storage, the state machine and the clients'
-//! sessions.
+//! A complete member: protocol, storage, state machine and client sessions.
 //!
-//! This is the one place where *persist, apply, send* are put in order.
+//! This is the only place that orders *persist, apply, send*.
 
 mod admin;
 mod apply;
@@ -39,7 +38,7 @@ use pending::PendingTable;
 use sessions::Sessions;
 use survivor::Founder;
 
-/// The types of a node's parts. An embedder names them once:
+/// The types of a node's components. Define it once per application:
 ///
 /// ```
 /// # use coracle::*;
@@ -70,9 +69,9 @@ use survivor::Founder;
 pub trait Platform {
     /// The log's memory.
     type Memory: Memory;
-    /// The random numbers for identities and election timeouts. They must differ from node to node.
+    /// The generator for identities and election timeouts. Its output must differ between nodes.
     type Random: Rng;
-    /// The seal at the end of each datagram.
+    /// The integrity check of each datagram.
     type Seal: Seal;
     /// The storage.
     type Storage: Storage;
@@ -82,55 +81,54 @@ pub trait Platform {
     type Address: Copy + PartialEq;
 }
 
-/// One member of a cluster, with everything but a clock and a network.
+/// A member of a cluster. The caller supplies the clock and the network.
 ///
-/// It has room for `MEMBERS` members, itself included, for `SESSIONS` sessions of clients, which
-/// must be the same number on every node, and for `PENDING` requests that wait for an answer.
-/// [`limit`](Self::limit) makes it use less.
+/// Its capacities are `MEMBERS` members including itself, `SESSIONS` client sessions (the same on
+/// every node) and `PENDING` waiting requests. [`limit`](Self::limit) lowers the last two.
 ///
-/// Its driver hands over every datagram that has arrived, polls until nothing is left, and then
-/// waits for the next datagram or timeout. So one write covers the whole batch.
+/// The driver passes in every datagram that has arrived, polls until `None`, and then waits for the
+/// next datagram or timeout. One write then covers the whole batch.
 pub struct Node<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize> {
     raft: Raft<P::Memory, P::Random, P::Seal, MEMBERS>,
     storage: P::Storage,
     machine: P::Machine,
     sessions: Sessions<<P::Machine as StateMachine>::Response, SESSIONS>,
     pending: PendingTable<P, PENDING>,
-    /// What a wish to found a cluster alone comes to; it is refused without this, which also leaves the
-    /// code for it out of programs that never allow it.
+    /// The handler for recovery requests. Without it they are refused, and their code is not
+    /// linked.
     founder: Option<Founder<Self, P>>,
     /// The number of the last answer to a client.
     answers: u64,
-    /// The storage has failed: nothing goes on.
+    /// Whether the storage has failed, which stops the node.
     is_dead: bool,
-    /// The name of the key that seals what it sends.
+    /// The name of the sealing key, for the status.
     key: u8,
     stale: StaleCredentials,
     /// The wall clock in seconds since 1970, for its status.
     date: Option<NonZeroU64>,
-    /// How, while that has not been told.
+    /// The storage error, until it is reported.
     failure: Option<<P::Storage as Storage>::Error>,
 }
 
-/// The limits of a node's tables.
+/// Run-time limits on a node's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct TableLimits {
-    /// The largest number of sessions that may be open while this node leads.
+    /// The maximum number of open sessions while this node leads.
     pub sessions: usize,
-    /// How many requests may wait for an answer.
+    /// The maximum number of pending requests.
     pub pending: usize,
 }
 
 impl TableLimits {
-    /// Limits for the sessions, and for the requests that wait.
+    /// Creates limits for sessions and pending requests.
     #[must_use]
     pub const fn new(sessions: usize, pending: usize) -> Self {
         Self { sessions, pending }
     }
 }
 
-/// Something that the driver must do, or may want to know.
+/// An action for the driver, or a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Event<'b, A, R> {
@@ -138,30 +136,28 @@ pub enum Event<'b, A, R> {
     Send {
         /// The receiver.
         to: Destination<A>,
-        /// The datagram, in the buffer that `poll` was given.
+        /// The datagram, in the buffer passed to `poll`.
         datagram: &'b [u8],
     },
     /// A command has taken effect.
     Applied {
-        /// The entry that holds it, as [`Node::propose`] returned it.
+        /// Its entry, as returned by [`Node::propose`].
         entry: EntryId,
         /// The response of the state machine.
         response: R,
     },
-    /// Reads that were begun with [`Node::read`] are ready, or have failed.
+    /// Reads started with [`Node::read`] are ready, or have failed.
     Reads(Reads),
     /// A leader's snapshot has replaced the state.
     Restored {
-        /// The last entry that is applied in the snapshot. No [`Event::Applied`] comes for entries
-        /// up to it.
+        /// The last entry that the snapshot covers. Entries up to it get no [`Event::Applied`].
         last: EntryId,
     },
-    /// The epoch can never elect a leader again, and the node held no data that a client was told
-    /// of. It has left the epoch: it is blank, under a new incarnation, and its state is the
-    /// initial one.
+    /// The epoch can never elect a leader again, and the node held no acknowledged data. It is now
+    /// blank, with a new incarnation and the initial state.
     LeftEpoch {
-        /// The epoch that it has left. Nothing that was proposed in it will be applied; the next
-        /// epoch numbers its entries from one.
+        /// The epoch that it left. Nothing proposed there will be applied, and the next epoch's
+        /// indices start at one.
         epoch: Epoch,
     },
 }
@@ -176,26 +172,26 @@ pub enum Destination<A> {
     Client(A),
 }
 
-/// Why a node has stopped.
+/// An error from [`Node::poll`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum NodeError<E> {
-    /// The buffer given to `poll` is too small. Nothing was lost; use a larger one.
+    /// The buffer is too small. Nothing was lost; poll again with a larger one.
     BufferTooSmall(BufferTooSmall),
-    /// The storage has failed. The node has stopped for good: start it again from what is stored.
+    /// The storage failed and the node has stopped. Restart it from what is stored.
     Storage(E),
-    /// A leader's snapshot cannot be restored: it is not one of this state machine, or there is no
-    /// room for its state. The node has stopped for good; its storage has not changed.
+    /// A leader's snapshot is invalid for this state machine, or too large. The node has stopped;
+    /// its storage is unchanged.
     Snapshot,
-    /// The log opens more sessions than this node has room for, so that it would end one that other
-    /// nodes keep. The node has stopped for good; it needs more room.
+    /// The log opens more sessions than this node can hold, so its state would diverge. The node
+    /// has stopped, and needs a larger capacity.
     Sessions {
-        /// The number of sessions that it needs room for.
+        /// The required session capacity.
         needed: u64,
     },
-    /// An invariant was broken. The node has stopped for good.
+    /// An invariant was violated, and the node has stopped.
     Violation(Violation),
-    /// The node had stopped before.
+    /// The node had already stopped.
     Dead,
 }
 
@@ -241,10 +237,11 @@ type PollResult<'b, P> = Result<
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// A node of these parts. If the raft was recovered and there is a snapshot, call
-    /// [`restore`](Self::restore) next. With a storage that is not durable,
-    /// [`Options::is_first_start`](crate::Options::is_first_start) has no effect, since every
-    /// restart of the node would claim it.
+    /// Assembles a node.
+    ///
+    /// If `raft` was recovered and there is a snapshot, call [`restore`](Self::restore) next.
+    /// Without durable storage, [`Options::is_first_start`](crate::Options::is_first_start) is
+    /// ignored, since every restart would claim it.
     pub fn new(mut raft: RaftOf<P, MEMBERS>, storage: P::Storage, machine: P::Machine) -> Self {
         raft.say_whether_stored(storage.is_durable());
         if !storage.is_durable() {
@@ -266,11 +263,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Limits how much of its tables the node uses: at least one place of each. Without limits it
-    /// uses all.
+    /// Limits the node's tables to less than their capacity, but at least one slot each.
     ///
-    /// The leader decides how many sessions may be open when it opens one, and the log tells all
-    /// other nodes. So nodes may have different limits, but must have the same room.
+    /// The leader's session limit is replicated through the log. Nodes may therefore have different
+    /// limits, but must have the same capacity.
     pub fn limit(&mut self, limits: TableLimits) {
         self.sessions.limit(limits.sessions);
         self.pending.limit(limits.pending);
@@ -306,7 +302,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.need_copies(copies);
     }
 
-    /// Says in its status with which key its datagrams are sealed; zero is none.
+    /// Sets the key name that the status reports. Zero means unsealed.
     pub const fn name_key(&mut self, key: u8) {
         self.key = key;
     }
@@ -321,22 +317,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.date = NonZeroU64::new(seconds);
     }
 
-    /// Lets `elapsed` ticks pass.
+    /// Advances time by `elapsed` ticks.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.raft.tick(elapsed);
         self.note_pause(elapsed);
     }
 
-    /// Tells the time, by any clock that goes on while this node runs, such as the ticks since the system's start.
+    /// Sets the current time from any monotonic clock, such as ticks since boot.
     ///
-    /// It is [`tick`](Self::tick) for drivers that have a clock. Nothing is lost where the clock is finer than a
-    /// tick; a driver that rounds down each span between two calls slows this node's time.
+    /// Prefer this to [`tick`](Self::tick) if you have a clock. Rounding down each interval for
+    /// `tick` would slow the node's time.
     pub fn tell_time(&mut self, now: Ticks) {
         let elapsed = self.raft.elapsed(now);
         self.tick(elapsed);
     }
 
-    /// How many ticks may pass before something is due; `None` when nothing is.
+    /// The ticks until the next timer, or `None` if none is running.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Ticks> {
         if self.is_dead {
@@ -346,15 +342,15 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.next_timeout().into_iter().chain(errand).min()
     }
 
-    /// Takes the receipt of a write that is durable now; see [`Raft::durable`].
+    /// Confirms that a submitted write is durable; see [`Raft::durable`].
     pub fn durable(&mut self, receipt: Receipt) {
         self.raft.durable(receipt);
     }
 
-    /// Takes a datagram of a member or a client, which was sent from `from`.
+    /// Handles a datagram from a member or a client at `from`.
     ///
     /// # Errors
-    /// [`Dropped`] says why the datagram was dropped. It was counted.
+    /// [`Dropped`] gives the reason if the datagram was dropped. Drops are also counted.
     pub fn receive(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
         if self.take_level(datagram) {
             return Ok(());
@@ -368,11 +364,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(())
     }
 
-    /// Takes a client's request that is already decoded, for drivers that look at requests before they
-    /// hand them over, to log or to forward them.
+    /// Handles a client request that is already decoded, for drivers that log or forward requests.
     ///
     /// # Errors
-    /// As [`receive`](Self::receive).
+    /// As for [`receive`](Self::receive).
     pub fn receive_request(
         &mut self,
         from: P::Address,
@@ -384,12 +379,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(())
     }
 
-    /// Proposes a command of this node's own, outside any session. It takes effect at most once:
-    /// when [`Event::Applied`] names the entry that is returned here. Tell the node the time before, if its
-    /// machine counts it.
+    /// Proposes a command outside any session, and returns its entry.
+    ///
+    /// It takes effect at most once, when [`Event::Applied`] reports that entry. If the machine
+    /// uses time, update the clock first.
     ///
     /// # Errors
-    /// [`ProposeError`]: nothing has changed.
+    /// [`ProposeError`]; nothing has changed.
     pub fn propose(
         &mut self,
         command: &<P::Machine as StateMachine>::Command<'_>,
@@ -406,35 +402,35 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if is_decodable { proposed } else { Err(ProposeError::Undecodable) }
     }
 
-    /// What has become of an entry that [`propose`](Self::propose) has returned: see [`Raft::fate`].
+    /// The fate of an entry returned by [`propose`](Self::propose); see [`Raft::fate`].
     #[must_use]
     pub fn fate(&self, entry: EntryId) -> ProposalFate {
         self.raft.fate(entry)
     }
 
-    /// Who leads, and whether this node takes part, if that has changed since this was called last. Ask
-    /// whenever there is nothing left to poll.
+    /// Returns the leader and this node's role, if they changed since the last call. Call it after
+    /// polling.
     pub fn news(&mut self) -> Option<Situation> {
         self.raft.news()
     }
 
-    /// Begins a linearizable read of this node's own state: when [`Event::Reads`] says that it is
-    /// ready, [`machine`](Self::machine) may be queried.
+    /// Starts a linearizable read. Query [`machine`](Self::machine) once [`Event::Reads`] reports
+    /// it ready.
     ///
     /// # Errors
-    /// [`ReadError`]: nothing has changed.
+    /// [`ReadError`]; nothing has changed.
     pub fn read(&mut self) -> Result<ReadId, ReadError> {
         self.raft.read()
     }
 
-    /// The next thing that the driver must do, or may want to know; `None` when nothing is left.
+    /// Returns the next event, or `None` when there is nothing to do.
     ///
     /// # Errors
-    /// [`NodeError`]: unless the buffer was too small, the node has stopped for good, and says so
-    /// from now on.
+    /// [`NodeError`]. Unless the buffer was too small, the node has stopped, and every later call
+    /// fails too.
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> PollResult<'b, P> {
         self.may_poll(buffer.len())?;
-        // The machine is as it was at the start, for no command was applied.
+        // No command was applied, so the machine is still in its initial state.
         if let Some(epoch) = self.raft.leave_dead_epoch(self.storage.is_durable()) {
             return Ok(Some(Event::LeftEpoch { epoch }));
         }
@@ -555,13 +551,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         status
     }
 
-    /// The protocol's part of the node.
+    /// The underlying protocol state.
     #[must_use]
     pub const fn raft(&self) -> &RaftOf<P, MEMBERS> {
         &self.raft
     }
 
-    /// The state machine. Its state may be behind that of the cluster, unless a read is ready.
+    /// The state machine. It may lag behind the cluster unless a read is ready.
     #[must_use]
     pub const fn machine(&self) -> &P::Machine {
         &self.machine
@@ -573,18 +569,18 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         &self.storage
     }
 
-    /// The storage, for calls that it needs besides writes.
+    /// Mutable access to the storage, for its own maintenance calls.
     pub const fn storage_mut(&mut self) -> &mut P::Storage {
         &mut self.storage
     }
 
-    /// How many sessions are open.
+    /// The number of open sessions.
     #[must_use]
     pub fn session_count(&self) -> usize {
         self.sessions.len()
     }
 
-    /// How many requests wait for an answer.
+    /// The number of pending requests.
     #[must_use]
     pub fn pending_count(&self) -> usize {
         self.pending.len()

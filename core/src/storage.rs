@@ -1,4 +1,4 @@
-//! The interface to a node's storage, and two storages in memory.
+//! The storage interface, and two in-memory implementations.
 
 use core::convert::Infallible;
 
@@ -7,66 +7,66 @@ use crate::machine::{Full, Sink};
 use crate::snapshot::{Contents, Snapshot, SnapshotName, Summary};
 use crate::types::{EntryId, HardState, Index, Ticks};
 
-/// The storage of a [`Node`](crate::Node). Writes, and snapshots that are installed, must become
-/// durable in the order of the calls.
+/// The storage of a [`Node`](crate::Node). Writes and snapshot installs must become durable in call
+/// order.
 ///
-/// It replaces one snapshot at a time. While a snapshot is being saved or installed the node saves
-/// and installs no other, and while one is being installed it stages no pieces.
+/// The node saves or installs one snapshot at a time, and stages no pieces during an install.
 ///
-/// A failed write or sync is final: the node stops, and can be started again from what is stored.
+/// A failed write or sync is fatal: the node stops, and can be restarted from what is stored.
 pub trait Storage {
-    /// Why the medium failed.
+    /// The storage's error type.
     type Error;
 
-    /// Whether a node that is started again finds what was stored. If not, entries that every
-    /// member holds are dropped without a snapshot.
+    /// Whether stored data survives a restart. If not, entries that every member holds are dropped
+    /// without a snapshot.
     fn is_durable(&self) -> bool;
 
-    /// How many more bytes of commands, in one write, certainly fit beside everything that was
-    /// handed over already. The node refuses commands beyond that, as when its log is full. It
-    /// still writes entries that the cluster needs without any command, so a storage keeps some
-    /// room for them.
+    /// The bytes of commands that are sure to fit in one more write.
+    ///
+    /// The node refuses commands beyond this, as if its log were full. It still writes internal
+    /// entries, so reserve some space for those.
     fn room(&self) -> usize {
         usize::MAX
     }
 
-    /// For how long the oldest write has been on its way, in the node's ticks. Only shown in the status;
-    /// zero for a storage without a clock.
+    /// The age of the oldest unfinished write, in ticks. Used only for the status; return zero
+    /// without a clock.
     fn unwritten_for(&self) -> Ticks {
         Ticks(0)
     }
 
-    /// For how long there has been no [room](Self::room) for every command, in the node's ticks. Only
-    /// shown in the status; zero for a storage without a clock.
+    /// How long [`room`](Self::room) has been too small for some commands, in ticks. Used only for
+    /// the status; return zero without a clock.
     fn full_for(&self) -> Ticks {
         Ticks(0)
     }
 
-    /// Makes a write durable, or begins to.
+    /// Makes a write durable, or submits it.
     ///
     /// # Errors
-    /// The storage failed; the node stops for good.
+    /// If the storage failed, which stops the node.
     fn persist(&mut self, write: &Write<'_>, receipt: Receipt) -> Result<Persisted, Self::Error>;
 
-    /// Replaces the snapshot by one of this node's own state, or begins to. When the new one is
-    /// durable, entries up to `snapshot.base` may be deleted; later ones must be kept. A crash
-    /// before that must leave the old one and its entries.
+    /// Saves a snapshot of the node's own state, or submits it.
     ///
-    /// `contents` writes the snapshot's bytes into a sink, the same ones each time it is called. It
-    /// borrows the node's state, so a storage that writes later must copy them now. The storage
-    /// also computes their length and checksum; [`Summary::of`] does both.
+    /// Once it is durable, entries up to `snapshot.base` may be deleted; later ones must be kept.
+    /// An earlier crash must leave the old snapshot and its entries.
     ///
-    /// Until the node is told that the new snapshot is kept, [`Place::Kept`] is the old one.
+    /// `contents` writes the same bytes on every call. It borrows the node's state, so an
+    /// asynchronous storage must copy them now. The storage also computes their length and
+    /// checksum, for example with [`Summary::of`].
+    ///
+    /// [`Place::Kept`] refers to the old snapshot until the node is told that the new one is saved.
     ///
     /// # Errors
-    /// The storage failed, and the old snapshot is intact; the node stops for good.
+    /// If the storage failed, which stops the node. The old snapshot is intact.
     fn save_snapshot(
         &mut self,
         snapshot: &Snapshot<'_>,
         contents: Contents<'_>,
     ) -> Result<Saving, Self::Error>;
 
-    /// Reads bytes of a snapshot. It has as many.
+    /// Reads part of a snapshot. The range is always within bounds.
     ///
     /// # Errors
     /// The storage failed; the node stops for good, unless the snapshot was read for a follower and
@@ -84,12 +84,13 @@ pub trait Storage {
         false
     }
 
-    /// Keeps a piece of a leader's snapshot beside the kept one. Pieces come in any order. A piece
-    /// of another snapshot than the piece before replaces all that was staged. Nothing need be
-    /// durable.
+    /// Stages a piece of a leader's snapshot, next to the current one.
+    ///
+    /// Pieces arrive in any order and need not be durable. A piece of a different snapshot discards
+    /// everything staged so far.
     ///
     /// # Errors
-    /// The storage failed; the node stops for good.
+    /// If the storage failed, which stops the node.
     fn stage(
         &mut self,
         name: SnapshotName,
@@ -97,32 +98,32 @@ pub trait Storage {
         bytes: &[u8],
     ) -> Result<Staging, Self::Error>;
 
-    /// Replaces the kept snapshot and **all** entries, also those that are still being written, by
-    /// the staged snapshot, or begins to; the hard state stays. It takes its turn among the writes,
-    /// and its receipt, or a later one, tells the node that it is durable. A crash before that must
-    /// leave the old snapshot and the entries. As soon as this has returned, [`Place::Kept`] is the
-    /// new one.
+    /// Replaces the current snapshot and **all** entries, including unfinished writes, with the
+    /// staged snapshot. The hard state stays.
+    ///
+    /// The install is ordered among the writes, and its receipt or a later one confirms it. An
+    /// earlier crash must leave the old snapshot and entries. [`Place::Kept`] refers to the new
+    /// snapshot as soon as this returns.
     ///
     /// # Errors
-    /// The storage failed, and the old snapshot and the entries are intact; the node stops for
-    /// good.
+    /// If the storage failed, which stops the node. The old snapshot and entries are intact.
     fn install(
         &mut self,
         snapshot: &Snapshot<'_>,
         receipt: Receipt,
     ) -> Result<Persisted, Self::Error>;
 
-    /// Replaces everything that is stored by this hard state and a snapshot, and deletes all
-    /// entries: this node starts a new cluster alone. It must be durable when this returns, and a
-    /// crash before that must leave either all of the old state or all of the new one. Earlier
-    /// writes are over then, and no receipt is expected for them. `contents` is as in
+    /// Atomically replaces everything stored with this hard state and a snapshot, when the node
+    /// starts a new cluster alone.
+    ///
+    /// It must be durable on return, and a crash must leave either the old state or the new one.
+    /// Earlier writes are finished then, and need no receipts. `contents` is as for
     /// [`save_snapshot`](Self::save_snapshot).
     ///
-    /// The default answers that there is no room, and so should a storage that cannot do this.
+    /// The default reports no space, which suits a storage that does not support recovery.
     ///
     /// # Errors
-    /// The storage failed; the node stops for good, and can be started again from the state that is
-    /// stored.
+    /// If the storage failed. The node stops, and can be restarted from what is stored.
     fn found(
         &mut self,
         _hard: &HardState,
@@ -133,10 +134,10 @@ pub trait Storage {
     }
 }
 
-/// The receipt for a write, to be handed back when that is durable.
+/// Identifies a write. Hand it back once the write is durable.
 ///
-/// It stands for everything submitted up to it, so a storage must write in the order of submission.
-/// A receipt for entries that have been overwritten since has no effect.
+/// It also confirms all earlier writes, so a storage must write in order. A receipt for entries
+/// that have since been overwritten has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[must_use = "what is not confirmed with `durable` is never acknowledged"]
@@ -146,19 +147,20 @@ pub struct Receipt {
     pub(crate) truncations: u32,
 }
 
-/// What must be made durable: first the hard state, then the entries, or both in one step. In the
-/// other order a crash may leave entries of a term above the one in the stored hard state. They
-/// were never acknowledged, and must be deleted before recovery.
+/// Data to make durable: the hard state first and then the entries, or both atomically.
+///
+/// In the opposite order, a crash can leave entries whose term exceeds the stored hard state's.
+/// They were never acknowledged, and must be deleted before recovery.
 #[derive(Clone, Copy, Debug)]
 pub struct Write<'a> {
     /// The hard state, if it has changed.
     pub hard: Option<HardState>,
-    /// The index of the first entry in `runs`. If there are entries, they replace all that are
-    /// stored from this index on.
+    /// The index of the first entry in `runs`. Any entries replace all stored ones from this index
+    /// on.
     pub first: Index,
-    /// Consecutive entries in their one encoding; two pieces where the log's ring wraps.
+    /// Consecutive encoded entries, in two slices where the log's ring wraps.
     pub runs: [&'a [u8]; 2],
-    /// The last of the entries, or of those written before if there are none.
+    /// The last of these entries or, if there are none, the last one written before.
     pub last: EntryId,
 }
 
@@ -174,19 +176,20 @@ impl Write<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Persisted {
-    /// It is.
+    /// It finished with this outcome.
     Done,
-    /// It will be: [`Node::durable`](crate::Node::durable) gets the receipt when it is.
+    /// The write is in progress. Pass its receipt to [`Node::durable`](crate::Node::durable) when
+    /// it completes.
     Submitted,
 }
 
-/// Whether saving a snapshot has ended.
+/// Whether a snapshot save has finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Saving {
-    /// It is.
+    /// The write is durable.
     Done(SaveOutcome),
-    /// It will be: [`Node::saved`](crate::Node::saved) is told then.
+    /// It is in progress. Call [`Node::saved`](crate::Node::saved) when it finishes.
     Submitted,
 }
 
@@ -194,10 +197,10 @@ pub enum Saving {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum SaveOutcome {
-    /// The snapshot is kept, and is durable if the storage is.
+    /// The snapshot is saved, and durable if the storage is.
     Kept(Summary),
-    /// There is no room for it. Everything that a restart needs is still stored, but there is no
-    /// snapshot that could be sent.
+    /// It does not fit. Everything needed for a restart is still stored, but no snapshot can be
+    /// sent.
     NoRoom,
 }
 
@@ -205,26 +208,26 @@ pub enum SaveOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Staging {
-    /// It is kept.
+    /// The piece is staged.
     Kept,
-    /// There is no room for that snapshot, and nothing of it is kept.
+    /// The snapshot does not fit, and nothing of it is kept.
     NoRoom,
 }
 
-/// One of the two snapshots that a storage has.
+/// Selects one of a storage's two snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Place {
-    /// The one that was saved or installed last.
+    /// The snapshot last saved or installed.
     Kept,
-    /// The one whose pieces are being staged.
+    /// The snapshot being staged.
     Staged,
 }
 
-/// Stores nothing. A node that is started again is a new incarnation.
+/// A storage that keeps nothing, so a restarted node is a new incarnation.
 ///
-/// It has no room for snapshots either. So entries are dropped from the log only once every member
-/// has them, and a member that lacks dropped entries cannot catch up from this node.
+/// It holds no snapshots either. Entries are dropped only once every member has them, and a member
+/// that lacks dropped entries cannot catch up from this node.
 #[derive(Clone, Copy, Debug, Default)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Volatile;
@@ -257,10 +260,9 @@ impl Storage for Volatile {
     }
 }
 
-/// Stores nothing that outlives the node, but has room for snapshots, from which members can catch
-/// up that lack dropped entries.
+/// A volatile storage with in-memory snapshots, so that lagging members can catch up.
 ///
-/// Each of the two areas must hold a whole snapshot: state, sessions and members. An area is an
+/// Each of its two areas must hold a whole snapshot: state, sessions and members. An area is an
 /// array, a boxed slice or a `&mut` slice.
 ///
 /// ```
@@ -273,7 +275,7 @@ pub struct VolatileSnapshots<B> {
 }
 
 impl<B> VolatileSnapshots<B> {
-    /// Snapshots in these areas.
+    /// Creates a storage from two memory areas.
     pub const fn new(kept: B, staged: B) -> Self {
         Self { kept, staged }
     }
@@ -338,7 +340,7 @@ impl<B: AsRef<[u8]> + AsMut<[u8]>> Storage for VolatileSnapshots<B> {
     }
 }
 
-/// Takes bytes at the front of a slice.
+/// A sink that fills a slice.
 struct Area<'a>(&'a mut [u8]);
 
 impl Sink for Area<'_> {
