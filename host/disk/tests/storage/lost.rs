@@ -108,6 +108,20 @@ fn damage_to_what_a_start_has_found_is_never_taken_for_an_interrupted_write() {
 }
 
 #[test]
+fn without_room_for_the_end_the_mark_is_synced_and_the_end_follows_later() {
+    let (files, mut medium) = begin(OPTIONS);
+    append(&mut medium, command(100));
+    files.limit(Some(files.used()));
+    medium.settle().unwrap();
+    assert!(medium.is_settled() && files.bytes("end").is_none());
+    assert!(is_damaged(&flipped(&files.cut_off_at(0), "log-00000001", 150)));
+    files.limit(None);
+    append(&mut medium, command(100));
+    medium.settle().unwrap();
+    assert!(files.is_settled());
+}
+
+#[test]
 fn a_bad_block_that_has_taken_a_record_and_its_mark_is_noticed_by_what_stands_behind_them() {
     let (files, mut medium) = begin(OPTIONS);
     append(&mut medium, command(100));
