@@ -15,5 +15,6 @@ mod portable;
 mod promises;
 mod rollback;
 mod slow;
+mod survivors;
 mod terms;
 mod witnesses;
