@@ -99,7 +99,9 @@ fn set_up(
     let machine = || Store::new(Number::ZERO, FIRST_CAPACITY, MILLISECOND);
     let (flash, members) = ((flash, layout), (&options, others));
     let started = Flash::start_node(MEMBER.uninit(), flash, members, parts, machine, buffer);
-    started.unwrap_or_else(|error| end(error))
+    let member = started.unwrap_or_else(|error| end(error));
+    member.set_millisecond(MILLISECOND);
+    member
 }
 
 #[inline(never)]

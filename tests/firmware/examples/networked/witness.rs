@@ -69,7 +69,9 @@ fn set_up(
     let (ballot, last) = opened.unwrap_or_else(|error| end(error));
     let last = last.as_ref().map(|record| &record[..]);
     let voter = Voter::recover(&options, others, last, Random::new(seed()), Checksum);
-    (VOTER.init(voter.unwrap_or_else(|error| end(error))), ballot)
+    let voter = VOTER.init(voter.unwrap_or_else(|error| end(error)));
+    voter.set_millisecond(Ticks(1));
+    (voter, ballot)
 }
 
 #[inline(never)]
