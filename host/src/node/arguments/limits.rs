@@ -54,8 +54,8 @@ pub struct LimitArguments {
     /// Maximum size of the store: keys, values and four bytes per key. The leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_store_bytes)]
     store_bytes: u64,
-    /// Let the leader answer reads without contacting a majority. Use it on all nodes, with the
-    /// same heartbeat, and never on virtual machines that may be paused
+    /// Let the leader answer reads without contacting a majority. Use it on every node that may
+    /// lead, and never on virtual machines that may be paused
     ///
     /// The lease relies on the node's clock. On Linux that keeps running during sleep; elsewhere,
     /// disable sleep. A virtual machine's clock stops while it is paused or migrated. No
