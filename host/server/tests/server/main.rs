@@ -6,3 +6,4 @@ mod generals;
 mod long;
 mod members;
 mod readme;
+mod safety;

@@ -54,7 +54,7 @@ impl StateMachine for Numbers {
 }
 
 /// Ports that were free a moment ago.
-fn ports<const N: usize>() -> [u16; N] {
+pub fn ports<const N: usize>() -> [u16; N] {
     let sockets: [UdpSocket; N] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
     sockets.map(|socket| socket.local_addr().unwrap().port())
 }
