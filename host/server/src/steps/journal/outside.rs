@@ -85,11 +85,7 @@ impl Outside {
             );
         }
         if raft.is_expected() && raft.peers().next().is_none() {
-            return warn!(
-                "this node holds no data, but an existing cluster has it as a member, so it starts no new one. It \
-                 joins when that cluster has a leader. If that cluster has lost its majority, run `coracle \
-                 recover` on one of its nodes; to start an empty cluster instead, stop them"
-            );
+            return warn!("{EXPECTED}");
         }
         if raft.lacks_storage() {
             return warn!(
@@ -117,10 +113,7 @@ impl Outside {
         if are_others {
             warn!("{OTHER_IDS}; to add this one to their cluster, let it join");
         } else if raft.is_expected() && now.since(since) >= JOINING_LEAST {
-            warn!(
-                "this node holds no data, but an existing cluster has it as a member, so it starts no new one. It \
-                 joins when that cluster has a leader; see `coracle status` of its nodes"
-            );
+            warn!("{EXPECTED}");
         } else if now.since(since) < self.interval.times(JOINING_INTERVALS).max(JOINING_LEAST) {
             info!(
                 "Node {} waits until the others take it in, or form a cluster with it: all of them answer",
@@ -160,6 +153,9 @@ fn tell_missing<M: StateMachine>(node: &HostNode<M>, missing: &str) {
     }
 }
 
+const EXPECTED: &str = "this node holds no data, but an existing cluster has it as a member, so it starts no new \
+    one. It joins when that cluster has a leader. To start an empty cluster instead, stop that one's nodes; if one \
+    has halted (see `coracle status` of each), see `coracle recover`";
 const OTHER_IDS: &str = "another node was started with a different list of nodes";
 const STORING: &str = "nodes that store nothing form a cluster only when all are running, since none can know what \
     another one has forgotten; to begin with a majority, start each with --data-dir DIRECTORY and --first-start";
