@@ -294,13 +294,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         log.limit(log.memory_capacity());
         let mut ids = Vec::<NodeId, N>::new();
-        let room = ids.extend_from_slice(others);
-        room.map_err(|_| SetupError::TooManyMembers { capacity: N })?;
+        ids.extend_from_slice(others).map_err(|_| SetupError::TooManyMembers { capacity: N })?;
         sort(&mut ids);
         let mut links = Vec::new();
         for id in &ids {
-            let room = links.push(Link::new(*id));
-            room.map_err(|_| SetupError::TooManyMembers { capacity: N })?;
+            // There is room: `ids` has the same capacity.
+            let _room = links.push(Link::new(*id));
         }
         let process = Nonce(nonzero(&mut random));
         // Built in its return slot, to avoid a second copy on the stack.

@@ -93,7 +93,7 @@ fn a_member_stops_before_a_committed_command_that_it_cannot_decode() {
         loop {
             match follower.poll(&mut buffer) {
                 Ok(Some(coracle::Event::Send { datagram, .. })) => {
-                    raft.receive(datagram).map(drop).unwrap()
+                    raft.receive(datagram).map(drop).unwrap();
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return None,

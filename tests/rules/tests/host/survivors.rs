@@ -2,7 +2,7 @@
 
 use coracle::{Change, NodeId, RoleName};
 use coracle_rules::harness::ELECTION_MAX;
-use coracle_rules::harness::cluster::{Cluster, Told};
+use coracle_rules::harness::cluster::{Cluster, Medium, Told};
 
 /// A cluster whose leader has committed a 5, and that leader's place.
 fn with_value(witness: Option<bool>) -> (Cluster<3>, usize) {
@@ -54,6 +54,8 @@ fn a_survivor_abandons_a_joint_configuration() {
     cluster.nodes[leader].change(Change::Remove(other)).unwrap();
     cluster.run();
     assert!(cluster.nodes[leader].raft().is_changing());
+    // Only durable clusters change their voters, and only the volatile storage of these tests can found one.
+    *cluster.nodes[leader].storage_mut() = Medium::that_keeps(false);
     recovers(cluster, leader);
 }
 
