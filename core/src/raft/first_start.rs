@@ -39,6 +39,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (may_start && self.coordinates(formation.starting)).then_some(formation.starting)
     }
 
+    /// Whether the others have started the cluster without us, or can at any moment. Until a leader
+    /// takes us in, the cluster tolerates one failure less, so we ask with every heartbeat.
+    pub(super) fn may_be_left_out(&self) -> bool {
+        let Role::Blank(formation) = &self.role else { return false };
+        let can_start =
+            self.is_majority(formation.starting.len()) && !self.coordinates(formation.starting);
+        self.options.is_first_start && (formation.answered != formation.blank || can_start)
+    }
+
     /// Whether a proposal that leaves some out is of a majority of our ids, while all that we have
     /// heard in this round is blank and our operator says that this is the first start.
     pub(super) fn accepts_first_start(&self, members: Members<'_>) -> bool {

@@ -139,6 +139,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let interval = self.options.timing.heartbeat;
         let forms_at = if self.may_form() { Ticks::NEVER } else { self.forms_at() };
         let next = self.now.plus(interval).min(forms_at);
+        let may_be_left_out = self.may_be_left_out();
         let Role::Blank(formation) = &mut self.role else { return };
         if self.now >= formation.round_ends {
             formation.span = if formation.has_late_answer {
@@ -155,6 +156,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 formation.all_again_at = self.now.plus(interval.times(u64::from(REPEATS)));
                 everybody
             }
+            None if may_be_left_out => everybody,
             None => everybody.without(formation.answered),
         };
         match self.first_start() {

@@ -213,7 +213,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for named in self.configuration.members.iter().filter(|it| it.member.id == from.id) {
             let peer = self.links.iter().position(|link| link.is(named.member))?;
             let silence = self.now.since(leader.progress.get(peer)?.heard_at);
-            if silence < self.options.timing.election_min {
+            // One that was absent from the first start never ran, so there is no silence to wait for.
+            if silence < self.options.timing.election_min && named.member.has_incarnation() {
                 return None;
             }
             // Of two incarnations the one that votes is meant.

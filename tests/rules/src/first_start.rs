@@ -301,7 +301,42 @@ pub fn two_of_three_start_and_the_third_comes_in() {
     }
 }
 
-/// The same of four, at whose capacity there is room for one life more.
+/// First start: a member that never ran cannot be heard any more, so the leader takes its first
+/// incarnation in without waiting for an election timeout.
+pub fn a_node_that_just_missed_the_first_start_votes_within_two_heartbeats() {
+    let mut network = Network::<3>::new(54);
+    network.start_first();
+    network.stop(2);
+    network.settle();
+    network.resume(2);
+    network.pass(Ticks(2 * HEARTBEAT.0));
+    let leader = &network.nodes[network.leader().expect("two of three elect")].raft;
+    let late = leader.configuration().find(network.nodes[2].raft.member());
+    assert_eq!(late.map(|named| named.part), Some(Part::Voter));
+    assert!(!leader.is_changing());
+}
+
+/// First start: a leader may be busy with another latecomer, or be elected just after it has
+/// answered. So a node that may be left out asks again with every heartbeat.
+pub fn a_node_that_may_be_left_out_asks_with_every_heartbeat() {
+    let formed = Standing::In { epoch: Epoch(9), hopeless: false, leader: Some(ONE) };
+    for standing in [formed, Standing::FirstStart] {
+        let mut bench = Bench::first_start(5, TWO);
+        let nonce = next_nonce(&mut bench);
+        for peer in [ONE, THREE, FOUR] {
+            bench.answers_outside(member(peer), stands(nonce, standing));
+        }
+        for _beat in 0..3 {
+            assert!(bench.pass(HEARTBEAT).hello_to(ONE).is_some(), "{standing:?}");
+        }
+    }
+    let mut bench = Bench::first_start(5, TWO);
+    let nonce = next_nonce(&mut bench);
+    bench.answers_outside(member(ONE), starting(nonce));
+    assert!(bench.pass(HEARTBEAT).hello_to(ONE).is_none(), "a minority starts nothing");
+}
+
+/// Three of four start likewise, at whose capacity there is room for one life more.
 pub fn three_of_four_start_and_the_fourth_comes_in() {
     for missing in 0..4 {
         let mut network = Network::<4>::new(51);

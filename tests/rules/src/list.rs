@@ -145,6 +145,8 @@ macro_rules! for_each_rule {
                 who_has_accepted_waits_before_it_proposes,
                 a_member_of_a_first_start_is_in_no_other,
                 two_of_three_start_and_the_third_comes_in,
+                a_node_that_just_missed_the_first_start_votes_within_two_heartbeats,
+                a_node_that_may_be_left_out_asks_with_every_heartbeat,
                 three_of_four_start_and_the_fourth_comes_in,
                 three_of_five_start_and_two_never_do,
                 two_halves_never_start,
