@@ -1,6 +1,7 @@
 //! `coracle zeromq-node`: a member started by chistributed, whose datagrams pass through its
 //! broker.
 
+mod founding;
 mod questions;
 mod relay;
 

@@ -120,7 +120,7 @@ pub use filter::{Filter, Way};
 pub use handle::{End, Handle};
 pub use keyring::Keyring;
 pub use pending::Pending;
-pub use platform::{Host, HostClient, HostNode, ThreadMachine, client, patient_client};
+pub use platform::{CLUSTER, Host, HostClient, HostNode, ThreadMachine, client, patient_client};
 #[doc(hidden)] // For the files of `coracle-http`.
 pub use reload::FileWatch;
 pub use reload::Staleness;

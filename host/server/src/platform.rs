@@ -73,5 +73,5 @@ pub fn random() -> io::Result<ChaCha8Rng> {
     random.map_err(|error| io::Error::other(format!("no random numbers: {error}")))
 }
 
-/// The same for all: the lists of ids tell clusters apart.
+/// The cluster id of every server. Their lists of node ids tell clusters apart.
 pub const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::mpsc::Sender;
 
+use super::founding::{LOG_BYTES, LOG_ENTRIES, found};
 use super::relay::{Arrivals, Relay};
 use crate::commands::{describe_bytes, refusal};
 use crate::machine::machine;
@@ -34,13 +35,13 @@ impl Node {
     /// If it does not start.
     pub fn start(relay: Relay, arrivals: Arrivals, outgoing: Sender<Value>) -> io::Result<Self> {
         let folder = tempfile::Builder::new().prefix("coracle-").tempdir()?;
+        found(folder.path(), &relay.roster())?;
         let member = Server::new(machine(&BigInt::ZERO, STANDARD_CAPACITY))
             .roster(relay.roster())
             .socket(UdpSocket::bind(loopback(0))?)
             .filter(relay)
-            // Scripts need not start all nodes, and a first start by a majority requires storage.
             .data_dir(folder.path())
-            .first_start()
+            .log(LOG_BYTES, LOG_ENTRIES)
             .timing(TIMING)
             .patience(SET_LIMIT)
             .describe(describe_bytes)

@@ -6,9 +6,7 @@ use std::sync::mpsc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use coracle::message::Message;
-use coracle::wire::decode;
-use coracle::{Checksum, Ticks};
+use coracle::Ticks;
 use coracle_server::address::loopback;
 use coracle_server::limits::MAX_NODES;
 use coracle_server::{Filter, Roster, Way};
@@ -38,9 +36,6 @@ pub struct Arrivals {
 struct Contact {
     heard: Option<Ticks>,
     sent: Option<Ticks>,
-    /// The last hello while this node is in no cluster, and when to resend it.
-    hello: Option<Vec<u8>>,
-    again_at: Option<Ticks>,
 }
 
 impl Relay {
@@ -85,7 +80,6 @@ impl Filter for Relay {
         if way == Way::Out
             && let Some(place) = place(other)
         {
-            self.note(place, datagram, now);
             self.send(place, datagram, now);
         }
         false
@@ -93,21 +87,17 @@ impl Filter for Relay {
 
     fn next_due(&mut self, way: Way, now: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
         if way == Way::Out {
-            self.repeat(now);
             return None;
         }
         let (from, datagram) = self.arriving.try_recv().ok()?;
         if let Some(contact) = place(from).and_then(|place| self.contacts.get_mut(place)) {
             contact.heard = Some(now);
-            if contact.hello.is_some() {
-                contact.again_at.get_or_insert(now.plus(HELLO_PAUSE));
-            }
         }
         Some((from, datagram))
     }
 
     fn deadline(&self) -> Option<Ticks> {
-        self.contacts.iter().filter_map(|contact| contact.again_at).min()
+        None
     }
 }
 
@@ -121,40 +111,6 @@ impl Relay {
                 json!({ "type": "raft", "source": self.own, "destination": name, "data": data });
             // A slow broker drops datagrams, like any network.
             let _lost = self.outgoing.try_send(message);
-        }
-    }
-
-    /// Remembers a hello. Any other request shows that this node is in a cluster.
-    fn note(&mut self, place: usize, datagram: &[u8], now: Ticks) {
-        let Ok((_, message)) = decode(datagram, &Checksum) else { return };
-        if matches!(message, Message::Hello(_)) {
-            if let Some(contact) = self.contacts.get_mut(place) {
-                contact.hello = Some(datagram.to_vec());
-                contact.again_at = Some(now.plus(HELLO_PAUSE));
-            }
-        } else if !matches!(
-            message,
-            Message::HelloReply(_) | Message::Boot(_) | Message::BootReply(_)
-        ) {
-            for contact in &mut self.contacts {
-                (contact.hello, contact.again_at) = (None, None);
-            }
-        }
-    }
-
-    /// Resends hellos to live nodes. A member repeats them only every eight heartbeats, but a
-    /// leader could admit it sooner, and duplicates are harmless.
-    fn repeat(&mut self, now: Ticks) {
-        for place in 0..self.contacts.len() {
-            let Some(contact) = self.contacts.get_mut(place) else { return };
-            if contact.again_at.is_none_or(|again_at| again_at > now) {
-                continue;
-            }
-            let is_there = contact.is_there(now);
-            contact.again_at = is_there.then_some(now.plus(HELLO_PAUSE));
-            if let Some(hello) = contact.hello.clone().filter(|_| is_there) {
-                self.send(place, &hello, now);
-            }
         }
     }
 }
@@ -193,4 +149,3 @@ impl Arrivals {
 const MOST_WAITING: usize = 1024;
 const SILENCE: Ticks = Ticks(3_000_000);
 const PAUSE: Ticks = Ticks(1_000_000);
-const HELLO_PAUSE: Ticks = Ticks(500_000);

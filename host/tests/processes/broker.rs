@@ -20,8 +20,8 @@ struct Broker {
 enum Order {
     /// Publish this to the node that is its destination.
     Publish(Value),
-    /// Cut this node off from all others, and nothing else.
-    Cut(Option<&'static str>),
+    /// Cut these nodes off from all others, and nothing else.
+    Cut(Vec<&'static str>),
     /// Tell how many datagrams each node was sent.
     Count(Sender<HashMap<String, usize>>),
 }
@@ -39,13 +39,13 @@ impl Broker {
                 let routed = router.bind("tcp://127.0.0.1:0").await.unwrap().to_string();
                 tell.send([published, routed]).unwrap();
                 let (mut back, mut router) = router.split();
-                let (mut cut, mut counts, mut known) = (None, HashMap::new(), Vec::new());
+                let (mut cut, mut counts, mut known) = (Vec::new(), HashMap::new(), Vec::new());
                 loop {
                     let message = tokio::select! {
                         order = ordered.recv() => match order {
                             None => return,
                             Some(Order::Publish(message)) => message,
-                            Some(Order::Cut(node)) => { cut = node; continue }
+                            Some(Order::Cut(nodes)) => { cut = nodes; continue }
                             Some(Order::Count(tell)) => {
                                 tell.send(std::mem::take(&mut counts)).unwrap();
                                 continue
@@ -62,7 +62,7 @@ impl Broker {
                                 "the bench does not know {from} yet"
                             );
                             *counts.entry(to.to_owned()).or_default() += 1;
-                            if [from, to].into_iter().all(|node| Some(node) != cut) {
+                            if cut.contains(&from) == cut.contains(&to) {
                                 publish(&mut publisher, &message).await;
                             }
                         }
@@ -186,12 +186,12 @@ fn nodes_of_the_bench_serve_through_its_broker_and_its_partitions_cut_them() {
         assert_eq!(broker.get(node), value("1"));
     }
     for cut in ["node-1", "node-2"] {
-        broker.order(Order::Cut(Some(cut)));
+        broker.order(Order::Cut(vec![cut]));
         assert!(broker.get(cut)["error"].is_string());
         assert!(broker.set(cut, "lost")["error"].is_string());
         // By now the others have a leader.
         assert_eq!(broker.set("node-10", cut)["value"], cut);
-        broker.order(Order::Cut(None));
+        broker.order(Order::Cut(Vec::new()));
         assert!(eventually(|| broker.get(cut) == value(cut)), "{}", broker.get(cut));
     }
 }
@@ -212,6 +212,23 @@ fn a_majority_serves_and_the_last_node_joins_when_it_is_started() {
     assert_eq!(broker.get("b")["value"], "1");
     let _late = broker.start_node("c", &all);
     assert_eq!(broker.get("c")["value"], "1");
+}
+
+/// As in `seven.chi`, where the partition follows the last start at once.
+#[test]
+fn a_node_that_no_leader_has_ever_heard_votes() {
+    let all = ["a", "b", "c", "d", "e"];
+    let broker = Broker::start();
+    let set = |node: &str, value: &str| {
+        let question =
+            json!({ "type": "set", "id": 8, "key": "A", "value": value, "destination": node });
+        eventually(|| broker.ask(&question, PATIENCE)["value"] == value)
+    };
+    let _first = ["a", "b", "c"].map(|own| broker.start_node(own, &all));
+    assert!(set("a", "before"));
+    broker.order(Order::Cut(vec!["a", "b"]));
+    let _late = ["d", "e"].map(|own| broker.start_node(own, &all));
+    assert!(set("e", "after"), "three of five are a majority");
 }
 
 #[test]
