@@ -80,6 +80,19 @@ fn who_waits_beside_a_node_that_has_halted_is_told_where_to_look() {
     }
 }
 
+#[test]
+fn the_console_of_a_halted_node_answers_with_the_reason() {
+    let mut trio = with_the_first_one_halted();
+    let node = &mut trio.nodes[0];
+    for command in ["get", "add 1", "get"] {
+        node.send(command);
+        let answer = std::iter::repeat_with(|| node.line()).find(|it| it != "* Enter a command: ");
+        let answer = answer.unwrap();
+        assert!(answer.starts_with("* error: "), "{command}: {answer}");
+        assert!(answer.contains("this node has halted: too many other nodes"), "{answer}");
+    }
+}
+
 /// Three nodes of which the first one holds 9, and the others have come back with nothing.
 fn with_the_first_one_halted() -> Trio {
     let mut trio = Trio::start(&["-i", "4"]);

@@ -122,8 +122,19 @@ impl<M: ThreadMachine> Operations<M> {
             None => format!("no answer within {span} s: no leader is known"),
             Some(leader) => format!("no answer within {span} s from node {leader}, the leader"),
         };
+        self.sessions.iter_mut().for_each(|session| session.client.tick(elapsed));
+        self.give_up(now, why);
+    }
+
+    /// Fails all operations for this reason, however long they may still take.
+    #[cold]
+    pub fn fail_all(&mut self, why: &str) {
+        self.give_up(Ticks::NEVER, || why.to_owned());
+    }
+
+    /// Fails the operations whose time is over at `now`.
+    fn give_up(&mut self, now: Ticks, why: impl Fn() -> String) {
         for session in &mut self.sessions {
-            session.client.tick(elapsed);
             if session.command.as_ref().is_some_and(|(until, _)| *until <= now) {
                 let fate = session.client.cancel();
                 if let Some((_, promise)) = session.command.take() {

@@ -11,15 +11,20 @@ use crate::platform::ThreadMachine;
 use crate::settings::Settings;
 
 impl<M: ThreadMachine> Steps<M> {
-    /// Gives up the data of a halted node, if its settings say so.
+    /// Gives up the data of a halted node, if its settings say so. Otherwise its commands and reads
+    /// fail, since no leader will ever answer them.
     #[cold]
     pub(super) fn start_over_if_halted(&mut self) -> io::Result<()> {
-        if self.settings.starts_over && self.node.raft().condition() == Condition::Halted {
-            let (id, last) = (self.roster.id, self.node.raft().last().index);
-            warn!("Node {id} gives up its data, up to index {last}, and starts over");
-            self.replace_node()?;
+        if self.node.raft().condition() != Condition::Halted {
+            return Ok(());
         }
-        Ok(())
+        if !self.settings.starts_over {
+            self.operations.fail_all(HALTED);
+            return Ok(());
+        }
+        let (id, last) = (self.roster.id, self.node.raft().last().index);
+        warn!("Node {id} gives up its data, up to index {last}, and starts over");
+        self.replace_node()
     }
 
     /// Handles a node that has stopped for good.
@@ -78,3 +83,6 @@ impl<M: ThreadMachine> Steps<M> {
         Ok(())
     }
 }
+
+const HALTED: &str = "this node has halted: too many other nodes have restarted without their data, so \
+    the cluster can never elect a leader again (see `coracle recover`)";
