@@ -100,6 +100,8 @@ struct Form {
     incarnation: String,
     epoch: Option<String>,
     role: String,
+    #[serde(skip)]
+    is_first_candidate: bool,
     condition: String,
     term: u64,
     leader: Option<u32>,
@@ -194,6 +196,7 @@ impl Form {
             incarnation: status.member.incarnation.to_string(),
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
             role: status.role.to_string(),
+            is_first_candidate: is_first_candidate(status),
             condition: status.condition.to_string(),
             term: status.term.0,
             leader: status.leader.map(|id| id.0),
@@ -229,6 +232,13 @@ impl Form {
             counters: status.counters,
         }
     }
+}
+
+/// Whether a blank server asks the nodes it was started with for a first term, and has no majority.
+pub(crate) fn is_first_candidate(status: &Status) -> bool {
+    let is_witness = status.witness.is_some_and(|it| it.is_witness);
+    let is_blank = status.role == coracle::RoleName::Blank;
+    is_blank && !is_witness && status.answered < status.expected / 2
 }
 
 impl Fill {

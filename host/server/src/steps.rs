@@ -150,7 +150,7 @@ impl<M: ThreadMachine> Steps<M> {
         for (id, address) in asking.iter().flat_map(|asking| &asking.members) {
             contacts.meet(*id, *address);
         }
-        let journal = Journal::new(&node, describe);
+        let journal = Journal::new(&node, describe, settings.timing);
         let (requests, inbox) = channel();
         let patience = u64::try_from(settings.patience.as_micros()).map_or(Ticks::NEVER, Ticks);
         Ok(Self {
@@ -510,7 +510,7 @@ impl<M: ThreadMachine> Steps<M> {
     /// What is told of the node begins anew with it.
     #[cold]
     fn begin_journal(&mut self) {
-        self.journal = Journal::new(&self.node, self.describe);
+        self.journal = Journal::new(&self.node, self.describe, self.settings.timing);
         self.membership = Membership::default();
     }
 

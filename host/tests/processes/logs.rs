@@ -68,6 +68,22 @@ fn the_lines_have_their_form() {
 }
 
 #[test]
+fn the_first_leader_is_a_candidate_before_it_wins_and_follows_nobody() {
+    // No timer expires, and no other node ever leads.
+    let trio = Trio::start(&["--log", "info", "--election", "60s..90s"]);
+    let place = trio.leader();
+    let (node, port) = (&trio.nodes[place], trio.ports[place]);
+    expect(node, &format!("Node {port} is ready"));
+    let log = node.errors();
+    let at = |what: &str| log.find(&format!("Node {port} {what}\n")).expect(&log);
+    assert!(at("election timeout, becoming candidate") < at("won election, becoming leader"));
+    assert!(!log.contains("is catching up") && !log.contains("follows node"), "{log}");
+    let (follower, id) = (&trio.nodes[(place + 1) % 3], trio.ports[(place + 1) % 3]);
+    expect(follower, &format!("Node {id} follows node {port} in term 1"));
+    assert!(!follower.errors().contains("becoming candidate"), "{}", follower.errors());
+}
+
+#[test]
 fn stored_values_are_logged_at_trace_only() {
     for (level, is_shown) in [("info", false), ("debug", false), ("trace", true)] {
         let trio = Trio::start(&["--log", level]);

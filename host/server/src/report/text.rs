@@ -15,7 +15,9 @@ impl fmt::Display for Form {
         writeln!(f, "epoch         {epoch}")?;
         let is_witness = self.copies.is_some_and(|copies| copies.is_witness());
         let witness = if is_witness { ", a witness: it votes, and holds no data" } else { "" };
-        writeln!(f, "role          {role} in term {term}{witness}")?;
+        let candidate =
+            if self.is_first_candidate { ", a candidate without a majority" } else { "" };
+        writeln!(f, "role          {role} in term {term}{witness}{candidate}")?;
         writeln!(f, "condition     {condition}")?;
         for warning in &self.warnings {
             writeln!(f, "warning       {warning}")?;

@@ -2,6 +2,7 @@
 
 mod alarms;
 mod copies;
+mod first_election;
 mod followers;
 mod forgetful;
 mod messages;
@@ -11,7 +12,7 @@ mod silence;
 mod tail;
 mod unsaved;
 
-use coracle::{Condition, Counters, Index, NodeId, RoleName, StateMachine, Storage, Ticks};
+use coracle::{Condition, Counters, Index, NodeId, RoleName, StateMachine, Storage, Ticks, Timing};
 use log::{Level, debug, error, info, log_enabled, warn};
 
 use crate::entries::{Describe, content};
@@ -21,6 +22,7 @@ use crate::platform::HostNode;
 use crate::roster::Roster;
 use alarms::Alarms;
 use copies::Copies;
+use first_election::FirstElection;
 use followers::Followers;
 use forgetful::Forgetful;
 use messages::Messages;
@@ -39,6 +41,7 @@ pub struct Journal {
     role: Option<RoleName>,
     condition: Option<Condition>,
     leader: Option<NodeId>,
+    first_election: FirstElection,
     outside: Outside,
     silence: Silence,
     forgetful: Forgetful,
@@ -72,12 +75,13 @@ pub struct Journal {
 
 impl Journal {
     /// Of a node as it begins, of which nothing is told yet. Commands are shown as `describe` puts them.
-    pub fn new<M: StateMachine>(node: &HostNode<M>, describe: Describe) -> Self {
+    pub fn new<M: StateMachine>(node: &HostNode<M>, describe: Describe, timing: Timing) -> Self {
         Self {
             describe,
             role: None,
             condition: None,
             leader: None,
+            first_election: FirstElection::new(node, timing),
             outside: Outside::default(),
             silence: Silence::default(),
             forgetful: Forgetful::default(),
@@ -136,6 +140,7 @@ impl Journal {
             if raft.leader().is_some() {
                 self.asking = Repeated::default();
             }
+            self.first_election.update(node, now);
             self.tell_elections(id, raft.counters(), now);
             self.tell_beat(id, node, now);
         }
@@ -159,12 +164,14 @@ impl Journal {
         self.copies.update(node, roster);
         self.alarms.update(node);
         let condition = raft.condition();
-        if self.condition != Some(condition) {
+        // A leader lacks no entries: it only waits for a configuration to be committed.
+        let is_committing = role == RoleName::Leader && condition == Condition::CatchingUp;
+        if self.condition != Some(condition) && !is_committing {
             tell_condition(node, roster, condition);
             self.condition = Some(condition);
         }
         if self.leader != leader
-            && let Some(leader) = leader
+            && let Some(leader) = leader.filter(|leader| *leader != id)
         {
             info!("Node {id} follows node {leader} in term {}", raft.term());
         }
