@@ -1,7 +1,8 @@
 //! Which nodes there are, as a container is told it in its environment.
 //!
 //! `NODE_ID=1` and `PEER_IDS=2,3` stand for `--id 1 --listen node1:50051 --peer 2=node2:50051 --peer
-//! 3=node3:50051`. They count only where the command line names no nodes.
+//! 3=node3:50051`. They count only where the command line names no nodes. With an empty `PEER_IDS` the
+//! node joins the running cluster of the nodes with lower numbers.
 
 use std::env;
 use std::ffi::OsString;
@@ -52,15 +53,19 @@ fn added(
     if is_given("join") {
         return Ok(more);
     }
+    if waits(node) && peers.is_none_or(|peers| peers.trim().is_empty()) {
+        return Ok(more);
+    }
     let Some(peers) = peers else {
-        return if waits(node) {
-            Ok(more)
-        } else {
-            Err(format!(
-                "{ID} is set, but {PEERS} is not: set it to the numbers of all other nodes, such as 2,3"
-            ))
-        };
+        return Err(format!(
+            "{ID} is set, but {PEERS} is not: set it to the numbers of all other nodes, such as 2,3, \
+             or to nothing to join a running cluster"
+        ));
     };
+    if peers.trim().is_empty() {
+        more.extend(["--join".to_owned(), earlier_nodes(id)?]);
+        return Ok(more);
+    }
     let mut known = vec![id];
     for peer in peers.split(',') {
         let peer = number(PEERS, peer)?;
@@ -76,6 +81,18 @@ fn added(
         more.extend(["--peer".to_owned(), format!("{peer}={}", address(peer))]);
     }
     Ok(more)
+}
+
+/// The addresses at which a joining node looks for its cluster.
+fn earlier_nodes(id: u32) -> Result<String, String> {
+    let earlier: Vec<String> = (1..id).take(MOST_ASKED).map(address).collect();
+    if earlier.is_empty() {
+        return Err(format!(
+            "{PEERS} is empty, and node {id} has no node before it to join: set it to the numbers of \
+             all other nodes, such as 2,3, or pass --join HOST:PORT"
+        ));
+    }
+    Ok(earlier.join(","))
 }
 
 /// Whether the node is added by an operator, and then learns of the others.
@@ -101,6 +118,8 @@ fn address(id: u32) -> String {
 const ID: &str = "NODE_ID";
 const PEERS: &str = "PEER_IDS";
 const PORT: u16 = 50051;
+/// Any one member is enough, and each unknown name costs a lookup.
+const MOST_ASKED: usize = 5;
 
 #[cfg(test)]
 mod tests {
@@ -128,6 +147,16 @@ mod tests {
     }
 
     #[test]
+    fn a_container_without_peers_joins_the_nodes_before_it() {
+        let told = |line, id| with(line, Some(id), Some("")).unwrap();
+        let third = "--id 3 --listen node3:50051";
+        assert_eq!(told("coracle node", "3"), format!("{third} --join node1:50051,node2:50051"));
+        assert!(told("coracle node", "4000").ends_with(",node4:50051,node5:50051"));
+        assert_eq!(told("coracle node --join a:1", "3"), third);
+        assert_eq!(told("coracle node --wait-to-be-added", "3"), third);
+    }
+
+    #[test]
     fn the_command_line_counts_first() {
         for line in [
             "coracle node -m 8001 -o 8002",
@@ -149,7 +178,8 @@ mod tests {
             (Some("1"), None, "NODE_ID is set, but PEER_IDS is not"),
             (Some("node1"), Some("2"), "\"node1\" in NODE_ID is not a number"),
             (Some(""), Some("2"), "\"\" in NODE_ID is not a number"),
-            (Some("1"), Some(""), "\"\" in PEER_IDS is not a number"),
+            (Some("1"), Some(""), "PEER_IDS is empty, and node 1 has no node before it"),
+            (Some("1"), Some("2,"), "\"\" in PEER_IDS is not a number"),
             (Some("1"), Some("2 3"), "\"2 3\" in PEER_IDS is not a number"),
             (Some("1"), Some("1,2"), "1 in PEER_IDS is the NODE_ID of this node"),
             (Some("1"), Some("2,3,2"), "2 in PEER_IDS is given twice"),

@@ -68,6 +68,15 @@ fn each_node_of_the_compose_file_knows_the_others() {
 }
 
 #[test]
+fn the_command_of_the_image_logs_elections() {
+    let folder = Folder::new("image-log");
+    let port = crate::process::free_ports::<1>()[0].to_string();
+    let alone = ["-m", &port, "-o"].map(str::to_owned);
+    let node = Process::start(&[&command(folder.path())[..], &alone].concat());
+    node.expect_error(&format!(" - INFO - Node {port} won election, becoming leader"));
+}
+
+#[test]
 fn a_wrong_environment_is_wrong_usage_unless_the_command_line_names_nodes() {
     let wrong = [("NODE_ID", "1")];
     let ended = run_in(&["node"], &wrong);
@@ -132,13 +141,16 @@ fn address(number: usize) -> String {
 #[test]
 #[ignore = "needs root, ip, unshare and nsenter: run tests/run namespaces"]
 fn in_a_namespace_the_nodes_of_the_compose_file_form_a_cluster_when_their_names_are_there() {
-    let (services, folder) = (services(), Folder::new("containers"));
+    let (mut services, folder) = (services(), Folder::new("containers"));
+    let joins = [("NODE_ID", "6"), ("PEER_IDS", "")];
+    let environment = joins.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+    services.push(Service { name: "node6".to_owned(), environment });
     let network = Network::of(&services, 3);
     let start = |service: &Service| {
         let directory = format!("{}/{}", folder.path(), service.name);
         network.start(&service.environment, &command(&directory))
     };
-    let mut nodes: Vec<Process> = services.iter().map(start).collect();
+    let mut nodes: Vec<Process> = services[..5].iter().map(start).collect();
     // The others are missing there, and the last two do not even know where they are themselves.
     nodes[0].expect_error("node 4 was not found; its name will be looked up again");
     nodes[4].expect_error("node5:50051");
@@ -166,4 +178,8 @@ fn in_a_namespace_the_nodes_of_the_compose_file_form_a_cluster_when_their_names_
     nodes[1].kill();
     nodes[1] = start(&services[1]);
     assert!(eventually(|| client(&services[1], &["client", "get", "greeting"]).1 == told.1));
+
+    let joiner = start(&services[5]);
+    joiner.expect_error("Node 6 is ready");
+    assert!(nodes.iter().any(|node| node.errors().contains("received join request from Node 6")));
 }
