@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, CommandFactory, Parser, Subcommand};
 use log::LevelFilter;
 
@@ -246,6 +246,7 @@ impl Cli {
         let words = environment::complete(Self::command, std::env::args_os().collect());
         let words = words.unwrap_or_else(|why| refuse("node", why));
         Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
+            let error = naming_the_feature(error);
             if place_of_client(&words).is_none() || !error.use_stderr() {
                 error.exit();
             }
@@ -254,6 +255,17 @@ impl Cli {
             std::process::exit(1)
         })
     }
+}
+
+/// Replaces the error for a subcommand that this build lacks with one that names its feature.
+fn naming_the_feature(error: clap::Error) -> clap::Error {
+    let unknown = error.get(ContextKind::InvalidSubcommand);
+    if unknown.is_none_or(|name| name.to_string() != "zeromq-node") {
+        return error;
+    }
+    let why = "zeromq-node needs a build with the feature zeromq: \
+               cargo install --path host --features zeromq\n";
+    clap::Error::raw(ErrorKind::InvalidSubcommand, why)
 }
 
 /// Reorders the arguments so that clap can tell options from a key and its value.
@@ -341,6 +353,18 @@ mod tests {
     #[test]
     fn the_command_line_is_of_one_piece() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_build_without_zeromq_names_the_feature() {
+        let refusal = |verb: &str| {
+            let without = clap::Command::new("coracle").subcommand(clap::Command::new("node"));
+            let error = without.try_get_matches_from(["coracle", verb, "--node-name", "a"]);
+            naming_the_feature(error.unwrap_err())
+        };
+        assert!(refusal("zeromq-node").to_string().contains("--features zeromq"));
+        assert_eq!(refusal("zeromq-node").exit_code(), 2);
+        assert!(refusal("frob").to_string().contains("unrecognized subcommand 'frob'"));
     }
 
     #[test]

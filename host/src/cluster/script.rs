@@ -2,6 +2,7 @@
 
 mod bench;
 mod command;
+mod comments;
 mod names;
 mod questions;
 mod source;

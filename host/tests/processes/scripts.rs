@@ -100,6 +100,19 @@ fn a_wrong_script_names_its_lines_and_starts_nothing() {
     }
 }
 
+#[test]
+fn block_comments_and_repeated_failures_are_accepted_as_by_the_original() {
+    let text = "/* two\nlines */ start -n node-1\nrecover_node -n node-1 /* healthy */\n\
+                fail_node -n node-1\nfail_node -n node-1\nrecover_node -n node-1\nshow_partitions -f";
+    let script = Scratch::new("lenient.chi", text);
+    let ended = run(&["cluster", "--script", script.path(), "--base-port", &base_port()]);
+    assert_eq!((ended.code, ended.output.as_str()), (Some(0), "No partitions.\n"), "{ended:?}");
+    assert_eq!(ended.errors, "node-1 has not failed\nnode-1 has failed already\n");
+    let open = Scratch::new("open.chi", "start -n node-1 /* and\nstart -n node-2\n");
+    let ended = run(&["cluster", "--script", open.path()]);
+    assert!(ended.code == Some(2) && ended.errors.contains("/* and never ends"), "{ended:?}");
+}
+
 /// As Windows, editors and people save them.
 #[test]
 fn files_are_read_however_they_were_saved() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use super::command::Command;
+use super::comments::Comments;
 
 /// The nodes and the partitions between them, of which there may be several.
 #[derive(Clone, Debug)]
@@ -14,6 +15,7 @@ pub struct Bench {
     names: Vec<String>,
     are_started: Vec<bool>,
     partitions: Vec<Partition>,
+    comments: Comments,
 }
 
 /// Two groups of nodes that cannot reach each other.
@@ -66,7 +68,7 @@ impl Bench {
     /// Creates the state with no node started.
     pub fn new(names: Vec<String>) -> Self {
         let are_started = vec![false; names.len()];
-        Self { names, are_started, partitions: Vec::new() }
+        Self { names, are_started, partitions: Vec::new(), comments: Comments::default() }
     }
 
     /// The node names, by position.
@@ -79,7 +81,13 @@ impl Bench {
     /// # Errors
     /// If it is invalid, or impossible in the current state. Nothing has changed.
     pub fn read(&mut self, line: &str) -> Result<Option<Step>, String> {
-        Command::parse(line)?.map(|command| self.take(command)).transpose()
+        let line = self.comments.strip(line);
+        Command::parse(&line)?.map(|command| self.take(command)).transpose()
+    }
+
+    /// Whether the lines so far leave a `/*` comment open.
+    pub const fn is_in_comment(&self) -> bool {
+        self.comments.is_open()
     }
 
     /// Applies a command and returns its effect.
@@ -109,11 +117,12 @@ impl Bench {
                 }
                 let others = (0..self.names.len()).filter(|other| *other != place).collect();
                 self.part(of_failure(&node), [vec![place], others])
-                    .map_err(|_| format!("{node} has failed already"))?
+                    .unwrap_or_else(|_| Step::Note(format!("{node} has failed already")))
             }
             Command::RecoverNode { node, .. } => {
                 self.place(&node)?;
-                self.join(&of_failure(&node)).ok_or_else(|| format!("{node} has not failed"))?
+                self.join(&of_failure(&node))
+                    .unwrap_or_else(|| Step::Note(format!("{node} has not failed")))
             }
             Command::CreatePartition { name, partition, partition2 } => {
                 let sides = self.sides(&partition, &partition2)?;
@@ -288,7 +297,6 @@ mod tests {
             ("start -n node-10", "there is no node \"node-10\", only node-1, node-2, "),
             ("get -n Node-1 -k A", "there is no node \"Node-1\""),
             ("fail_node -n node-2", "node-2 cannot fail, since it is not started"),
-            ("recover_node -n node-1", "node-1 has not failed"),
             ("create_partition -n P -p node-2", "there is a partition P already"),
             ("create_partition -n Q -p node-2 -2 node-1,node-2", "node-2 is on both sides"),
             ("create_partition -n Q -p node-1,node-2,node-3,node-4,node-5", "that leaves all"),
@@ -304,11 +312,19 @@ mod tests {
             assert!(said.starts_with(why), "{line}: {said}");
         }
         assert_eq!(reached(&bench), before);
-        take(&mut bench, "fail_node -n node-1").unwrap();
-        assert_eq!(
-            take(&mut bench, "fail_node -n node-1"),
-            Err("node-1 has failed already".into())
-        );
+    }
+
+    #[test]
+    fn failing_twice_and_recovering_a_healthy_node_change_nothing() {
+        let mut bench = bench();
+        let healthy = reached(&bench);
+        take(&mut bench, "start -n node-1").unwrap();
+        let note = |text: &str| Ok(Step::Note(text.to_owned()));
+        assert_eq!(take(&mut bench, "recover_node -n node-1"), note("node-1 has not failed"));
+        assert_eq!(take(&mut bench, "fail_node -n node-1"), Ok(Step::Cut));
+        assert_eq!(take(&mut bench, "fail_node -n node-1"), note("node-1 has failed already"));
+        assert_eq!(take(&mut bench, "recover_node -n node-1"), Ok(Step::Cut));
+        assert_eq!(reached(&bench), healthy);
     }
 
     #[test]

@@ -85,17 +85,22 @@ impl Source {
 
 /// Checks all lines up to the one that ends the script.
 fn check(name: &str, lines: &[String], mut bench: Bench) -> Result<(), String> {
-    let (mut wrong, mut is_empty) = (Vec::new(), true);
+    let (mut wrong, mut is_empty, mut has_quit) = (Vec::new(), true, false);
     for (number, line) in (1..).zip(lines) {
         let step = bench.read(line);
         is_empty &= step == Ok(None);
         match step {
-            Ok(Some(Step::Quit)) => break,
+            Ok(Some(Step::Quit)) => {
+                has_quit = true;
+                break;
+            }
             Ok(_) => {}
             Err(why) => wrong.push(format!("{name}{number}: {why}")),
         }
     }
-    if is_empty {
+    if bench.is_in_comment() && !has_quit {
+        wrong.push(format!("{name} a comment begins with /* and never ends"));
+    } else if is_empty {
         return Err(format!("{name} there is no command in it"));
     }
     if wrong.is_empty() {
