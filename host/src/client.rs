@@ -30,6 +30,7 @@ use trouble::{NOT_SET, Trouble};
 use wish::{LeaseWish, Wish, check_value};
 
 pub use arguments::{ANYWHERE, ClientArguments, OF_SET};
+pub use list::item_line;
 
 /// Sends the command, and prints its result.
 pub fn run(arguments: &ClientArguments) -> ExitCode {

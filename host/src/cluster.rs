@@ -29,7 +29,7 @@ use crate::key;
 use crate::print::print;
 use crate::signals::{self, ENDED_BY_SIGNAL};
 
-pub use actions::{Action, Who};
+pub use actions::{Action, Link, Who};
 pub use arguments::ClusterArguments;
 pub use children::Children;
 use folder::Folder;
@@ -157,6 +157,14 @@ impl Cluster {
     /// The processes.
     pub const fn children(&self) -> &Children {
         &self.children
+    }
+
+    /// A new client of the store.
+    ///
+    /// # Errors
+    /// If there is no socket for it.
+    pub fn client(&self) -> io::Result<coracle_store::Client> {
+        key::session(&servers(&self.nodes)).map(coracle_store::Client::new)
     }
 
     /// Points the clients at the current nodes.

@@ -10,6 +10,7 @@ use coracle::{EntryId, NodeId};
 use coracle_machines::store::{Answer, Query, Response};
 use coracle_server::Failure;
 
+use crate::client::item_line;
 #[cfg(feature = "http")]
 use crate::cluster::Action;
 use crate::cluster::{Children, Cluster};
@@ -139,11 +140,20 @@ impl Desk {
             Request::Value { key, query } => {
                 observer.query(&query, |answer| shown(&key, &decode(answer)?)).map_err(failed)
             }
+            Request::List(prefix) => self.list(&prefix),
             Request::Act(action) => self.cluster.act(action),
             Request::Status => Ok(self.cluster.table()),
             Request::Help(forms) => Ok(help(&forms)),
             Request::Quit | Request::Nothing => Ok(String::new()),
         }
+    }
+
+    fn list(&self, prefix: &str) -> Result<String, String> {
+        let client = self.cluster.client();
+        let mut client = client.map_err(|error| format!("error: {error}; nothing happened"))?;
+        let listing = client.outline(prefix, |_| ()).map_err(|error| error.to_string())?;
+        let lines: Vec<String> = listing.items.iter().map(item_line).collect();
+        Ok(if lines.is_empty() { "no keys".to_owned() } else { lines.join("\n") })
     }
 
     /// What has come of the last command.

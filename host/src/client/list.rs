@@ -69,9 +69,13 @@ fn line(item: &Item, is_brief: bool, is_json: bool, epoch: Option<Epoch>) -> Str
     if is_json {
         return json::tagged(json::item(item, !is_brief), epoch).to_string();
     }
+    if is_brief { printable(&item.key) } else { item_line(item) }
+}
+
+/// A key with its value, or with the length of a long one.
+pub fn item_line(item: &Item) -> String {
     let key = printable(&item.key);
     match &item.value {
-        _ if is_brief => key,
         Content::Whole(value) => format!("{key} = {}", printable(value)),
         Content::Long(length) => format!("{key}: {length} bytes"),
         _ => format!("{key}: a value of a later version"),

@@ -27,6 +27,10 @@ pub enum Action {
     Resume(Who),
     /// Cut groups of nodes off from each other.
     Partition(Vec<Vec<Who>>),
+    /// Cut a single link.
+    Cut(Link),
+    /// Undo that.
+    Mend(Link),
     /// Lose datagrams between nodes.
     Loss(Probability),
     /// Duplicate them.
@@ -53,6 +57,17 @@ pub enum Action {
     Recover(Who),
 }
 
+/// The link between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The sender.
+    pub from: Who,
+    /// The receiver.
+    pub to: Who,
+    /// Whether the opposite direction is left alone.
+    pub is_one_way: bool,
+}
+
 /// A reference to a node at the prompt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
@@ -75,6 +90,8 @@ impl Cluster {
             Action::Pause(who) => self.pause(who),
             Action::Resume(who) => self.resume(who),
             Action::Partition(groups) => self.partition(groups),
+            Action::Cut(link) => self.set_link(link, true),
+            Action::Mend(link) => self.set_link(link, false),
             Action::Loss(loss) => {
                 self.network.loss = loss;
                 self.change_weather("no datagram between nodes is lost on purpose any more")
@@ -179,6 +196,22 @@ impl Cluster {
         self.network.partition(groups, &all).map_err(refused)?;
         self.inform_all()?;
         Ok(format!("cut: {}; {}", shown(self.network.groups()), self.lead()))
+    }
+
+    fn set_link(&mut self, link: Link, is_cut: bool) -> Result<String, String> {
+        let ((_, from), (_, to)) = (self.find(link.from)?, self.find(link.to)?);
+        if from == to {
+            return Err(refused(format_args!("node {from} has no link to itself")));
+        }
+        self.network.set_link(from, to, is_cut);
+        if !link.is_one_way {
+            self.network.set_link(to, from, is_cut);
+        }
+        self.inform_all()?;
+        let cuts = self.network.cut_links();
+        let cuts =
+            if cuts.is_empty() { "no single link is cut".to_owned() } else { cuts.join("; ") };
+        Ok(format!("{cuts}; {}", self.lead()))
     }
 
     fn change_weather(&mut self, none: &str) -> Result<String, String> {

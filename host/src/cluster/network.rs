@@ -1,5 +1,6 @@
-//! The network between the nodes: its partition, loss, duplication and delay.
+//! The network between the nodes: its partition, cut links, loss, duplication and delay.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use coracle::NodeId;
@@ -12,6 +13,8 @@ use crate::faults::{Delay, Fault, Order, Probability, Targets};
 pub struct Network {
     /// The partitions; empty if there are none.
     groups: Vec<Vec<NodeId>>,
+    /// The single links that are cut, each from a sender to a receiver.
+    cuts: BTreeSet<(NodeId, NodeId)>,
     /// The probability of dropping a datagram.
     pub loss: Probability,
     /// The probability of duplicating a datagram.
@@ -56,6 +59,15 @@ impl Network {
         Ok(())
     }
 
+    /// Cuts or mends the link from one node to another, in that direction only.
+    pub fn set_link(&mut self, from: NodeId, to: NodeId, is_cut: bool) {
+        if is_cut {
+            self.cuts.insert((from, to));
+        } else {
+            self.cuts.remove(&(from, to));
+        }
+    }
+
     /// Ends all faults.
     pub fn heal(&mut self) {
         *self = Self::default();
@@ -70,6 +82,7 @@ impl Network {
 
     /// Removes a node. If only one group remains, the partition ends.
     pub fn forget(&mut self, gone: NodeId) {
+        self.cuts.retain(|(from, to)| *from != gone && *to != gone);
         self.groups.iter_mut().for_each(|group| group.retain(|id| *id != gone));
         self.groups.retain(|group| !group.is_empty());
         if self.groups.len() < 2 {
@@ -82,9 +95,15 @@ impl Network {
         &self.groups
     }
 
-    /// Whether these two nodes can reach each other.
+    /// Whether these two nodes can reach each other, in both directions.
     pub fn is_joined(&self, one: NodeId, other: NodeId) -> bool {
-        self.groups.iter().all(|group| group.contains(&one) == group.contains(&other))
+        let is_cut = self.cuts.contains(&(one, other)) || self.cuts.contains(&(other, one));
+        !is_cut && !self.is_partitioned(one, other)
+    }
+
+    /// Whether these two nodes are in different groups of a partition.
+    pub fn is_partitioned(&self, one: NodeId, other: NodeId) -> bool {
+        self.groups.iter().any(|group| group.contains(&one) != group.contains(&other))
     }
 
     /// The orders that apply these faults at one node, replacing its previous ones.
@@ -93,11 +112,16 @@ impl Network {
         // Apply these at the sender only, so that they happen once per datagram.
         let sent = |fault| set(fault, Targets::Peers, Some(Way::Out));
         let cut: Vec<NodeId> =
-            all.iter().filter(|id| !self.is_joined(own, **id)).copied().collect();
-        let Self { groups: _, loss, duplicate, delay } = *self;
+            all.iter().filter(|id| self.is_partitioned(own, **id)).copied().collect();
+        let Self { groups: _, cuts: _, loss, duplicate, delay } = *self;
         let mut orders = vec![Order::Heal];
         if !cut.is_empty() {
             orders.push(set(Fault::Cut, Targets::Nodes(cut), None));
+        }
+        let unreached: Vec<NodeId> =
+            all.iter().filter(|id| self.cuts.contains(&(own, **id))).copied().collect();
+        if !unreached.is_empty() {
+            orders.push(set(Fault::Cut, Targets::Nodes(unreached), Some(Way::Out)));
         }
         if !loss.is_zero() {
             orders.push(sent(Fault::Loss(loss)));
@@ -113,8 +137,8 @@ impl Network {
 
     /// Describes the faults other than partitions, one per line.
     pub fn weather(&self) -> Vec<String> {
-        let Self { groups: _, loss, duplicate, delay } = self;
-        let mut lines = Vec::new();
+        let Self { groups: _, cuts: _, loss, duplicate, delay } = self;
+        let mut lines = self.cut_links();
         if !loss.is_zero() {
             lines.push(format!("each datagram between nodes is lost with a probability of {loss}"));
         }
@@ -126,6 +150,15 @@ impl Network {
             lines.push(format!("each datagram between nodes comes {delay} later"));
         }
         lines
+    }
+
+    /// Describes each link that is cut.
+    pub fn cut_links(&self) -> Vec<String> {
+        let line = |&(from, to): &(NodeId, NodeId)| match self.cuts.contains(&(to, from)) {
+            false => Some(format!("nothing passes from node {from} to node {to}")),
+            true => (from < to).then(|| format!("nothing passes between nodes {from} and {to}")),
+        };
+        self.cuts.iter().filter_map(line).collect()
     }
 }
 
@@ -195,6 +228,23 @@ mod tests {
         );
         network.heal();
         assert_eq!(to_line(&network.orders(NodeId(3), &all)), "heal");
+    }
+
+    #[test]
+    fn a_link_is_cut_at_its_sender_and_goes_with_its_node() {
+        let all @ [one, two, three] = [1, 2, 3].map(NodeId);
+        let mut network = Network::default();
+        network.set_link(one, two, true);
+        let orders = all.map(|own| to_line(&network.orders(own, &all)));
+        assert_eq!(orders, ["heal; cut 2 out", "heal", "heal"]);
+        assert!(!network.is_joined(two, one) && network.is_joined(one, three));
+        assert_eq!(network.weather(), ["nothing passes from node 1 to node 2"]);
+        network.set_link(two, one, true);
+        network.partition(vec![vec![three]], &all).unwrap();
+        assert_eq!(to_line(&network.orders(two, &all)), "heal; cut 3; cut 1 out");
+        assert_eq!(network.weather(), ["nothing passes between nodes 1 and 2"]);
+        network.forget(two);
+        assert!(network.weather().is_empty());
     }
 
     #[test]

@@ -58,7 +58,7 @@ impl Cluster {
     fn cut_off(&self, own: NodeId) -> String {
         let all = self.ids();
         let cut: Vec<NodeId> =
-            all.into_iter().filter(|id| !self.network.is_joined(own, *id)).collect();
+            all.into_iter().filter(|id| self.network.is_partitioned(own, *id)).collect();
         if cut.is_empty() { String::new() } else { format!("cut off from {}", list(&cut)) }
     }
 }

@@ -90,7 +90,7 @@ impl Assistant {
 
     /// Where the word before the cursor begins, and what it may become.
     fn candidates(&self, line: &str) -> (usize, Vec<String>) {
-        let start = line.rfind([' ', '\t', ',', '|']).map_or(0, |at| at + 1);
+        let start = line.rfind([' ', '\t', ',', '|', '>']).map_or(0, |at| at + 1);
         let (before, word) = line.split_at(start);
         let begins = |candidate: &&str| candidate.starts_with(word);
         let verbs = || {
@@ -107,7 +107,7 @@ impl Assistant {
                 "kill" | "stop" | "restart" | "pause" | "resume" | "transfer" | "remove"
                 | "promote" | "demote" | "recover",
             ]
-            | ["partition", ..] => ids().collect(),
+            | ["partition" | "cut" | "mend", ..] => ids().collect(),
             _ => Vec::new(),
         };
         (start, found)

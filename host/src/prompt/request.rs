@@ -6,7 +6,7 @@ use coracle::NodeId;
 use coracle_machines::store::{Command, Query};
 use coracle_machines::{Key, MAX_KEY_BYTES};
 
-use crate::cluster::{Action, Who};
+use crate::cluster::{Action, Link, Who};
 use crate::commands::{
     self, Encoded, IntegerLine, LineError, encode, parse_integer_line, parse_sum, split_verb,
 };
@@ -29,6 +29,8 @@ pub enum Request {
         /// The same for the nodes.
         query: Query,
     },
+    /// Show the keys that begin with this prefix.
+    List(String),
     /// Ask for the last command again.
     Retry,
     /// Do something to nodes or to the network.
@@ -92,6 +94,8 @@ impl Request {
                 let key = commands::parse_key(rest, "del KEY")?;
                 Ok(Self::Change(encode(&Command::Delete { key: key.as_bytes() })))
             }
+            "list" if rest.is_empty() => Ok(Self::List(String::new())),
+            "list" => Ok(Self::List(commands::only_word(rest, "list [PREFIX]")?)),
             "retry" => alone(Self::Retry, "retry"),
             "status" => alone(Self::Status, "status"),
             "kill" => Ok(Self::Act(Action::Kill(who(rest, "kill ID")?))),
@@ -100,6 +104,8 @@ impl Request {
             "pause" => Ok(Self::Act(Action::Pause(who(rest, "pause ID")?))),
             "resume" => Ok(Self::Act(Action::Resume(who(rest, "resume ID")?))),
             "partition" => Ok(Self::Act(Action::Partition(groups(rest)?))),
+            "cut" => Ok(Self::Act(Action::Cut(link(rest, "cut ID [>] ID")?))),
+            "mend" => Ok(Self::Act(Action::Mend(link(rest, "mend ID [>] ID")?))),
             "loss" => Ok(Self::Act(Action::Loss(rest.parse()?))),
             "duplicate" => Ok(Self::Act(Action::Duplicate(rest.parse()?))),
             "delay" => Ok(Self::Act(Action::Delay(rest.parse()?))),
@@ -150,6 +156,14 @@ fn groups(rest: &str) -> Result<Vec<Vec<Who>>, RequestError> {
     rest.split('|').map(group).collect()
 }
 
+fn link(rest: &str, form: &'static str) -> Result<Link, RequestError> {
+    let one_way = rest.split_once('>');
+    let ends = one_way.or_else(|| rest.split_once(char::is_whitespace));
+    let (from, to) = ends.ok_or(LineError::Usage(form))?;
+    let (from, to) = (who(from.trim(), form)?, who(to.trim(), form)?);
+    Ok(Link { from, to, is_one_way: one_way.is_some() })
+}
+
 fn help(topic: &str) -> Result<Request, RequestError> {
     let forms: Vec<&Form> =
         FORMS.iter().filter(|form| topic.is_empty() || form.verb == topic).collect();
@@ -189,7 +203,7 @@ impl fmt::Display for RequestError {
 }
 
 /// Every command that there is.
-pub const FORMS: [Form; 30] = [
+pub const FORMS: [Form; 33] = [
     form("add", "N", "add N to the integer"),
     form("sub", "N", "subtract N from it"),
     form("mul", "N", "multiply it by N"),
@@ -198,6 +212,7 @@ pub const FORMS: [Form; 30] = [
     form("set", "KEY VALUE", "set the value of a key"),
     form("get", "KEY", "show a key's value"),
     form("del", "KEY", "delete a key"),
+    form("list", "[PREFIX]", "show all keys, or those that begin with the prefix"),
     form("retry", "", "ask again for the last command, which takes effect only once"),
     form("status", "", "show the state of all nodes"),
     form("check", "", "say whether one node leads and enough others follow, or what is wrong"),
@@ -211,10 +226,12 @@ pub const FORMS: [Form; 30] = [
         "A,B | C",
         "cut groups of nodes off from each other; the other nodes are one more group",
     ),
+    form("cut", "ID [>] ID", "cut the link between two nodes; with > only in that direction"),
+    form("mend", "ID [>] ID", "undo that"),
     form("loss", "P", "lose each datagram between nodes with this probability"),
     form("duplicate", "P", "duplicate each one with this probability"),
     form("delay", "MIN..MAX", "delay each one, for example by 5ms..20ms"),
-    form("heal", "", "end partition, loss, duplication and delay"),
+    form("heal", "", "end partition, cuts, loss, duplication and delay"),
     form("members", "", "show the members, and the version of the list"),
     form("transfer", "[ID]", "make this node the leader, or one that the leader chooses"),
     form("join", "", "start one more node and add it to the cluster"),
@@ -264,6 +281,8 @@ mod tests {
                 "MIN..MAX" => "5ms..20ms",
                 "[COMMAND]" => "loss",
                 "[ID]" => "3",
+                "[PREFIX]" => "a/",
+                "ID [>] ID" => "1 > 2",
                 other => other,
             };
             let line = format!(" {verb} {operands} ");
@@ -328,6 +347,19 @@ mod tests {
         for line in ["partition", "partition |", "partition 1 |", "partition | 1", "partition 1||2"]
         {
             assert_eq!(error(line), "the command has the form partition A,B | C", "{line}");
+        }
+    }
+
+    #[test]
+    fn a_link_has_two_ends_and_may_have_a_direction() {
+        let link = |is_one_way| Link { from: Who::Leader, to: Who::Node(NodeId(2)), is_one_way };
+        assert_eq!(act("cut leader  2"), Action::Cut(link(false)));
+        assert_eq!(act("cut leader>2"), Action::Cut(link(true)));
+        assert_eq!(act("mend leader > 2"), Action::Mend(link(true)));
+        for line in
+            ["cut", "cut 1", "cut 1 >", "cut > 2", "cut 1 2 3", "cut 1 < 2", "cut 1 > 2 > 3"]
+        {
+            assert_eq!(error(line), "the command has the form cut ID [>] ID", "{line}");
         }
     }
 

@@ -125,6 +125,24 @@ fn the_page_serves_phones_keyboards_and_screen_readers() {
     browser.expect("return connection.innerText.includes('Connecting again')");
 }
 
+#[test]
+#[ignore = "needs chromium: run tests/run http"]
+fn buttons_cut_and_mend_a_single_link() {
+    let (_cluster, address) = cluster("--memory");
+    let browser = Browser::open(&address, 1280, "light");
+    leader(&browser);
+    browser.run("document.querySelector('#link-from').value = '3'");
+    for (button, shown) in [
+        ("Cut one way", "nothing passes from node 3 to node 2"),
+        ("Cut both ways", "nothing passes between nodes 2 and 3"),
+        ("Mend", "nothing is cut, lost or delayed on purpose"),
+    ] {
+        click(&browser, button);
+        browser.expect(&format!("return weather.innerText === {shown:?}"));
+    }
+    assert_eq!(browser.complaints(), Vec::<serde_json::Value>::new());
+}
+
 fn keep(browser: &Browser, file: File) {
     browser.resize(1100, 900);
     browser.run("document.activeElement.blur(); scrollTo(0, 0)");

@@ -9,6 +9,11 @@ const FAULTS = [
   ["Delay 5 to 20 ms", "delay 5ms..20ms"],
   ["Heal", "heal"],
 ];
+const LINKS = [
+  ["Cut one way", (from, to) => `cut ${from} > ${to}`],
+  ["Cut both ways", (from, to) => `cut ${from} ${to}`],
+  ["Mend", (from, to) => `mend ${from} ${to}`],
+];
 
 /** Sends a line to the prompt, and shows what it answers. */
 export async function order(line) {
@@ -52,12 +57,24 @@ export function preparePrompt() {
     field.value = lines[place] ?? "";
   });
   find("faults").append(...FAULTS.map(([name, line]) => element("button", { onclick: () => order(line) }, name)));
+  const ends = () => [find("link-from").value, find("link-to").value];
+  find("links").append(...LINKS.map(([name, line]) => element("button", { onclick: () => order(line(...ends())) }, name)));
 }
 
 /** Shows what the network does to messages, and the prompt where there is one. */
-export function showNetwork({ can_order, weather, groups }) {
+export function showNetwork({ can_order, nodes, weather, groups }) {
+  const ids = nodes.map(({ id }) => String(id));
+  offer(find("link-from"), ids, ids[0]);
+  offer(find("link-to"), ids, ids[1]);
   find("prompt").hidden = !can_order;
   find("network").hidden = !can_order;
   const cut = groups.length > 1 ? [`cut: ${groups.map((group) => group.join(",")).join(" | ")}`] : [];
   write(find("weather"), [...cut, ...weather].join("; ") || "nothing is cut, lost or delayed on purpose");
+}
+
+/** Fills a list with the nodes, and keeps the choice while its node exists. */
+function offer(list, ids, usual) {
+  if ([...list.options].map(({ value }) => value).join() === ids.join()) return;
+  const chosen = ids.includes(list.value) ? list.value : usual;
+  list.replaceChildren(...ids.map((id) => new Option(id, id, false, id === chosen)));
 }

@@ -210,3 +210,28 @@ fn a_node_that_does_not_confirm_an_order_is_named_and_catches_up_later() {
     cluster.expect_error("refused: node 3 is not paused; nothing happened\n");
     assert!(eventually(|| ["follower", "leader"].contains(&role(&table(&mut cluster, 3)[2]))));
 }
+
+#[test]
+fn a_link_is_cut_in_one_direction_or_both_and_mended() {
+    let (mut cluster, _) = cluster(&["-n", "2"]);
+    answer(&mut cluster, "add 1", "committed: ");
+    let cut = answer(&mut cluster, "cut 1 > 2", "nothing passes from node 1 to node 2; ");
+    assert!(cut.ends_with("2 must reach each other, and 1 can"), "{cut}");
+    // Only a cut that has taken effect leaves both without a leader.
+    assert!(eventually(|| {
+        let rows = table(&mut cluster, 2);
+        cluster.expect("nothing passes from node 1 to node 2");
+        rows.iter().all(|row| row.contains(" none "))
+    }));
+    answer(&mut cluster, "cut 2 1", "nothing passes between nodes 1 and 2; ");
+    answer(&mut cluster, "mend 1 > 2", "nothing passes from node 2 to node 1; no node can lead");
+    for (line, why) in [("cut 1 1", "node 1 has no link to itself"), ("cut 1 9", "no node 9")] {
+        cluster.send(line);
+        cluster.expect_error(why);
+    }
+    answer(&mut cluster, "mend 1 2", "no single link is cut; ");
+    answer(&mut cluster, "add 1", "committed: ");
+    answer(&mut cluster, "cut 1 2", "nothing passes between ");
+    answer(&mut cluster, "heal", "healed: ");
+    answer(&mut cluster, "add 1", "committed: ");
+}
