@@ -145,8 +145,7 @@ impl Shell {
             self.background = None;
         }
         let mut lines = self.run(&step.typed);
-        // A member that is asked may hear a moment later than others that a change is done.
-        if step.typed.starts_with("coracle member list ") {
+        if OBSERVATIONS.iter().any(|command| step.typed.starts_with(command)) {
             eventually(|| {
                 if !is_as_said(step, &lines) {
                     lines = self.run(&step.typed);
@@ -185,6 +184,8 @@ impl Drop for Shell {
     }
 }
 
+/// Commands that only look, and are repeated until the cluster has got as far as the page shows.
+const OBSERVATIONS: [&str; 3] = ["coracle member list ", "roles", "grep "];
 const END: &str = "the-command-has-ended";
 /// How a page says that a command has begun before the next line, and runs until `wait`.
 const IN_THE_BACKGROUND: &str = " -- sleep 3 & sleep 1";

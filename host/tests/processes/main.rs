@@ -12,6 +12,7 @@ mod durable;
 mod ending;
 mod epochs;
 mod examples;
+mod exercises;
 mod forms;
 mod hold;
 #[cfg(feature = "http")]

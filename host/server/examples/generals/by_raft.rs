@@ -6,10 +6,10 @@ use std::net::TcpListener;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coracle::{BadSnapshot, Full, RoleName, Sink, Source, StateMachine};
-use coracle_server::{Handle, Server, snapshot};
+use coracle_server::{Failure, Handle, Server, snapshot};
 
 use crate::http::{Request, serve};
 use crate::state::{State, log};
@@ -48,7 +48,11 @@ impl StateMachine for Plan {
 }
 
 /// Runs a general until it is ended.
-pub fn run(node: u16, listener: &TcpListener) -> Result<(), Box<dyn Error>> {
+pub fn run(
+    node: u16,
+    listener: &TcpListener,
+    attack_after: Duration,
+) -> Result<(), Box<dyn Error>> {
     let (told, times) = channel();
     thread::spawn(move || times.iter().for_each(|time| println!("Attack at {time}")));
 
@@ -83,6 +87,8 @@ pub fn run(node: u16, listener: &TcpListener) -> Result<(), Box<dyn Error>> {
             log(node, now, &format!("Node switches to state {now} in term {}", view.term));
         }
     });
+    let leader = member.clone();
+    thread::spawn(move || attack_when_due(&leader, attack_after));
     serve(listener, move |request| {
         let state = *state.lock().unwrap_or_else(PoisonError::into_inner);
         answer(request, node, state, &member);
@@ -99,20 +105,49 @@ fn answer(request: Request, node: u16, state: State, member: &Handle<Plan>) {
         (_, "/vote") => request.answer("200 OK", "yes"),
         ("POST", "/attack") => {
             let time = request.time();
-            match member.command(&time.as_str()) {
-                Ok(()) => {
-                    println!("Attack successful");
-                    request.answer("200 OK", "");
-                }
-                Err(failure) => {
-                    println!("Attack failed");
+            match attack(member, &time, |_| true) {
+                Ok(()) => request.answer("200 OK", ""),
+                Err(failure @ Failure::Refused(_)) => {
                     request.answer("503 Service Unavailable", &format!("{failure}\n"));
+                }
+                Err(failure @ Failure::Unknown(_)) => {
+                    request.answer("504 Gateway Timeout", &format!("{failure}\n"));
                 }
             }
         }
         (_, "/commit") => request.answer("200 OK", ""),
         _ => request.answer("404 Not Found", ""),
     }
+}
+
+/// Proposes midnight once this general has led for a while, unless a time is agreed already.
+fn attack_when_due(member: &Handle<Plan>, after: Duration) {
+    let mut since = Instant::now();
+    while let Ok(view) = member.view() {
+        if !view.leads() {
+            since = Instant::now();
+        } else if since.elapsed() >= after && attack(member, "midnight", str::is_empty).is_ok() {
+            return;
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Proposes a time if `may_replace` accepts the one agreed so far, and prints the outcome.
+fn attack(member: &Handle<Plan>, time: &str, may_replace: fn(&str) -> bool) -> Result<(), Failure> {
+    // A command that a leader has appended may be committed much later. A read needs a majority
+    // too, but leaves nothing behind: if it fails, the attack has failed for good.
+    let outcome = match member.query(&()) {
+        Ok(agreed) if !may_replace(&agreed) => return Ok(()),
+        Ok(_) => member.command(&time),
+        Err(failure) => Err(failure),
+    };
+    match outcome {
+        Ok(()) => println!("Attack successful"),
+        Err(Failure::Refused(_)) => println!("Attack failed"),
+        Err(Failure::Unknown(_)) => println!("Attack undecided: it may still be agreed"),
+    }
+    outcome
 }
 
 /// The library's ids begin at 1.

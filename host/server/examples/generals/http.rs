@@ -35,7 +35,9 @@ impl Request {
         let mut line = String::new();
         reader.read_line(&mut line)?;
         let mut words = line.split_whitespace().map(str::to_owned);
-        let (method, path) = words.next().zip(words.next()).ok_or(io::ErrorKind::InvalidData)?;
+        let (method, target) = words.next().zip(words.next()).ok_or(io::ErrorKind::InvalidData)?;
+        // Some solutions name the sender in a query, as in `/heartbeat?from=0`.
+        let path = target.split('?').next().unwrap_or_default().to_owned();
         let mut length = 0;
         loop {
             let mut header = String::new();

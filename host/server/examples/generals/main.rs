@@ -55,14 +55,17 @@ impl Orders {
 }
 
 fn run() -> Result<(), Box<dyn Error>> {
-    let orders = Orders::read(std::env::args().skip(1)).map_err(|error| {
-        format!("{error}\nusage: --node 0|1|2 [--attack-after SECONDS] [--raft]")
-    })?;
+    let words = || std::env::args().skip(1);
+    if words().any(|word| ["--help", "-help", "-h"].contains(&word.as_str())) {
+        println!("{USAGE}\n\n{OPTIONS}");
+        return Ok(());
+    }
+    let orders = Orders::read(words()).map_err(|error| format!("{error}\n{USAGE}"))?;
     let port = port(orders.node);
     let listener = TcpListener::bind(("127.0.0.1", port))
         .map_err(|error| format!("port {port} cannot be used: {error}"))?;
     if orders.uses_raft {
-        by_raft::run(orders.node, &listener)
+        by_raft::run(orders.node, &listener, orders.attack_after)
     } else {
         exercise::run(orders.node, &listener, orders.attack_after)
     }
@@ -90,3 +93,8 @@ fn main() -> ExitCode {
 }
 
 const GENERALS: u16 = 3;
+const USAGE: &str = "usage: --node 0|1|2 [--attack-after SECONDS] [--raft]";
+const OPTIONS: &str = "\
+--node N                which general this is; it listens on port 10000 + N
+--attack-after SECONDS  how long a leader waits before it proposes midnight [default: 30]
+--raft                  elect and agree with Raft instead of the exercise's rules";

@@ -92,6 +92,14 @@ fn ports(from: u16) -> u16 {
     first.find(|first| (*first..first + 3).all(is_free)).expect("free ports")
 }
 
+/// The same, without what generals on these ports have stored before.
+fn fresh_ports(from: u16) -> u16 {
+    let first = ports(from);
+    let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("generals-{first}"));
+    let _nothing_is_left = std::fs::remove_dir_all(folder);
+    first
+}
+
 #[test]
 fn a_follower_answers_as_the_exercise_says() {
     let first = ports(21_000);
@@ -99,6 +107,7 @@ fn a_follower_answers_as_the_exercise_says() {
     follower.prints(&format!("node=1 state= FOLLOWER: Start on port {} ...", first + 1));
     assert_eq!(follower.curl(&[], "/heartbeat"), "Node 1\n200");
     follower.prints("node=1 state= FOLLOWER: heartbeat received");
+    assert_eq!(follower.curl(&[], "/heartbeat?from=0"), "Node 1\n200");
     assert_eq!(follower.curl(&[], "/vote"), "yes200");
     assert_eq!(follower.curl(&["--data", "midnight"], "/attack"), "200");
     follower.prints("Attack at midnight");
@@ -153,9 +162,7 @@ fn two_generals_elect_a_leader_and_agree() {
 
 #[test]
 fn two_generals_agree_by_raft_and_no_heartbeat_from_outside_stops_a_leader() {
-    let first = ports(24_000);
-    let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("generals-{first}"));
-    let _nothing_is_left = std::fs::remove_dir_all(folder);
+    let first = fresh_ports(24_000);
     let zero = General::start(first, 0, &["--node", "0", "--raft"]);
     let one = General::start(first, 1, &["--node", "1", "--raft"]);
     zero.prints("node=0 state=   LEADER: Node switches to state LEADER in term 1");
@@ -167,6 +174,34 @@ fn two_generals_agree_by_raft_and_no_heartbeat_from_outside_stops_a_leader() {
     drop(zero);
     assert!(one.curl(&["--data", "dawn"], "/attack").ends_with("503"));
     one.prints("Attack failed");
+}
+
+#[test]
+fn a_raft_leader_attacks_by_itself_and_an_attack_that_failed_never_happens() {
+    let first = fresh_ports(26_000);
+    let start = |node: u16| {
+        let number = node.to_string();
+        General::start(first, node, &["--node", &number, "--raft", "--attack-after", "1"])
+    };
+    let (zero, one) = (start(0), start(1));
+    one.prints("Attack at midnight");
+    zero.prints("Attack successful");
+    // The leader has yet to notice that it is alone.
+    drop(one);
+    assert!(zero.curl(&["--data", "dusk"], "/attack").ends_with("503"));
+    zero.prints("Attack failed");
+    let _back = start(1);
+    let is_agreed = |_attempt| zero.curl(&["--data", "dawn"], "/attack") == "200";
+    assert!((0..10).any(is_agreed));
+    let before = zero.prints("Attack at dawn");
+    assert!(!before.iter().any(|line| line.starts_with("Attack at ")), "{before:#?}");
+}
+
+#[test]
+fn help_shows_the_options() {
+    let general = General::start(ports(27_000), 0, &["--help"]);
+    general.prints("usage: --node 0|1|2 [--attack-after SECONDS] [--raft]");
+    assert_eq!(general.end(), (Some(0), String::new()));
 }
 
 #[test]
@@ -189,6 +224,7 @@ fn the_page_has_the_commands_that_are_tried_here() {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/use/exercises.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let (_, page) = page.split_once("\n## The generals\n").expect("its section");
+    let page = page.split("\n## ").next().expect("a text");
     let commands: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     assert_eq!(
         commands,
