@@ -146,6 +146,7 @@ pub enum Action {
     ///   1    an error
     ///   2    the lock was lost, and the command was terminated
     ///   5    the lock was not free in time (--try, --wait); nothing happened
+    ///   124  --on-gain timed out
     ///   125  the command's guard failed
     ///   126  the command cannot be run
     ///   127  the command was not found

@@ -3,8 +3,14 @@
 #[cfg(target_os = "linux")]
 mod claim;
 #[cfg(target_os = "linux")]
-mod guard;
+mod copies;
+#[cfg(target_os = "linux")]
+pub mod guard;
 mod list;
+#[cfg(target_os = "linux")]
+pub mod program;
+#[cfg(target_os = "linux")]
+mod pulse;
 #[cfg(target_os = "linux")]
 mod run;
 
@@ -16,6 +22,7 @@ use std::time::Duration;
 use clap::Args;
 use coracle_store::Client;
 use coracle_store::lock::{LONGEST_HOLD, MIN_HOLD};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 
 use crate::key;
 use crate::print::failed;
@@ -63,6 +70,30 @@ pub struct HoldArguments {
     /// Shell command to run after COMMAND, before releasing the lock
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_loss: Option<String>,
+    /// Kill --on-gain or --on-loss after this time
+    #[arg(long, value_name = "TIME", default_value = "60s")]
+    hook_timeout: Span,
+    /// Signal that asks COMMAND to stop: TERM, INT, QUIT, HUP, USR1, USR2 or WINCH [default: TERM]
+    #[arg(long, value_name = "SIGNAL", value_parser = parse_signal, requires = "command")]
+    stop_signal: Option<i32>,
+    /// Shell command that asks COMMAND to stop; the signal is sent only if it fails
+    #[arg(long, value_name = "COMMAND", allow_hyphen_values = true, requires = "command")]
+    stop_command: Option<String>,
+    /// Kill COMMAND and its descendants this long after asking them to stop [default: no limit for
+    /// COMMAND, then 30s for the rest]
+    ///
+    /// A lost lock may leave them less time.
+    #[arg(long, value_name = "TIME", requires = "command")]
+    stop_timeout: Option<Span>,
+    /// Hold the lock until COMMAND's last descendant has ended, for a daemon that forks
+    #[arg(long, requires = "command")]
+    forking: bool,
+    /// Run COMMAND as this user; needs root, and hooks still run as root
+    #[arg(long, value_name = "USER", requires = "command")]
+    user: Option<String>,
+    /// Run COMMAND with this primary group [default: that of --user]
+    #[arg(long, value_name = "GROUP", requires = "command")]
+    group: Option<String>,
     /// Keep the lock this long after COMMAND ends, so that `coracle holds` checks notice first
     #[arg(long, value_name = "TIME")]
     linger: Option<Span>,
@@ -76,7 +107,7 @@ pub struct HoldArguments {
     /// Do not run COMMAND in its own PID namespace
     ///
     /// The namespace ends all of COMMAND's descendants with it, but changes their process ids.
-    /// Without it, only COMMAND itself is sure to end in time.
+    /// Without it, a helper process kills them, and must be alive to do so.
     #[arg(long)]
     no_namespace: bool,
     /// Which servers to ask.
@@ -128,6 +159,20 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
     let span = Duration::from(text.parse::<Span>()?);
     let is_allowed = (MIN_HOLD..=LONGEST_HOLD).contains(&span);
     if is_allowed { Ok(span) } else { Err("it must be 3s to 60s".to_owned()) }
+}
+
+fn parse_signal(text: &str) -> Result<i32, String> {
+    let name = text.to_ascii_uppercase();
+    Ok(match name.strip_prefix("SIG").unwrap_or(&name) {
+        "TERM" => SIGTERM,
+        "INT" => SIGINT,
+        "QUIT" => SIGQUIT,
+        "HUP" => SIGHUP,
+        "USR1" => SIGUSR1,
+        "USR2" => SIGUSR2,
+        "WINCH" => SIGWINCH,
+        _ => return Err("it must be TERM, INT, QUIT, HUP, USR1, USR2 or WINCH".to_owned()),
+    })
 }
 
 const MAX_NAME_BYTES: usize = 128;

@@ -47,7 +47,16 @@ pub fn hurry() {
 
 /// Writes a line behind the log, and waits until it is written.
 pub fn say(line: String) {
-    let limit = HURRIES.load(Ordering::Relaxed).then_some(LIMIT);
+    enqueue(line, HURRIES.load(Ordering::Relaxed).then_some(LIMIT));
+}
+
+/// Like [`say`], but leaves the line in the queue after `limit`.
+#[cfg(target_os = "linux")]
+pub fn say_within(line: String, limit: Duration) {
+    enqueue(line, Some(limit));
+}
+
+fn enqueue(line: String, limit: Option<Duration>) {
     match queue() {
         Some(queue) => queue.say(line.into_bytes(), limit),
         // Without standard error it is lost.

@@ -132,6 +132,11 @@ pub fn own_directory() -> PathBuf {
     )
 }
 
+/// The file in such a directory that records that a lock's `--on-loss` has yet to run.
+pub fn marker_file(name: &str, directory: &Path) -> PathBuf {
+    directory.join(format!(".{}.on-loss", file_name(name)))
+}
+
 /// Makes such a directory, if it is not there.
 ///
 /// # Errors

@@ -1,46 +1,74 @@
-//! Runs a command that the kernel ends in time, even if nobody here is able to.
+//! Runs a command that is ended in time, even if its caller hangs or dies.
 //!
-//! Three processes stand between `hold` and the command, all of them this program:
+//! Three processes stand between the caller and the command, all of them this program:
 //!
+//! - The **reaper** adopts every orphan below it. When the guard has ended, it kills what is left,
+//!   confirms that it is gone, and runs `--on-loss`. A kernel timer resumes it if it is stopped.
 //! - The **guard** has a kernel timer that kills it. Each renewal of the lock moves that timer.
-//! - The **first process** runs the hooks and the command, one after the other. It dies with the guard. If the
-//!   system allows it, it is the first of a PID namespace, so that all of its descendants die with it.
-//! - The last one becomes the command, and dies with the first process.
+//! - The **first process** runs `--on-gain` or the command, and dies with the guard. If the system
+//!   allows it, the command's is the first of a PID namespace, whose processes all die with it.
 //!
-//! A process that is stopped takes part in that too. If `hold` dies, the guard ends the command at once, with
-//! SIGTERM first.
+//! If the caller dies, the guard asks the command to stop at once.
 
+mod account;
+mod cgroup;
 mod first;
+mod marker;
 mod reach;
+mod reaper;
 mod stage;
+mod tree;
 mod watch;
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, PipeReader, PipeWriter, Read, Write};
-use std::os::fd::AsRawFd;
+use std::io::{self, PipeWriter, Read, Write};
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::process::ExitStatusExt as _;
-use std::process::{Child, ExitStatus};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
+use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
 
+use cgroup::Cgroup;
+
+pub use account::Account;
+pub use marker::{Cleanup, Marker};
 pub use reach::Reach;
 pub use stage::GuardArguments;
 
 /// What runs under the guard.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Task {
     /// Runs in a shell first. If it fails, the command is not run.
     pub on_gain: Option<String>,
     /// The command with its arguments. Without one, nothing runs until the end is asked for.
+    #[serde(skip)]
     pub command: Vec<OsString>,
     /// Runs in a shell last, whatever has happened before.
     pub on_loss: Option<String>,
-    /// Which processes are sure to end.
+    /// A hook is killed after this time.
+    pub hook_timeout: Duration,
+    /// Which processes the kernel ends.
     pub reach: Reach,
+    /// Who runs the command and the stop command.
+    pub account: Account,
+    /// Whether the task lasts until the command's last descendant has ended.
+    pub is_forking: bool,
+    /// The signal that asks the command to stop, if not SIGTERM.
+    pub stop_signal: Option<i32>,
+    /// Runs in a shell instead of that signal.
+    pub stop_command: Option<String>,
+    /// Everything is killed this long after it was asked to stop.
+    pub stop_timeout: Option<Duration>,
 }
 
 /// Until when a task may run, in the time since the machine was started.
@@ -55,89 +83,156 @@ pub struct Deadline {
 /// What becomes of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// The hook for the beginning was done, and the command begins.
-    Begun,
-    /// That hook has failed, so that the command is not run.
+    /// `--on-gain` has failed, so the command is not run.
     Failed,
-    /// The time is over, so that the command is asked to end.
+    /// The time is over, so the command is asked to end.
     Late,
-    /// The hook for the end was run.
-    Cleared,
-    /// All of it has ended: the status is that of the command, or the guard was killed.
-    Ended(ExitStatus),
+    /// The command has ended by itself, and the processes that it left are killed.
+    Orphans,
+    /// The guard was killed. Its processes may still run.
+    Killed,
+    /// Some processes have outlived SIGKILL so far.
+    Survivors,
+    /// The last report: the task's status, or `None` if its processes are not known to be gone.
+    Ended(Option<u8>),
 }
 
 /// A task that runs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Guarded {
-    orders: PipeWriter,
+    orders: Arc<PipeWriter>,
 }
 
+/// Environment variables to set, or to remove.
+pub type Environment<'a> = [(&'a str, Option<String>)];
+
 impl Guarded {
-    /// Starts a task, and tells what becomes of it, with `Report::Ended` last.
+    /// Starts a task. Its `marker` is set until `--on-loss` has run.
     ///
     /// # Errors
-    /// When it cannot be started. Nothing has run then.
+    /// When it cannot be started.
     pub fn start(
         task: &Task,
         deadline: Deadline,
-        environment: &[(&str, String)],
-        tell: impl Fn(Report) + Send + 'static,
-    ) -> io::Result<Self> {
+        environment: &Environment<'_>,
+        marker: Option<&Marker>,
+    ) -> io::Result<(Self, Receiver<Report>)> {
         let (far_orders, orders) = io::pipe()?;
-        let (reports, far_reports) = io::pipe()?;
-        let mut guard = stage::command("watch");
-        guard.arg(inherit(&far_orders)?).arg(inherit(&far_reports)?);
-        guard.args([deadline.stop, deadline.kill].map(|it| nanoseconds(it).to_string()));
-        guard.args(task.words()).envs(environment.iter().map(|(name, value)| (*name, value)));
-        for name in OF_SERVICE {
-            guard.env_remove(name);
-        }
-        let mut guard = guard.spawn()?;
+        let (mut reports, far_reports) = io::pipe()?;
+        let needs_cgroup = task.reach == Reach::Command && !task.command.is_empty();
+        let cgroup = needs_cgroup.then(Cgroup::create).flatten();
+        let mut reaper = with_environment("reap", environment, marker);
+        reaper.arg(inherit(&far_orders)?).arg(inherit(&far_reports)?).args(deadline.words());
+        reaper.args(option("--cgroup", cgroup.as_ref().map(Cgroup::path)));
+        let reaper = reaper.args(task.words()?).spawn();
+        let mut reaper = reaper.inspect_err(|_| cgroup.iter().for_each(Cgroup::remove))?;
         drop((far_orders, far_reports));
-        thread::Builder::new().name("guard".to_owned()).spawn(move || {
-            let status = follow(&mut guard, reports, &tell);
-            tell(Report::Ended(status));
+
+        let guarded = Self { orders: Arc::new(orders) };
+        let (tell, told) = channel();
+        let (killer, tell_end) = (guarded.clone(), tell.clone());
+        let reader = thread::Builder::new().name("reports".to_owned()).spawn(move || {
+            let (mut byte, mut is_gone) = ([0], false);
+            while reports.read_exact(&mut byte).is_ok() {
+                is_gone |= byte[0] == GONE;
+                if let Some((_, report)) = REPORTS.iter().find(|(code, _)| *code == byte[0]) {
+                    // The caller may have ended.
+                    let _told = tell.send(*report);
+                }
+            }
+            is_gone
         })?;
-        Ok(Self { orders })
+        thread::Builder::new().name("reaper".to_owned()).spawn(move || {
+            let status = reaper.wait().ok().filter(|status| status.code().is_some());
+            // If the reaper was killed, the command must not go on without it.
+            killer.kill();
+            cgroup.iter().for_each(Cgroup::kill);
+            let is_gone = reader.join().unwrap_or(false);
+            cgroup.iter().for_each(Cgroup::remove);
+            let _told = tell_end.send(Report::Ended(status.filter(|_| is_gone).map(super::code)));
+        })?;
+        Ok((guarded, told))
     }
 
     /// Lets the task run on until then, if it was not asked to end.
-    pub fn renew(&mut self, deadline: Deadline) {
+    pub fn renew(&self, deadline: Deadline) {
         self.order(nanoseconds(deadline.stop), nanoseconds(deadline.kill));
     }
 
     /// Asks the task to end. It has the time that it was given last.
-    pub fn end(&mut self) {
+    pub fn end(&self) {
         self.order(0, 0);
     }
 
+    /// Kills the command and its descendants.
+    pub fn kill(&self) {
+        self.pass_on(Signal::SIGKILL as i32);
+    }
+
     /// Passes a signal on to what runs now, unless it has got it itself, as from a terminal.
-    pub fn pass_on(&mut self, signal: i32) {
+    pub fn pass_on(&self, signal: i32) {
         self.order(0, u64::from(signal.unsigned_abs()));
     }
 
-    fn order(&mut self, first: u64, second: u64) {
+    fn order(&self, first: u64, second: u64) {
         let mut order = [0; ORDER_BYTES];
         order[..8].copy_from_slice(&first.to_le_bytes());
         order[8..].copy_from_slice(&second.to_le_bytes());
         // A guard that has ended needs no order, and its end is reported.
-        let _written = self.orders.write_all(&order);
+        let _written = (&*self.orders).write_all(&order);
     }
 }
 
-/// Tells of all reports but the last one, which is the status.
-fn follow(guard: &mut Child, mut reports: PipeReader, tell: &impl Fn(Report)) -> ExitStatus {
-    let mut report = [0];
-    while reports.read_exact(&mut report).is_ok() {
-        match report[0] {
-            BEGUN => tell(Report::Begun),
-            FAILED => tell(Report::Failed),
-            LATE => tell(Report::Late),
-            _ => tell(Report::Cleared),
-        }
+/// The process that runs only the task's `--on-loss`. With a `marker`, it does so only if that is
+/// set and has no owner.
+///
+/// # Errors
+/// When the task cannot be encoded.
+pub fn cleanup(
+    task: &Task,
+    environment: &Environment<'_>,
+    marker: Option<&Marker>,
+) -> io::Result<Command> {
+    let mut command = with_environment("clean", environment, marker);
+    command.args(task.words()?);
+    Ok(command)
+}
+
+fn with_environment(
+    stage: &str,
+    environment: &Environment<'_>,
+    marker: Option<&Marker>,
+) -> Command {
+    let mut command = stage::command(stage);
+    command.args(option("--marker", marker.map(Marker::path)));
+    for (name, value) in environment {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
     }
-    guard.wait().unwrap_or_else(|_| ExitStatus::from_raw(KILLED))
+    command
+}
+
+fn option(name: &str, path: Option<&Path>) -> Option<OsString> {
+    let mut word = OsString::from(format!("{name}="));
+    word.push(path?);
+    Some(word)
+}
+
+/// Writes a line to standard error, unless that would block.
+fn warn(line: impl Display) {
+    let errors = io::stderr();
+    let mut ends = [PollFd::new(errors.as_fd(), PollFlags::POLLOUT)];
+    if poll(&mut ends, WARN_MILLISECONDS) == Ok(1) {
+        // If it is closed there is nobody to tell.
+        let _written = errors.lock().write_all(format!("{line}\n").as_bytes());
+    }
+}
+
+/// Sends a report. The caller may have died.
+fn report(mut reports: &File, report: u8) {
+    let _told = reports.write_all(&[report]);
 }
 
 fn nanoseconds(time: Duration) -> u64 {
@@ -145,7 +240,7 @@ fn nanoseconds(time: Duration) -> u64 {
 }
 
 /// Has the next process that is started inherit one end of a pipe. This is the number that it has there.
-fn inherit(end: &(impl AsRawFd + std::os::fd::AsFd)) -> io::Result<String> {
+fn inherit(end: &(impl AsRawFd + AsFd)) -> io::Result<String> {
     fcntl(end, FcntlArg::F_SETFD(FdFlag::empty()))?;
     Ok(end.as_raw_fd().to_string())
 }
@@ -162,12 +257,22 @@ fn inherited(number: i32, is_written: bool) -> io::Result<File> {
     Ok(file)
 }
 
+/// The variable that holds the fencing token.
+pub const TOKEN: &str = "CORACLE_TOKEN";
 const ORDER_BYTES: usize = 16;
-const BEGUN: u8 = b'b';
 const FAILED: u8 = b'f';
 const LATE: u8 = b't';
-const CLEARED: u8 = b'c';
-/// The status of a process that SIGKILL has ended.
-const KILLED: i32 = 9;
-/// What a service manager tells `hold` alone.
-const OF_SERVICE: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+const ORPHANS: u8 = b'o';
+const KILLED: u8 = b'k';
+const SURVIVORS: u8 = b's';
+/// The reaper has no descendant left.
+const GONE: u8 = b'g';
+const REPORTS: [(u8, Report); 5] = [
+    (FAILED, Report::Failed),
+    (LATE, Report::Late),
+    (ORPHANS, Report::Orphans),
+    (KILLED, Report::Killed),
+    (SURVIVORS, Report::Survivors),
+];
+/// How long a warning waits for room.
+const WARN_MILLISECONDS: u8 = 100;

@@ -4,7 +4,8 @@ use std::fs;
 use std::io;
 use std::mem;
 use std::path::PathBuf;
-use std::process::{Command, ExitCode, ExitStatus};
+use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
@@ -16,11 +17,13 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
 use super::claim::{self, Claim};
-use super::guard::{Deadline, Guarded, Reach, Report, Task};
-use super::{HoldArguments, code};
+use super::guard::{self, Account, Cleanup, Deadline, Guarded, Marker, Reach, Report, TOKEN, Task};
+use super::pulse::Pulse;
+use super::{HoldArguments, copies, program};
 use crate::commands::{printable, refusal};
+use crate::logging;
 use crate::notify::Notifier;
-use crate::print::{complain, failed};
+use crate::print::failed;
 use crate::signals::is_ignored;
 
 /// Holds the lock with this name while the task runs. Ends with the status of the command.
@@ -30,9 +33,12 @@ pub fn run(name: &str, arguments: &HoldArguments, client: Client) -> ExitCode {
         Err(why) => return failed(format_args!("error: signals cannot be caught: {why}")),
     };
     let mut hold = Hold::new(name, arguments, signals);
+    if let Err(status) = hold.check_task() {
+        return status;
+    }
     // A service manager must not wait for the lock, which may be another machine's for days.
     hold.notifier.tell("READY=1");
-    let ended = hold.wait(client).and_then(|(place, held)| hold.run(place, &held));
+    let ended = hold.wait(client).and_then(|(place, held)| hold.run(&place, &held));
     ExitCode::from(ended.unwrap_or_else(|end| {
         if let End::Because(why, _) = &end {
             hold.say(why);
@@ -52,6 +58,11 @@ struct Hold<'a> {
     alive: Instant,
     /// Where `coracle holds` looks, if it can be written.
     directory: Option<PathBuf>,
+    /// Only with `--on-loss`, and if it can be written.
+    marker: Option<Marker>,
+    pulse: Pulse,
+    /// Whether SIGHUP means that a terminal has closed, rather than "reload".
+    has_terminal: bool,
 }
 
 /// Why the command was not run, or not to its own end.
@@ -74,26 +85,65 @@ impl End {
 impl<'a> Hold<'a> {
     fn new(name: &'a str, arguments: &'a HoldArguments, signals: Receiver<i32>) -> Self {
         let reach = if arguments.no_namespace { Reach::Command } else { Reach::find() };
-        let HoldArguments { command, on_gain, on_loss, .. } = arguments;
-        let (on_gain, on_loss) = (on_gain.clone(), on_loss.clone());
-        let task = Task { on_gain, command: command.clone(), on_loss, reach };
-        let directory = arguments.directory.clone().unwrap_or_else(claim::own_directory);
-        let notifier = Notifier::new();
-        let alive = Instant::now();
-        let mut hold =
-            Self { arguments, name, task, signals, notifier, alive, directory: Some(directory) };
-        if reach == Reach::Command && !arguments.no_namespace && !command.is_empty() {
+        let task = Task {
+            on_gain: arguments.on_gain.clone(),
+            command: arguments.command.clone(),
+            on_loss: arguments.on_loss.clone(),
+            hook_timeout: arguments.hook_timeout.into(),
+            reach,
+            account: Account { user: arguments.user.clone(), group: arguments.group.clone() },
+            is_forking: arguments.forking,
+            stop_signal: arguments.stop_signal,
+            stop_command: arguments.stop_command.clone(),
+            stop_timeout: arguments.stop_timeout.map(Duration::from),
+        };
+        let mut hold = Self {
+            arguments,
+            name,
+            task,
+            signals,
+            notifier: Notifier::new(),
+            alive: Instant::now(),
+            directory: Some(arguments.directory.clone().unwrap_or_else(claim::own_directory)),
+            marker: None,
+            pulse: Pulse::default(),
+            has_terminal: fs::File::open("/dev/tty").is_ok(),
+        };
+        if reach == Reach::Command && !arguments.no_namespace && !arguments.command.is_empty() {
             hold.say("no PID namespace can be had here: what the command starts may outlive it");
         }
         let prepared = hold.directory.as_deref().map_or(Ok(()), claim::prepare);
         hold.check_claim(prepared);
+        let directory = hold.directory.as_deref().filter(|_| arguments.on_loss.is_some());
+        hold.marker = directory.map(|directory| claim::marker_file(name, directory).into());
         hold
     }
 
+    /// Finds out now, not at the failover, that the command cannot be run.
+    fn check_task(&self) -> Result<(), ExitCode> {
+        if let Err(error) = self.task.account.check() {
+            return Err(failed(format_args!("error: {error}; nothing happened")));
+        }
+        let Some(name) = self.task.command.first() else { return Ok(()) };
+        let Err(error) = program::check(name) else { return Ok(()) };
+        let problem = format!("{}: {error}", name.display());
+        if self.task.on_gain.is_some() {
+            // The hook may mount it.
+            self.say(&format!("{problem}; the command will fail unless --on-gain provides it"));
+            return Ok(());
+        }
+        logging::say_within(format!("error: {problem}\n"), LOOK);
+        Err(ExitCode::from(program::status_of(&error)))
+    }
+
     /// Waits until the lock is held.
-    fn wait(&mut self, mut client: Client) -> Result<(Place, Held), End> {
+    fn wait(&mut self, mut client: Client) -> Result<(Arc<Place>, Held), End> {
+        self.catch_up();
         let begun = Instant::now();
-        let place = self.stand_in_line(&mut client, begun)?;
+        let place = Arc::new(self.stand_in_line(&mut client, begun)?);
+        self.pulse.beat();
+        let watched = self.pulse.watch(Arc::downgrade(&place), self.arguments.ttl);
+        watched.map_err(|error| End::Because(format!("error: no thread: {error}"), 1))?;
         let held = self.wait_in_line(&place, client, begun);
         // Without an answer the place takes its time to go, and a signal need not wait for that.
         HAS_ENDED.store(held.is_err(), Ordering::Relaxed);
@@ -106,36 +156,47 @@ impl<'a> Hold<'a> {
         mut client: Client,
         begun: Instant,
     ) -> Result<Held, End> {
-        let mut silent = Some(begun);
+        let (mut is_silent, mut held_since) = (false, None);
         loop {
             self.check(begun)?;
-            if silent.is_some_and(|since| since.elapsed() > SILENCE) {
-                silent = None;
-                self.say("the cluster does not answer; still waiting");
+            let news = place.next(LOOK * 5);
+            let is_clean = self.catch_up();
+            if mem::replace(&mut is_silent, place.silence() > SILENCE) != is_silent {
+                self.say(if is_silent {
+                    "the cluster does not answer; still waiting"
+                } else {
+                    "the cluster answers again; still waiting"
+                });
             }
-            let Some(stand) = place.next(LOOK * 5) else { continue };
-            silent = None;
-            match stand {
-                Stand::Held(held) if now() < deadline(&held).stop => return Ok(held),
-                // It is late already, but the next renewal will do.
-                Stand::Held(_) => {}
-                Stand::Waiting { ahead } => {
+            if let Stand::Held(held) = place.stand() {
+                // An earlier holder's late --on-loss would undo this one's --on-gain.
+                if !is_clean && held_since.is_none() {
+                    self.say("waiting for the --on-loss of an earlier holder on this machine");
+                }
+                let waited = held_since.get_or_insert_with(Instant::now).elapsed();
+                // If it is late already, the next renewal will do.
+                if (is_clean || waited > self.task.hook_timeout) && now() < deadline(&held).stop {
+                    return Ok(held);
+                }
+            }
+            match news {
+                None | Some(Stand::Held(_) | Stand::Coming) => {}
+                Some(Stand::Waiting { ahead }) => {
                     let holder = self.holder(&mut client);
                     if self.arguments.is_try {
                         return Err(End::Because(format!("not free: {holder}"), NOT_FREE));
                     }
                     self.say(&format!("waiting behind {ahead}: {holder}"));
                 }
-                Stand::Closed { longest } => self.say(&format!(
+                Some(Stand::Closed { longest }) => self.say(&format!(
                     "waiting for {} s: a cluster that was just formed knows of no earlier holder",
                     longest.as_secs() + 1
                 )),
-                Stand::Refused(why) => {
+                Some(Stand::Refused(why)) => {
                     self.say(&format!("no place in line: {}; still trying", refusal(why)));
                 }
-                Stand::Coming => silent = Some(Instant::now()),
-                Stand::Lost(why) => return Err(End::Because(lost(why).to_owned(), LOST)),
-                Stand::Left => return Err(End::Because("the place is gone".to_owned(), LOST)),
+                Some(Stand::Lost(why)) => return Err(End::Because(lost(why).to_owned(), LOST)),
+                Some(Stand::Left) => return Err(End::Because(HUNG.to_owned(), LOST)),
             }
         }
     }
@@ -147,18 +208,24 @@ impl<'a> Hold<'a> {
             Some(who) => wish.who(who),
             None => wish,
         };
-        client.session().limit(SILENCE);
-        let mut is_told = false;
+        let (mut is_told, mut is_checked) = (false, false);
         loop {
-            match client.stand_in_line(self.name, &wish) {
-                Ok(place) => return Ok(place),
+            client.session().limit(SILENCE);
+            let place = match client.stand_in_line(self.name, &wish) {
+                Ok(place) => Some(place),
                 Err(StoreError::Failure(failure)) => {
                     if !mem::replace(&mut is_told, true) {
                         self.say(&format!("{}; still trying", failure.why()));
                     }
+                    None
                 }
                 Err(why) => return Err(End::Because(format!("error: {why}"), 1)),
+            };
+            is_checked = is_checked || self.check_copies(client);
+            if let Some(place) = place {
+                return Ok(place);
             }
+            self.catch_up();
             let again = Instant::now() + AGAIN;
             while Instant::now() < again {
                 self.check(begun)?;
@@ -167,11 +234,26 @@ impl<'a> Hold<'a> {
         }
     }
 
+    /// Warns if the cluster cannot fail over. Returns whether it has answered.
+    fn check_copies(&self, client: &mut Client) -> bool {
+        let copies = copies::needs_all_servers(client.session());
+        if let Ok(Some(copies)) = copies {
+            self.say(&format!(
+                "no failover when a server dies: with --copies {copies}, no lock can be taken \
+                 while one is down"
+            ));
+        }
+        copies.is_ok()
+    }
+
     /// Whether to go on waiting.
     fn check(&mut self, begun: Instant) -> Result<(), End> {
         self.show_life();
-        if let Some(signal) = self.signals.try_iter().find(|signal| !is_message(*signal)) {
-            return Err(End::Signal(signal));
+        for signal in self.signals.try_iter().filter(|signal| !is_message(*signal)) {
+            if signal != SIGHUP || self.has_terminal {
+                return Err(End::Signal(signal));
+            }
+            self.say("ignoring SIGHUP: there is no command to reload; still waiting");
         }
         let HoldArguments { wait, is_try, .. } = self.arguments;
         let longest = wait
@@ -184,44 +266,52 @@ impl<'a> Hold<'a> {
     }
 
     /// Runs the task while the lock is held, and then gives the lock up.
-    fn run(&mut self, place: Place, held: &Held) -> Result<u8, End> {
-        let (tell, reports) = channel();
-        let environment =
-            [("CORACLE_LOCK", self.name.to_owned()), ("CORACLE_TOKEN", held.token.to_string())];
+    fn run(&mut self, place: &Place, held: &Held) -> Result<u8, End> {
+        let token = held.token.to_string();
         self.claim(held);
-        let tell = move |report| {
-            // Nobody is told any more once `hold` ends.
-            let _told = tell.send(report);
-        };
-        let started = Guarded::start(&self.task, deadline(held), &environment, tell);
-        let mut guarded = started.map_err(|error| {
+        let environment = self.environment(&token);
+        let started =
+            Guarded::start(&self.task, deadline(held), &environment, self.marker.as_ref());
+        let (guarded, reports) = started.map_err(|error| {
             self.give_back(held);
             End::Because(format!("error: the guard cannot be started: {error}"), 1)
         })?;
-        self.say(&format!("held, with token {}", held.token));
-        let (mut loss, mut is_cleared) = (None, false);
-        let status = 'run: loop {
-            match place.next(LOOK) {
-                Some(Stand::Held(held)) if loss.is_none() => {
+        self.say(&format!("held, with token {token}"));
+        let (mut is_lost, mut is_killed) = (false, false);
+        let status = loop {
+            let mut loss = match place.next(LOOK) {
+                Some(Stand::Held(held)) if !is_lost && !is_killed => {
                     guarded.renew(deadline(&held));
                     self.claim(&held);
+                    None
                 }
-                Some(Stand::Lost(why)) if loss.is_none() => {
-                    loss = self.lose(held, &mut guarded, why);
-                }
-                _ => {}
-            }
+                Some(Stand::Lost(why)) => Some(lost(why)),
+                Some(Stand::Left) => Some(HUNG),
+                _ => None,
+            };
+            let mut ended = None;
             for report in reports.try_iter() {
                 match report {
-                    Report::Begun => {}
                     Report::Failed => self.say("the command of --on-gain has failed"),
-                    Report::Late if loss.is_none() => {
-                        loss = self.lose(held, &mut guarded, Why::Silence);
+                    Report::Late => loss = loss.or(Some(lost(Why::Silence))),
+                    Report::Orphans => self.say(ORPHANS),
+                    Report::Killed => {
+                        is_killed = true;
+                        self.give_back(held);
                     }
-                    Report::Late => {}
-                    Report::Cleared => is_cleared = true,
-                    Report::Ended(status) => break 'run status,
+                    Report::Survivors => self.say(SURVIVORS),
+                    Report::Ended(status) => ended = Some(status),
                 }
+            }
+            if let Some(why) = loss
+                && !mem::replace(&mut is_lost, true)
+            {
+                guarded.end();
+                self.give_back(held);
+                self.say(&format!("lost, and the command is ended: {why}"));
+            }
+            if let Some(status) = ended {
+                break status;
             }
             for signal in self.signals.try_iter() {
                 guarded.pass_on(signal);
@@ -230,53 +320,82 @@ impl<'a> Hold<'a> {
         };
         self.notifier.tell("STOPPING=1");
         self.give_back(held);
-        if !is_cleared {
-            self.clear(held);
+        if status.is_none() {
+            self.clean_up(&token, self.marker.clone().as_ref());
         }
         HAS_ENDED.store(true, Ordering::Relaxed);
-        self.leave(place, status, loss)
+        match status {
+            Some(status) if !is_killed && !is_lost => {
+                self.linger();
+                place.leave();
+                Ok(status)
+            }
+            Some(_) if !is_killed => Err(End::Because("the command has ended".to_owned(), LOST)),
+            _ => {
+                place.abandon();
+                let what = if status.is_some() { KILLED } else { UNCONFIRMED };
+                Err(End::Because(format!("{what}: the lock is free once its time is over"), LOST))
+            }
+        }
     }
 
-    /// Gives the place up, if all has ended that the lock protects.
-    fn leave(&mut self, place: Place, status: ExitStatus, loss: Option<Why>) -> Result<u8, End> {
-        if status.code().is_none() {
-            // Nobody has seen the end of all that ran, so the place ends by itself.
-            mem::forget(place);
-            let why = "the guard was killed, and the command with it: the lock is free once its time is over";
-            return Err(End::Because(why.to_owned(), LOST));
-        }
-        if loss.is_some() {
-            return Err(End::Because("the command has ended".to_owned(), LOST));
-        }
+    fn linger(&mut self) {
         let ended = Instant::now();
         while self.arguments.linger.is_some_and(|linger| ended.elapsed() < Duration::from(linger)) {
             self.show_life();
             thread::sleep(LOOK);
         }
-        place.leave();
-        Ok(code(status))
     }
 
-    /// Has the task end, as the lock may soon be another's.
-    fn lose(&mut self, held: &Held, guarded: &mut Guarded, why: Why) -> Option<Why> {
-        guarded.end();
-        self.give_back(held);
-        self.say(&format!("lost, and the command is ended: {}", lost(why)));
-        Some(why)
+    /// Runs `--on-loss` for an earlier holder on this machine that was killed before it could.
+    /// Returns false while that holder is still alive.
+    fn catch_up(&mut self) -> bool {
+        let Some(marker) = self.marker.clone() else { return true };
+        let cleanup = marker.cleanup().and_then(|cleanup| {
+            let Cleanup::Missed(token) = &cleanup else { return Ok(cleanup) };
+            self.say("running --on-loss, which an earlier holder on this machine did not finish");
+            self.clean_up(token, Some(&marker));
+            marker.cleanup()
+        });
+        let problem = match cleanup {
+            Ok(Cleanup::Done) => return true,
+            Ok(Cleanup::Pending) => return false,
+            Ok(Cleanup::Missed(_)) => "it cannot be cleared".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        self.say(&format!("--on-loss is lost in a crash: {}: {problem}", marker.path().display()));
+        self.marker = None;
+        true
     }
 
-    /// Runs the hook for the end, which the first process could not: an address that stays here would be there
-    /// twice.
-    fn clear(&self, held: &Held) {
-        let Some(hook) = &self.task.on_loss else { return };
-        let token = held.token.to_string();
-        let mut shell = Command::new("sh");
-        shell.args(["-c", hook]).envs([("CORACLE_LOCK", self.name), ("CORACLE_TOKEN", &token)]);
-        match shell.status() {
-            Ok(status) if status.success() => {}
-            Ok(status) => self.say(&format!("the command of --on-loss has failed: {status}")),
-            Err(error) => self.say(&format!("the command of --on-loss cannot be run: {error}")),
+    /// Runs `--on-loss` in the place of a reaper that was killed: an address that stays here would
+    /// be there twice.
+    fn clean_up(&mut self, token: &str, marker: Option<&Marker>) {
+        if self.task.on_loss.is_none() {
+            return;
         }
+        let command = guard::cleanup(&self.task, &self.environment(token), marker);
+        let ended = command.and_then(|mut command| command.spawn()).and_then(|mut child| {
+            while child.try_wait()?.is_none() {
+                self.show_life();
+                thread::sleep(LOOK);
+            }
+            Ok(())
+        });
+        if let Err(error) = ended {
+            self.say(&format!("the command of --on-loss cannot be run: {error}"));
+        }
+    }
+
+    /// What the command and the hooks are told, and what a service manager tells `hold` alone.
+    fn environment(&self, token: &str) -> [(&'static str, Option<String>); 5] {
+        [
+            ("CORACLE_LOCK", Some(self.name.to_owned())),
+            (TOKEN, Some(token.to_owned())),
+            ("NOTIFY_SOCKET", None),
+            ("WATCHDOG_USEC", None),
+            ("WATCHDOG_PID", None),
+        ]
     }
 
     /// Who has the lock.
@@ -319,6 +438,7 @@ impl<'a> Hold<'a> {
     }
 
     fn show_life(&mut self) {
+        self.pulse.beat();
         if self.notifier.watchdog().is_some_and(|span| self.alive.elapsed() >= span) {
             self.alive = Instant::now();
             self.notifier.tell("WATCHDOG=1");
@@ -326,7 +446,7 @@ impl<'a> Hold<'a> {
     }
 
     fn say(&self, what: &str) {
-        complain(format_args!("{}: {what}", printable(self.name.as_bytes())));
+        logging::say_within(format!("{}: {what}\n", printable(self.name.as_bytes())), LOOK);
         self.notifier.show(what);
     }
 }
@@ -368,6 +488,12 @@ const fn lost(why: Why) -> &'static str {
     }
 }
 
+const HUNG: &str = "the place was given up, because `hold` hung for longer than --ttl";
+const ORPHANS: &str = "the command has ended and left processes behind, which get SIGKILL; \
+                       use --forking for a daemon that forks";
+const SURVIVORS: &str = "processes of the command still run in spite of SIGKILL; waiting for them";
+const KILLED: &str = "the guard was killed, and the command with it";
+const UNCONFIRMED: &str = "the guard was killed, and the end of the command cannot be confirmed";
 const SIGNALS: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
 /// All has ended that the lock protects.
 static HAS_ENDED: AtomicBool = AtomicBool::new(false);

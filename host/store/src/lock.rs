@@ -147,6 +147,15 @@ impl Place {
         if let Stand::Held(held) = self.stand() { held.left() } else { Duration::ZERO }
     }
 
+    /// For how long the cluster has left this place's requests unanswered; zero if none is open.
+    ///
+    /// A place that waits keeps its [`Stand`] meanwhile, but cannot take the lock.
+    #[must_use]
+    pub fn silence(&self) -> Duration {
+        let since = self.shared.lock().unanswered_since;
+        since.map_or(Duration::ZERO, |since| now().saturating_sub(since))
+    }
+
     /// Gives the place up, and waits until the cluster has confirmed that, or its span is over.
     pub fn leave(&self) {
         self.shared.change(|state| state.is_leaving = true);

@@ -1,5 +1,9 @@
 //! `coracle hold` and `coracle holds`, with real nodes and real commands.
 
+mod nowhere;
+mod stopping;
+mod twice;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixDatagram;
@@ -38,6 +42,11 @@ impl Locks {
         Process::start(&self.words(&[&["--ttl", "3s"], words].concat()))
     }
 
+    /// One with the usual `--ttl`, which a slow machine does not lose.
+    fn start_hold(&self, words: &[&str]) -> Process {
+        Process::start(&self.words(words))
+    }
+
     /// One that must end by itself.
     fn ended(&self, words: &[&str]) -> Ended {
         let words = self.words(words);
@@ -53,9 +62,19 @@ fn signal(process: u32, signal: Signal) {
     kill_process(Pid::from_raw(process.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
-/// The guard of the command.
+/// The guard of the command, below the reaper.
 fn guard(hold: &Process) -> u32 {
-    let children = format!("/proc/{0}/task/{0}/children", hold.id());
+    child(child(hold.id()))
+}
+
+/// Whether a process exists, even as a zombie.
+fn exists(process: u32) -> bool {
+    fs::exists(format!("/proc/{process}")).unwrap()
+}
+
+/// The only child of a process.
+fn child(parent: u32) -> u32 {
+    let children = format!("/proc/{parent}/task/{parent}/children");
     fs::read_to_string(children).unwrap().trim().parse().unwrap()
 }
 

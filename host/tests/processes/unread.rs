@@ -10,7 +10,7 @@ use crate::process::{Process, eventually, free_ports};
 use crate::trio::run;
 
 /// A pipe with room for nothing, and how many bytes it holds.
-fn full_pipe() -> (PipeReader, PipeWriter, usize) {
+pub fn full_pipe() -> (PipeReader, PipeWriter, usize) {
     let (reader, mut writer) = pipe().unwrap();
     ioctl_fionbio(&writer, true).unwrap();
     let mut held = 0;

@@ -220,6 +220,17 @@ fn a_server_that_is_to_have_two_copies_takes_no_commands_alone() {
     team.done(&["client", "set", "a", "2"]);
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn hold_says_at_the_start_that_two_copies_prevent_failover() {
+    for (copies, is_warned) in [("2", true), ("1", false)] {
+        let team = Team::new("hold", true).start(&["--copies", copies]);
+        let ended = team.ask(&["hold", "--directory", team.folder.path(), "--wait", "1ms", "a"]);
+        let warning = "a: no failover when a server dies: with --copies 2";
+        assert_eq!(ended.errors.contains(warning), is_warned, "{ended:?}");
+    }
+}
+
 #[test]
 fn a_witness_and_a_server_do_not_take_each_others_directories() {
     let mut team = Team::new("directories", true).start(&[]);

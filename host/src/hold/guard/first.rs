@@ -1,8 +1,8 @@
-//! The first process: runs the hooks and the command, one after the other, and passes signals on to them.
+//! The first process: runs `--on-gain` or the command, passes signals on, and stops it.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
@@ -11,59 +11,34 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::{set_child_subreaper, set_pdeathsig};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, getpgid};
 
-use super::{BEGUN, CLEARED, FAILED, Task, inherited, stage};
+use super::{ORPHANS, Task, inherited, report, stage, tree, warn};
+use crate::timing::Span;
 
-/// Does the task, and ends with the status of its command.
-pub fn run(task: &Task, orders: i32, reports: i32) -> io::Result<u8> {
+/// Runs the task's `--on-gain` or its command, and returns the status.
+pub fn run(task: &Task, is_hook: bool, orders: i32, reports: i32) -> io::Result<u8> {
     set_pdeathsig(Signal::SIGKILL)?;
     let orders = inherited(orders, false)?;
-    let mut reports = inherited(reports, true)?;
+    let reports = inherited(reports, true)?;
     set_child_subreaper(true)?;
     let mut heeded = passed_on();
     heeded.add(Signal::SIGCHLD);
     heeded.thread_block()?;
     let signals = SignalFd::with_flags(&heeded, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
-    let mut first = First {
-        orders,
-        signals,
-        heard: Vec::new(),
-        due: Vec::new(),
-        is_ending: false,
-        is_deaf: false,
-    };
+    let mut first = First { orders, signals, heard: Vec::new(), due: Vec::new() };
     // Had the guard died before this process was to die with it, nobody would hold the other end.
     if first.wait(Some(Duration::ZERO))? {
         return Err(io::Error::other("it has ended"));
     }
-    task.reach.show();
-    let mut report = |report| drop(reports.write_all(&[report]));
-
-    let status = match &task.on_gain {
-        Some(hook) => first.run(&shell(hook))?,
-        None => 0,
-    };
-    let status = if status != 0 {
-        report(FAILED);
-        status
-    } else {
-        report(BEGUN);
-        match &task.command[..] {
-            [] => first.rest()?,
-            _ if first.is_ending => ENDED_BEFORE,
-            command => first.run(command)?,
+    let status = match task.on_gain.as_deref().filter(|_| is_hook) {
+        Some(hook) => first.run_hook(hook, task)?,
+        None => {
+            task.reach.show();
+            first.run_command(task, &reports)?
         }
     };
-    if let Some(hook) = &task.on_loss {
-        first.is_deaf = true;
-        let status = first.run(&shell(hook))?;
-        if status != 0 {
-            eprintln!("the command of --on-loss has failed with status {status}");
-        }
-    }
-    report(CLEARED);
+    first.kill_the_rest()?;
     Ok(status)
 }
 
@@ -72,7 +47,13 @@ pub fn passed_on() -> SigSet {
     SIGNALS.into_iter().collect()
 }
 
-/// What this process does and knows.
+/// The message for a hook that took too long.
+pub fn timed_out(option: &str, task: &Task) -> String {
+    let limit = Span(u64::try_from(task.hook_timeout.as_micros()).unwrap_or(u64::MAX));
+    format!("the command of {option} has not ended within {limit}: killing it; see --hook-timeout")
+}
+
+/// The signals and orders that this process has got.
 struct First {
     orders: File,
     signals: SignalFd,
@@ -80,36 +61,90 @@ struct First {
     heard: Vec<(Signal, Instant)>,
     /// Signals that are to be passed on, and when.
     due: Vec<(Signal, Instant)>,
-    /// The end was asked for.
+}
+
+/// The command and its descendants.
+struct Service<'a> {
+    task: &'a Task,
+    command: u32,
+    /// The command's, once it has ended.
+    status: Option<u8>,
+    /// The stop command, while it runs.
+    stopper: Option<u32>,
+    /// Whether a signal has come that may end the command. SIGHUP may also mean "reload".
     is_ending: bool,
-    /// What runs now is to be left alone.
-    is_deaf: bool,
+    is_stopping: bool,
+    /// Whether the processes that outlive the command were asked to stop.
+    is_rest_asked: bool,
+    kill_at: Option<Instant>,
 }
 
 impl First {
-    /// Runs a command to its end, and then kills what it has left behind.
-    fn run(&mut self, command: &[OsString]) -> io::Result<u8> {
-        let parent = std::process::id().to_string();
-        let child = stage::command("run").arg(parent).arg("--").args(command).spawn()?;
-        let child = Pid::from_raw(i32::try_from(child.id()).map_err(io::Error::other)?);
-        self.due.clear();
-        let status = loop {
-            if let Some(status) = ended(child)? {
-                break status;
+    fn run_hook(&mut self, hook: &str, task: &Task) -> io::Result<u8> {
+        let child = stage::spawn(&shell(hook), None)?.id();
+        let begun = Instant::now();
+        loop {
+            let mut status = None;
+            tree::reap(|one, code| status = status.or((one == child).then_some(code)))?;
+            if let Some(status) = status {
+                return Ok(status);
             }
-            self.wait(None)?;
-            self.pass_on(child);
-        };
-        kill_the_rest()?;
-        Ok(status)
+            let Some(left) = task.hook_timeout.checked_sub(begun.elapsed()) else {
+                warn(timed_out("--on-gain", task));
+                return Ok(TIMED_OUT);
+            };
+            self.wait(Some(left))?;
+            for signal in self.take_due() {
+                if !self.has_got(child, signal) {
+                    send(child, signal);
+                }
+            }
+        }
     }
 
-    /// Waits until the end is asked for.
-    fn rest(&mut self) -> io::Result<u8> {
-        while !self.is_ending {
-            self.wait(None)?;
+    fn run_command(&mut self, task: &Task, reports: &File) -> io::Result<u8> {
+        let mut service = Service::start(task)?;
+        loop {
+            let has_children = service.reap()?;
+            if let Some(status) = service.status {
+                if !has_children {
+                    return Ok(status);
+                }
+                // A signal to all processes may end the command before its order arrives.
+                let is_signalled = [Signal::SIGINT, Signal::SIGTERM].map(|it| self.has_heard(it));
+                if service.is_ending || is_signalled.contains(&true) {
+                    service.stop_the_rest();
+                } else if !task.is_forking || status != 0 {
+                    if status == 0 {
+                        report(reports, ORPHANS);
+                    }
+                    return Ok(status);
+                }
+            }
+            let left = service.kill_at.map(|at| at.saturating_duration_since(Instant::now()));
+            if left.is_some_and(|left| left.is_zero()) {
+                warn("the command has not stopped in time: killing it; see --stop-timeout");
+                return Ok(service.status.unwrap_or(KILLED));
+            }
+            self.wait(left)?;
+            for signal in self.take_due() {
+                if signal == Signal::SIGKILL {
+                    return Ok(service.status.unwrap_or(KILLED));
+                }
+                service.on_signal(signal, self.has_got(service.command, signal))?;
+            }
         }
-        Ok(0)
+    }
+
+    /// Kills all descendants. The reaper deals with those that take long.
+    fn kill_the_rest(&mut self) -> io::Result<()> {
+        let begun = Instant::now();
+        self.due.clear();
+        while tree::reap(|_, _| ())? && begun.elapsed() < KILL_SPAN {
+            tree::signal_all(rustix::process::Signal::KILL);
+            self.wait(Some(GROUP_DELAY))?;
+        }
+        Ok(())
     }
 
     /// Waits for a signal or an order, and notes both. Whether the guard has ended.
@@ -145,79 +180,122 @@ impl First {
 
     fn take(&mut self, order: u8) {
         let (signal, delay) = match Signal::try_from(i32::from(order)) {
+            Ok(Signal::SIGKILL) => (Signal::SIGKILL, Duration::ZERO),
             Ok(signal) => (signal, GROUP_DELAY),
             // The time is over.
             Err(_) => (Signal::SIGTERM, Duration::ZERO),
         };
-        self.is_ending |= !matches!(signal, Signal::SIGUSR1 | Signal::SIGUSR2);
         self.due.push((signal, Instant::now() + delay));
     }
 
-    /// Sends the child the signals that are due. One that went to all processes, as from a terminal or a
-    /// service manager, has come here too: the child does not get it twice.
-    fn pass_on(&mut self, child: Pid) {
+    fn take_due(&mut self) -> Vec<Signal> {
         let now = Instant::now();
-        let is_of_group = getpgid(Some(child)) == getpgid(None);
-        let heard = &self.heard;
-        let is_there = |signal: Signal| {
-            let recently = |(it, at): &(Signal, Instant)| *it == signal && now - *at < GROUP_SPAN;
-            is_of_group && heard.iter().any(recently)
-        };
-        for (signal, _) in self.due.extract_if(.., |(_, due)| *due <= now) {
-            if !self.is_deaf && !is_there(signal) {
-                // It may have ended in this moment, which is seen next.
-                let _sent = kill(child, signal);
+        self.due.extract_if(.., |(_, due)| *due <= now).map(|(signal, _)| signal).collect()
+    }
+
+    /// Whether the child has got this signal already. One that went to all processes, as from a
+    /// terminal or a service manager, has come here too.
+    fn has_got(&self, child: u32, signal: Signal) -> bool {
+        self.has_heard(signal) && getpgid(Some(pid(child))) == getpgid(None)
+    }
+
+    fn has_heard(&self, signal: Signal) -> bool {
+        self.heard.iter().any(|(it, at)| *it == signal && at.elapsed() < GROUP_SPAN)
+    }
+}
+
+impl<'a> Service<'a> {
+    fn start(task: &'a Task) -> io::Result<Self> {
+        Ok(Self {
+            task,
+            command: stage::spawn(&task.command, Some(&task.account))?.id(),
+            status: None,
+            stopper: None,
+            is_ending: false,
+            is_stopping: false,
+            is_rest_asked: false,
+            kill_at: None,
+        })
+    }
+
+    /// Notes the processes that have ended. Returns whether any are left.
+    fn reap(&mut self) -> io::Result<bool> {
+        let mut stopped = None;
+        let has_children = tree::reap(|child, status| {
+            if child == self.command && self.status.is_none() {
+                self.status = Some(status);
+            } else if self.stopper.take_if(|stopper| *stopper == child).is_some() {
+                stopped = Some(status);
+            }
+        })?;
+        if let Some(status @ 1..) = stopped {
+            warn(format!("the command of --stop-command has failed with status {status}"));
+            if self.status.is_none() {
+                send(self.command, self.stop_signal());
             }
         }
+        Ok(has_children)
+    }
+
+    /// Handles a signal for `hold`. The command `has_got` it too if it was sent to all processes.
+    fn on_signal(&mut self, signal: Signal, has_got: bool) -> io::Result<()> {
+        self.is_ending |= matches!(signal, Signal::SIGINT | Signal::SIGQUIT | Signal::SIGTERM);
+        let mut sent = signal;
+        if signal == Signal::SIGTERM {
+            let is_first = !std::mem::replace(&mut self.is_stopping, true);
+            self.kill_within(self.task.stop_timeout);
+            if let Some(hook) = &self.task.stop_command {
+                if is_first {
+                    self.stopper = Some(stage::spawn(&shell(hook), Some(&self.task.account))?.id());
+                }
+                return Ok(());
+            }
+            sent = self.stop_signal();
+        }
+        match self.status {
+            None if has_got && sent == signal => {}
+            None => send(self.command, sent),
+            // A daemon that has forked has no known main process.
+            Some(_) if !self.is_ending => signal_all(sent),
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Asks the processes that outlive the command to stop. They come second, because a daemon such
+    /// as PostgreSQL stops its children in an order of its own.
+    fn stop_the_rest(&mut self) {
+        self.is_ending = true;
+        if self.stopper.is_none() && !std::mem::replace(&mut self.is_rest_asked, true) {
+            signal_all(self.stop_signal());
+        }
+        self.kill_within(self.task.stop_timeout.or(Some(REST_TIMEOUT)));
+    }
+
+    fn kill_within(&mut self, limit: Option<Duration>) {
+        self.kill_at = self.kill_at.or_else(|| Instant::now().checked_add(limit?));
+    }
+
+    fn stop_signal(&self) -> Signal {
+        self.task.stop_signal.and_then(|it| it.try_into().ok()).unwrap_or(Signal::SIGTERM)
     }
 }
 
-/// The status of this child, if it has ended. Others that have ended are seen off.
-fn ended(child: Pid) -> io::Result<Option<u8>> {
-    loop {
-        let (one, status) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::Exited(one, status)) => (one, status),
-            Ok(WaitStatus::Signaled(one, signal, _)) => (one, 128 + signal as i32),
-            Ok(_) | Err(Errno::EINTR) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        if one == child {
-            return Ok(Some(u8::try_from(status).unwrap_or(1)));
-        }
-    }
+/// Signals a child that was not reaped yet. If it has ended, that is seen next.
+fn send(child: u32, signal: Signal) {
+    let _sent = kill(pid(child), signal);
 }
 
-/// Kills what a command has left behind, and waits until it has ended.
-fn kill_the_rest() -> io::Result<()> {
-    loop {
-        // As the first of a namespace this process can reach nobody outside.
-        let is_first = std::process::id() == 1;
-        let rest = if is_first { vec![Pid::from_raw(-1)] } else { children() };
-        for process in &rest {
-            // It may have ended by now.
-            let _sent = kill(*process, Signal::SIGKILL);
-        }
-        // Where the system does not name them, they go on.
-        let flag = rest.is_empty().then_some(WaitPidFlag::WNOHANG);
-        match waitpid(None, flag) {
-            Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return Ok(()),
-            Ok(_) | Err(Errno::EINTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
+fn signal_all(signal: Signal) {
+    rustix::process::Signal::from_named_raw(signal as i32).into_iter().for_each(tree::signal_all);
 }
 
-/// The children of this process, among them those of its descendants that have ended.
-fn children() -> Vec<Pid> {
-    let own = std::process::id().to_string();
-    // Where the numbers there are those of another namespace, they must not be used.
-    let is_own = fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.as_str());
-    let children = fs::read_to_string("/proc/thread-self/children").ok().filter(|_| is_own);
-    let numbers = children.unwrap_or_default();
-    numbers.split_whitespace().filter_map(|it| it.parse().ok()).map(Pid::from_raw).collect()
+const fn pid(child: u32) -> Pid {
+    Pid::from_raw(child.cast_signed())
 }
 
-fn shell(hook: &str) -> [OsString; 3] {
+/// The command that runs a hook.
+pub fn shell(hook: &str) -> [OsString; 3] {
     ["sh", "-c", hook].map(OsString::from)
 }
 
@@ -235,5 +313,11 @@ const SIGNALS: [Signal; 6] = [
 const GROUP_DELAY: Duration = Duration::from_millis(50);
 /// Signals of this age were sent together.
 const GROUP_SPAN: Duration = Duration::from_secs(1);
-/// The end was asked for before the command began: what SIGTERM would have made of it.
-const ENDED_BEFORE: u8 = 143;
+/// How long processes that outlive the command have to stop, without `--stop-timeout`.
+const REST_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long this process waits for those that it has killed.
+const KILL_SPAN: Duration = Duration::from_millis(200);
+/// The status of a hook that took too long, as `timeout` has it.
+const TIMED_OUT: u8 = 124;
+/// The status of a command that got SIGKILL.
+const KILLED: u8 = 137;

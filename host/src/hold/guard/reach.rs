@@ -8,17 +8,18 @@ use clap::ValueEnum;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid};
+use serde::{Deserialize, Serialize};
 
-use super::stage;
+use super::{stage, warn};
 
 /// Which processes end with the guard.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize, Serialize)]
 pub enum Reach {
     /// All that the command has started, as they have a PID namespace of their own.
     Namespace,
     /// The same for a user without privileges: the PID namespace needs a user namespace.
     UserNamespace,
-    /// The command itself. What it has started is killed when it ends, but not with the guard.
+    /// The command itself, unless it changes its user. The reaper kills the rest.
     #[default]
     Command,
 }
@@ -68,7 +69,7 @@ impl Reach {
             Self::Namespace | Self::UserNamespace | Self::Command => return,
         };
         if let Err(error) = shown {
-            eprintln!("the command sees the processes of the whole machine in /proc: {error}");
+            warn(format!("the command sees the processes of the whole machine in /proc: {error}"));
         }
     }
 

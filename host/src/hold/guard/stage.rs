@@ -3,7 +3,8 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitCode};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -11,7 +12,8 @@ use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::getppid;
 
-use super::{Deadline, Reach, Task, first, watch};
+use super::super::program::status_of;
+use super::{Account, Deadline, Marker, Reach, Task, first, nanoseconds, reaper, warn, watch};
 
 /// `coracle guard`.
 #[derive(Args)]
@@ -25,12 +27,26 @@ pub struct GuardArguments {
 enum Stage {
     /// Tries whether there can be such a namespace.
     Probe { reach: Reach },
-    /// The guard, with the numbers of its pipes and its first deadline.
+    /// The reaper.
+    Reap {
+        #[arg(long)]
+        marker: Option<PathBuf>,
+        #[command(flatten)]
+        link: Link,
+        #[command(flatten)]
+        task: TaskArguments,
+    },
+    /// A reaper that runs only `--on-loss`.
+    Clean {
+        #[arg(long)]
+        marker: Option<PathBuf>,
+        #[command(flatten)]
+        task: TaskArguments,
+    },
+    /// The guard.
     Watch {
-        orders: i32,
-        reports: i32,
-        stop: u64,
-        kill: u64,
+        #[command(flatten)]
+        link: Link,
         #[command(flatten)]
         task: TaskArguments,
     },
@@ -38,26 +54,40 @@ enum Stage {
     First {
         orders: i32,
         reports: i32,
+        #[arg(long)]
+        hook: bool,
         #[command(flatten)]
         task: TaskArguments,
     },
     /// What becomes the command.
     Run {
         parent: i32,
+        #[arg(long)]
+        user: Option<String>,
+        #[arg(long)]
+        group: Option<String>,
         #[arg(last = true)]
         command: Vec<OsString>,
     },
 }
 
+/// What the guard gets from its caller: the numbers of its pipes, and its first deadline.
+#[derive(Args)]
+pub struct Link {
+    pub orders: i32,
+    pub reports: i32,
+    stop: u64,
+    kill: u64,
+    #[arg(long)]
+    pub cgroup: Option<PathBuf>,
+}
+
 /// A task on a command line.
 #[derive(Args)]
 struct TaskArguments {
+    /// All but the command, as JSON.
     #[arg(long)]
-    reach: Reach,
-    #[arg(long, allow_hyphen_values = true)]
-    on_gain: Option<String>,
-    #[arg(long, allow_hyphen_values = true)]
-    on_loss: Option<String>,
+    task: String,
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -65,43 +95,61 @@ struct TaskArguments {
 impl GuardArguments {
     /// Is the process that they name.
     pub fn run(&self) -> ExitCode {
-        let status = match &self.stage {
-            Stage::Probe { reach } => reach.enter().map(|()| 0),
-            Stage::Watch { orders, reports, stop, kill, task } => {
-                let [stop, kill] = [*stop, *kill].map(Duration::from_nanos);
-                watch::run(&task.task(), *orders, *reports, Deadline { stop, kill })
-            }
-            Stage::First { orders, reports, task } => first::run(&task.task(), *orders, *reports),
-            Stage::Run { parent, command } => become_command(*parent, command),
-        };
-        let is_probe = matches!(self.stage, Stage::Probe { .. });
-        ExitCode::from(status.unwrap_or_else(|error| {
-            if !is_probe {
-                eprintln!("error: the guard of the command has failed: {error}");
+        ExitCode::from(self.stage.run().unwrap_or_else(|error| {
+            if !matches!(self.stage, Stage::Probe { .. }) {
+                warn(format!("error: the guard of the command has failed: {error}"));
             }
             BROKEN
         }))
     }
 }
 
+impl Stage {
+    fn run(&self) -> io::Result<u8> {
+        let open = |marker: &Option<PathBuf>| marker.clone().map(Marker::from);
+        match self {
+            Self::Probe { reach } => reach.enter().map(|()| 0),
+            Self::Reap { marker, link, task } => {
+                reaper::run(&task.task()?, link, open(marker).as_ref())
+            }
+            Self::Clean { marker, task } => reaper::clean(&task.task()?, open(marker).as_ref()),
+            Self::Watch { link, task } => watch::run(&task.task()?, link),
+            Self::First { orders, reports, hook, task } => {
+                first::run(&task.task()?, *hook, *orders, *reports)
+            }
+            Self::Run { parent, user, group, command } => {
+                let account = Account { user: user.clone(), group: group.clone() };
+                become_command(*parent, &account, command)
+            }
+        }
+    }
+}
+
+impl Link {
+    /// The first deadline.
+    pub const fn deadline(&self) -> Deadline {
+        Deadline { stop: Duration::from_nanos(self.stop), kill: Duration::from_nanos(self.kill) }
+    }
+}
+
+impl Deadline {
+    /// The words that name it.
+    pub(super) fn words(self) -> [String; 2] {
+        [self.stop, self.kill].map(|it| nanoseconds(it).to_string())
+    }
+}
+
 impl Task {
     /// The words that name it.
-    pub fn words(&self) -> Vec<OsString> {
-        let mut words: Vec<OsString> = vec!["--reach".into(), self.reach.name().into()];
-        for (option, hook) in [("--on-gain", &self.on_gain), ("--on-loss", &self.on_loss)] {
-            words.extend(hook.iter().flat_map(|hook| [option.into(), hook.into()]));
-        }
-        words.push("--".into());
-        words.extend(self.command.iter().cloned());
-        words
+    pub(super) fn words(&self) -> io::Result<Vec<OsString>> {
+        let words = ["--task".into(), serde_json::to_string(self)?.into(), "--".into()];
+        Ok([&words[..], &self.command].concat())
     }
 }
 
 impl TaskArguments {
-    fn task(&self) -> Task {
-        let Self { reach, on_gain, on_loss, command } = self;
-        let (on_gain, on_loss) = (on_gain.clone(), on_loss.clone());
-        Task { on_gain, command: command.clone(), on_loss, reach: *reach }
+    fn task(&self) -> io::Result<Task> {
+        Ok(Task { command: self.command.clone(), ..serde_json::from_str(&self.task)? })
     }
 }
 
@@ -112,22 +160,32 @@ pub fn command(stage: &str) -> Command {
     command
 }
 
+/// Starts a command that dies with this process, and has no signals blocked.
+pub fn spawn(words: &[OsString], account: Option<&Account>) -> io::Result<Child> {
+    let mut run = command("run");
+    if let Some(Account { user, group }) = account {
+        run.args(user.iter().map(|user| format!("--user={user}")));
+        run.args(group.iter().map(|group| format!("--group={group}")));
+    }
+    run.arg(std::process::id().to_string()).arg("--").args(words).spawn()
+}
+
 /// Runs the command in the place of this process, so that it dies with its parent.
-fn become_command(parent: i32, command: &[OsString]) -> io::Result<u8> {
+fn become_command(parent: i32, account: &Account, words: &[OsString]) -> io::Result<u8> {
+    let (program, arguments) =
+        words.split_first().map_or((OsStr::new(""), &[][..]), |(it, rest)| (it, rest));
+    let mut command = Command::new(program);
+    // This comes first, because a change of user clears the parent-death signal.
+    account.enter(&mut command)?;
     set_pdeathsig(Signal::SIGKILL)?;
     if getppid().as_raw() != parent {
         return Err(io::Error::other("it has ended"));
     }
     SigSet::empty().thread_set_mask()?;
-    let (program, arguments) =
-        command.split_first().map_or((OsStr::new(""), &[][..]), |(it, rest)| (it, rest));
-    let error = Command::new(program).args(arguments).exec();
-    eprintln!("error: {}: {error}", program.display());
-    Ok(if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_RUN })
+    let error = command.args(arguments).exec();
+    warn(format!("error: {}: {error}", program.display()));
+    Ok(status_of(&error))
 }
 
-/// What a shell ends with when a command is not there, or cannot be run.
-const NOT_FOUND: u8 = 127;
-const NOT_RUN: u8 = 126;
 /// The guard itself has failed.
 const BROKEN: u8 = 125;

@@ -15,52 +15,111 @@ use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
 
 use super::super::code;
-use super::{Deadline, LATE, ORDER_BYTES, Task, first, inherit, inherited, stage};
+use super::stage::{self, Link};
+use super::{Cgroup, Deadline, FAILED, LATE, ORDER_BYTES, Task, first, inherit, inherited, report};
 
-/// Has the task run under the timer. Ends with its status.
-pub fn run(task: &Task, orders: i32, reports: i32, mut deadline: Deadline) -> io::Result<u8> {
+/// Runs `--on-gain` and the command under the timer, and returns the status.
+pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
     let notify = SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 };
     let mut timer = Timer::new(ClockId::CLOCK_BOOTTIME, SigEvent::new(notify))?;
+    let deadline = link.deadline();
     arm(&mut timer, deadline.kill)?;
     // They are for the command: this process ends after it.
     first::passed_on().thread_block()?;
-    let mut orders = Some(inherited(orders, false)?);
-    let (far, mut near) = io::pipe()?;
+    let orders = Some(inherited(link.orders, false)?);
+    let reports = inherited(link.reports, true)?;
+    let mut guard = Guard { timer, deadline, orders, reports, is_over: false, is_ending: false };
+    if let Some(cgroup) = link.cgroup.clone() {
+        Cgroup::from(cgroup).join();
+    }
+    // The hook runs before the namespace exists, so that it sees the machine as it is.
+    if task.on_gain.is_some()
+        && let status @ 1.. = guard.supervise(task, true)?
+    {
+        report(&guard.reports, FAILED);
+        return Ok(status);
+    }
+    if task.command.is_empty() {
+        while !guard.is_ending {
+            guard.step(None)?;
+        }
+        return Ok(0);
+    }
+    if guard.is_ending {
+        return Ok(ENDED_BEFORE);
+    }
     task.reach.enter()?;
-    let mut command = stage::command("first");
-    command.arg(inherit(&far)?).arg(reports.to_string()).args(task.words());
-    let mut first = command.spawn()?;
-    drop(far);
-    let mut reports = inherited(reports, true)?;
-    let mut is_over = false;
-    loop {
-        let left = (!is_over).then(|| deadline.stop.saturating_sub(now()));
-        let woken = wait(orders.as_ref(), &near, left)?;
+    guard.supervise(task, false)
+}
+
+/// The timer, and the orders that move it.
+struct Guard {
+    timer: Timer,
+    deadline: Deadline,
+    /// `None` once `hold` has ended.
+    orders: Option<File>,
+    reports: File,
+    /// Whether renewals are ignored.
+    is_over: bool,
+    /// Whether the end was asked for.
+    is_ending: bool,
+}
+
+impl Guard {
+    /// Runs a first process to its end.
+    fn supervise(&mut self, task: &Task, is_hook: bool) -> io::Result<u8> {
+        let (far, near) = io::pipe()?;
+        let reports = self.reports.try_clone()?;
+        let mut command = stage::command("first");
+        command.arg(inherit(&far)?).arg(inherit(&reports)?).args(is_hook.then_some("--hook"));
+        let mut first = command.args(task.words()?).spawn()?;
+        drop((far, reports));
+        while !self.step(Some(&near))? {}
+        // In a namespace this waits for all that was in it.
+        Ok(code(first.wait()?))
+    }
+
+    /// Handles the next event. Returns whether the first process, at the other end of `near`, has
+    /// ended.
+    fn step(&mut self, near: Option<&PipeWriter>) -> io::Result<bool> {
+        let left = (!self.is_over).then(|| self.deadline.stop.saturating_sub(now()));
+        let woken = wait(self.orders.as_ref(), near, left)?;
         if woken.has_ended {
-            // In a namespace this waits for all that was in it.
-            return Ok(code(first.wait()?));
+            return Ok(true);
         }
         // A renewal that is read from now on has come too late.
-        if !is_over && now() >= deadline.stop {
-            is_over = true;
-            let _told = reports.write_all(&[LATE]);
-            tell(&mut near, first::END);
+        if !self.is_over && now() >= self.deadline.stop {
+            report(&self.reports, LATE);
+            self.end(near);
         }
-        let Some(order) = orders.as_mut().filter(|_| woken.has_order).map(read) else { continue };
-        match order? {
-            Some(Order::Renew(_)) if is_over => {}
+        let Some(orders) = self.orders.as_mut().filter(|_| woken.has_order) else {
+            return Ok(false);
+        };
+        match read(orders)? {
+            Some(Order::Renew(_)) if self.is_over => {}
             Some(Order::Renew(later)) => {
-                arm(&mut timer, later.kill)?;
-                deadline = later;
+                arm(&mut self.timer, later.kill)?;
+                self.deadline = later;
             }
-            Some(Order::PassOn(signal)) => tell(&mut near, signal),
-            end @ (Some(Order::End) | None) => {
-                // Without `hold` nobody renews the lock.
-                orders = orders.filter(|_| end.is_some());
-                if !mem::replace(&mut is_over, true) {
-                    tell(&mut near, first::END);
-                }
+            Some(Order::PassOn(signal)) => {
+                let named = Signal::try_from(i32::from(signal));
+                self.is_ending |= !matches!(named, Ok(Signal::SIGUSR1 | Signal::SIGUSR2));
+                tell(near, signal);
             }
+            Some(Order::End) => self.end(near),
+            // Without `hold` nobody renews the lock.
+            None => {
+                self.orders = None;
+                self.end(near);
+            }
+        }
+        Ok(false)
+    }
+
+    fn end(&mut self, near: Option<&PipeWriter>) {
+        self.is_ending = true;
+        if !mem::replace(&mut self.is_over, true) {
+            tell(near, first::END);
         }
     }
 }
@@ -85,27 +144,31 @@ fn arm(timer: &mut Timer, end: Duration) -> io::Result<()> {
 }
 
 /// Waits for an order, for the end of the first process, or for this long.
-fn wait(orders: Option<&File>, near: &PipeWriter, left: Option<Duration>) -> io::Result<Woken> {
+fn wait(
+    orders: Option<&File>,
+    near: Option<&PipeWriter>,
+    left: Option<Duration>,
+) -> io::Result<Woken> {
     // One millisecond more, so that the time is over then.
     let millis = |left: Duration| i32::try_from(left.as_millis() + 1).unwrap_or(i32::MAX);
     let timeout = left.map_or(PollTimeout::NONE, |left| {
         PollTimeout::try_from(millis(left)).unwrap_or(PollTimeout::MAX)
     });
     // Without flags it tells of the other end alone.
-    let near = PollFd::new(near.as_fd(), PollFlags::empty());
-    let mut ends = vec![near];
+    let mut ends = Vec::from_iter(near.map(|near| PollFd::new(near.as_fd(), PollFlags::empty())));
+    let orders_at = ends.len();
     ends.extend(orders.map(|orders| PollFd::new(orders.as_fd(), PollFlags::POLLIN)));
     match poll(&mut ends, timeout) {
         Ok(_) | Err(Errno::EINTR) => {}
         Err(error) => return Err(error.into()),
     }
     let is_woken = |place: usize| ends.get(place).and_then(PollFd::any).unwrap_or(false);
-    Ok(Woken { has_order: is_woken(1), has_ended: is_woken(0) })
+    Ok(Woken { has_order: is_woken(orders_at), has_ended: near.is_some() && is_woken(0) })
 }
 
 /// Tells the first process. If it has ended, that is seen at once.
-fn tell(near: &mut PipeWriter, word: u8) {
-    let _told = near.write_all(&[word]);
+fn tell(near: Option<&PipeWriter>, word: u8) {
+    let _told = near.map(|mut near| near.write_all(&[word]));
 }
 
 /// The next order; `None` when `hold` has ended.
@@ -126,3 +189,6 @@ fn read(orders: &mut File) -> io::Result<Option<Order>> {
         }
     }))
 }
+
+/// The end was asked for before the command began: what SIGTERM would have made of it.
+const ENDED_BEFORE: u8 = 143;

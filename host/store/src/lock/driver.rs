@@ -33,6 +33,8 @@ pub(super) struct State {
     pub(super) is_abandoned: bool,
     /// Whether nothing is asked any more.
     pub(super) has_left: bool,
+    /// When the first question was sent since the last one that was answered.
+    pub(super) unanswered_since: Option<Duration>,
 }
 
 impl Default for State {
@@ -47,6 +49,7 @@ impl Default for State {
             is_leaving: false,
             is_abandoned: false,
             has_left: false,
+            unanswered_since: None,
         }
     }
 }
@@ -119,7 +122,12 @@ pub(super) fn drive(shared: &Shared<State>, mut session: Session, mut contender:
             contender.leave();
         }
         match contender.next(now()) {
-            Next::Ask(question) => ask(&mut session, &mut contender, question),
+            Next::Ask(question) => {
+                shared.lock().unanswered_since.get_or_insert_with(now);
+                if ask(&mut session, &mut contender, question) {
+                    shared.lock().unanswered_since = None;
+                }
+            }
             Next::Wait(longest) => {
                 shared.change(|state| state.publish(&contender));
                 let until = now().saturating_add(longest);
@@ -138,8 +146,8 @@ pub(super) fn drive(shared: &Shared<State>, mut session: Session, mut contender:
     shared.change(|state| state.has_left = true);
 }
 
-/// Asks one question, and tells the contender how it has ended.
-fn ask(session: &mut Session, contender: &mut Contender, question: Question) {
+/// Asks one question, and tells the contender how it has ended. Returns whether it was answered.
+fn ask(session: &mut Session, contender: &mut Contender, question: Question) -> bool {
     session.limit(question.longest);
     let sent = now();
     match question.ask {
@@ -148,7 +156,9 @@ fn ask(session: &mut Session, contender: &mut Contender, question: Question) {
                 Ok(Some((entry, response))) => Ok(Reply::Applied(entry.index.0, response)),
                 Ok(None) | Err(_) => Err(Trouble::Unanswered),
             };
+            let is_answered = end.is_ok();
             contender.take(end, sent, now());
+            is_answered
         }
         Ask::Query(query) => {
             let answer = read_bytes(session, &query, |bytes| Some(bytes.to_vec()));
@@ -160,7 +170,9 @@ fn ask(session: &mut Session, contender: &mut Contender, question: Question) {
                 Err(StoreError::FormedAnew) => Err(Trouble::FormedAnew),
                 Err(_) => Err(Trouble::Unanswered),
             };
+            let is_answered = end.is_ok();
             contender.take(end, sent, now());
+            is_answered
         }
         Ask::Status => {
             let reply = session.status_of_any().and_then(|status| {
@@ -171,7 +183,9 @@ fn ask(session: &mut Session, contender: &mut Contender, question: Question) {
                 };
                 Ok(Reply::Status(status, date))
             });
+            let is_answered = reply.is_ok();
             contender.take(reply.map_err(|_| Trouble::Unanswered), sent, now());
+            is_answered
         }
     }
 }

@@ -1,0 +1,77 @@
+//! The command of `lease keep-alive`, under the guard of `hold`.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::sync::mpsc::RecvTimeoutError;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use std::{io, iter, mem};
+
+use coracle_store::Lease;
+use coracle_store::lock::now;
+use signal_hook::consts::SIGTERM;
+
+use super::{LOOK_INTERVAL, MARGIN, Trouble};
+use crate::hold::guard::{Deadline, Guarded, Report, Task};
+use crate::hold::program;
+use crate::{logging, signals};
+
+/// Runs a command while the lease is held, and ends the lease once its processes are gone.
+///
+/// It gets no PID namespace, which would change its process ids and break `sudo`.
+pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<ExitCode, Trouble> {
+    let failed = |error: io::Error| Trouble::Said(format!("error: {program}: {error}"));
+    let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), LOOK_INTERVAL);
+    program::check(program.as_ref()).map_err(failed)?;
+    let words = iter::once(program).chain(arguments.iter().map(String::as_str));
+    let task = Task { command: words.map(OsString::from).collect(), ..Task::default() };
+    let running = Arc::new(OnceLock::new());
+    let killer = Arc::clone(&running);
+    // The first signal is passed on below; the second one ends both at once.
+    signals::heed(|| (), move || killer.get().into_iter().for_each(Guarded::kill))
+        .map_err(failed)?;
+    let margin = lease.left() / MARGIN;
+    let mut last = deadline(&lease, margin);
+    let (guarded, reports) = Guarded::start(&task, last, &[], None).map_err(failed)?;
+    let guarded = running.get_or_init(|| guarded);
+    let (mut is_asked, mut is_lost) = (false, false);
+    let status = loop {
+        match reports.recv_timeout(LOOK_INTERVAL) {
+            Ok(Report::Ended(status)) => break status,
+            Err(RecvTimeoutError::Disconnected) => break None,
+            Ok(Report::Late | Report::Killed) => is_lost = true,
+            Ok(Report::Orphans) => say("it has left processes behind, which get SIGKILL"),
+            Ok(Report::Survivors) => say("processes still run in spite of SIGKILL; waiting"),
+            Ok(Report::Failed) | Err(RecvTimeoutError::Timeout) => {}
+        }
+        let next = deadline(&lease, margin);
+        if next.kill > last.kill + LOOK_INTERVAL && lease.is_held() {
+            last = next;
+            guarded.renew(next);
+        } else if !lease.is_held() && !mem::replace(&mut is_lost, true) {
+            // It was revoked.
+            guarded.renew(Deadline { stop: now(), kill: last.kill.min(now() + margin) });
+        }
+        if signals::is_wanted() && !mem::replace(&mut is_asked, true) {
+            guarded.pass_on(SIGTERM);
+        }
+    };
+    let id = lease.id().0;
+    match status {
+        Some(status) if !is_lost => Ok(ExitCode::from(status)),
+        Some(_) => Err(Trouble::LeaseLost(id)),
+        None => {
+            say("the guard was killed, and the end of the command cannot be confirmed");
+            // It expires instead, so that nobody else begins at once.
+            mem::forget(lease);
+            Err(Trouble::LeaseLost(id))
+        }
+    }
+}
+
+/// Until when the command may run without another renewal. The kill needs some of the margin.
+fn deadline(lease: &Lease, margin: Duration) -> Deadline {
+    // The clock is read first, so a delay makes the end earlier.
+    let end = now() + lease.left();
+    Deadline { stop: end.saturating_sub(margin), kill: end.saturating_sub(margin / 4) }
+}

@@ -1,0 +1,59 @@
+//! The command of `lease keep-alive` on systems without a guard: only this process can end it.
+
+use std::io;
+use std::process::{Command, ExitCode};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use coracle_store::Lease;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{LOOK_INTERVAL, MARGIN, Trouble};
+use crate::hold::code;
+use crate::signals;
+
+/// Runs a command as long as the lease is held. When little of that is left, or it has ended, the command is
+/// asked to end, and killed if it does not.
+pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<ExitCode, Trouble> {
+    let failed = |error: io::Error| Trouble::Said(format!("error: {program}: {error}"));
+    let margin = lease.left() / MARGIN;
+    let process = Arc::new(AtomicU32::new(0));
+    let running = Arc::clone(&process);
+    // The first signal is passed on below; the second one ends both at once.
+    signals::heed(|| (), move || send(running.load(Ordering::Relaxed), Signal::KILL))
+        .map_err(failed)?;
+    let mut child = Command::new(program).args(arguments).spawn().map_err(failed)?;
+    process.store(child.id(), Ordering::Relaxed);
+    let (mut asked, mut is_lost) = (None, false);
+    loop {
+        if let Some(status) = child.try_wait().map_err(failed)? {
+            process.store(0, Ordering::Relaxed);
+            return if is_lost {
+                Err(Trouble::LeaseLost(lease.id().0))
+            } else {
+                Ok(ExitCode::from(code(status)))
+            };
+        }
+        is_lost |= lease.left() < margin;
+        if is_lost || signals::is_wanted() {
+            let asked = *asked.get_or_insert_with(|| {
+                send(child.id(), Signal::TERM);
+                Instant::now()
+            });
+            if is_lost && asked.elapsed() >= margin {
+                child.kill().map_err(failed)?;
+            }
+        }
+        thread::sleep(LOOK_INTERVAL);
+    }
+}
+
+/// Sends a signal to a process of this one that was not waited for, so that its number is no other's.
+fn send(process: u32, signal: Signal) {
+    let process = i32::try_from(process).ok().and_then(Pid::from_raw);
+    if let Some(Err(error)) = process.map(|process| kill_process(process, signal)) {
+        log::debug!("the command gets no signal: {error}");
+    }
+}

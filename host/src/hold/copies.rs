@@ -1,0 +1,30 @@
+//! Whether the nodes' `--copies` rules out a failover.
+
+use std::time::Duration;
+
+use coracle_server::{Failure, Session};
+
+/// The value of `--copies`, if the cluster takes no commands once one server is down. Taking a lock
+/// is a command.
+///
+/// # Errors
+/// When the cluster does not answer.
+pub fn needs_all_servers(session: &mut Session) -> Result<Option<u8>, Failure> {
+    session.limit(LIMIT);
+    let list = session.members()?;
+    let witnesses = list.members.iter().filter(|member| member.is_witness()).count();
+    if witnesses == 0 {
+        return Ok(None);
+    }
+    let servers = list
+        .members
+        .iter()
+        .filter(|member| member.part.is_in_new_half() && !member.is_witness())
+        .count();
+    // Any server may lead next.
+    let statuses = session.statuses(LIMIT)?;
+    let copies = statuses.iter().filter_map(|status| Some(status.witness?.least_copies)).max();
+    Ok(copies.filter(|copies| *copies > 1 && usize::from(*copies) >= servers))
+}
+
+const LIMIT: Duration = Duration::from_secs(1);

@@ -1,0 +1,62 @@
+//! The user and group that run the command.
+
+use std::ffi::CString;
+use std::io::{self, Error};
+use std::process::Command;
+
+use nix::unistd::{Gid, Group, Uid, User, geteuid, initgroups, setgid, setgroups, setuid};
+use serde::{Deserialize, Serialize};
+
+/// A user and a group, each by name or number. By default both stay as they are.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct Account {
+    /// Brings its own groups.
+    pub user: Option<String>,
+    /// Replaces the primary group.
+    pub group: Option<String>,
+}
+
+impl Account {
+    /// Checks that both exist, and that this process may switch to them.
+    ///
+    /// # Errors
+    /// When not.
+    pub fn check(&self) -> io::Result<()> {
+        let is_wanted = self.user()?.is_some() | self.group()?.is_some();
+        if is_wanted && !geteuid().is_root() {
+            return Err(Error::other("--user and --group need root"));
+        }
+        Ok(())
+    }
+
+    /// Switches this process to the account, and describes it in the environment of `command`.
+    pub(super) fn enter(&self, command: &mut Command) -> io::Result<()> {
+        let user = self.user()?;
+        let Some(group) = self.group()?.or(user.as_ref().map(|user| user.gid)) else {
+            return Ok(());
+        };
+        setgid(group)?;
+        let Some(user) = user else { return Ok(setgroups(&[group])?) };
+        initgroups(&CString::new(&*user.name)?, group)?;
+        command.env("USER", &user.name).env("LOGNAME", &user.name).env("HOME", &user.dir);
+        Ok(setuid(user.uid)?)
+    }
+
+    fn user(&self) -> io::Result<Option<User>> {
+        let Some(name) = &self.user else { return Ok(None) };
+        let user = match name.parse() {
+            Ok(number) => User::from_uid(Uid::from_raw(number))?,
+            Err(_) => User::from_name(name)?,
+        };
+        user.map(Some).ok_or_else(|| Error::other(format!("--user: there is no user {name:?}")))
+    }
+
+    fn group(&self) -> io::Result<Option<Gid>> {
+        let Some(name) = &self.group else { return Ok(None) };
+        let group = match name.parse() {
+            Ok(number) => Some(Gid::from_raw(number)),
+            Err(_) => Group::from_name(name)?.map(|group| group.gid),
+        };
+        group.map(Some).ok_or_else(|| Error::other(format!("--group: there is no group {name:?}")))
+    }
+}

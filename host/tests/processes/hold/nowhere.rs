@@ -1,0 +1,88 @@
+//! A holder or standby that cannot run the service says so, and does not keep the lock.
+
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use super::{Locks, signal};
+use crate::examples::page;
+use crate::process::{Process, eventually};
+use crate::unread::full_pipe;
+
+#[test]
+fn a_holder_whose_errors_nobody_reads_runs_and_stops_its_command() {
+    let locks = Locks::start("hold-unread");
+    let (_reader, writer, _) = full_pipe();
+    let words = ["a", "--on-loss", "exit 1", "--", "sh", "-c", "echo up; exec sleep 100"];
+    let mut hold = Process::start_with_errors(&locks.words(&words), writer);
+    hold.expect("up");
+    signal(hold.id(), Signal::TERM);
+    assert_eq!(hold.status().code(), Some(143));
+}
+
+#[test]
+fn a_holder_that_hangs_loses_the_lock() {
+    let locks = Locks::start("hold-hangs");
+    let mut first = locks.hold(&["a", "--", "sh", "-c", "echo up; exec sleep 100"]);
+    first.expect("up");
+    let mut second = locks.start_hold(&["a", "--", "echo", "next"]);
+    second.expect_error("waiting behind 1");
+    // The next write of the file for `holds` never returns, as on a disk that hangs.
+    let file = format!("{}/.a.{}", locks.folder.path(), first.id());
+    assert!(eventually(|| Command::new("mkfifo").arg(&file).status().unwrap().success()));
+    second.expect("next");
+    assert!(first.is_running(), "{}", first.errors());
+}
+
+#[test]
+fn a_hook_that_hangs_is_killed_and_the_lock_is_freed() {
+    let locks = Locks::start("hold-hook-timeout");
+    for (hook, status, output) in [("--on-gain", 124, ""), ("--on-loss", 0, "ran\n")] {
+        let hang = "trap '' TERM; sleep 100; :";
+        let ended = locks.ended(&["--hook-timeout", "200ms", hook, hang, "a", "--", "echo", "ran"]);
+        assert_eq!((ended.code, &ended.output[..]), (Some(status), output), "{ended:?}");
+        assert!(ended.errors.contains(&format!("{hook} has not ended within 200ms")), "{ended:?}");
+        assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(0));
+    }
+}
+
+#[test]
+fn a_standby_checks_its_command_at_the_start() {
+    let locks = Locks::start("hold-missing");
+    let holder = locks.start_hold(&["a"]);
+    holder.expect_error("held, with token");
+    for (command, status) in [("/nowhere/at-all", 127), ("not-on-the-path", 127), ("/", 126)] {
+        let ended = locks.ended(&["a", "--", command]);
+        assert_eq!(ended.code, Some(status), "{ended:?}");
+        assert!(ended.errors.contains(&format!("error: {command}: ")), "{ended:?}");
+    }
+    let ended = locks.ended(&["--user", "no-such-user", "a", "--", "true"]);
+    assert!(ended.code == Some(1) && ended.errors.contains("no user"), "{ended:?}");
+
+    let late = format!("{}/late", locks.folder.path());
+    let provide = format!("ln -s /bin/sh {late}");
+    let mut standby = locks.start_hold(&["--on-gain", &provide, "a", "--", &late, "-c", "echo up"]);
+    standby.expect_error("unless --on-gain provides it");
+    signal(holder.id(), Signal::TERM);
+    standby.expect("up");
+}
+
+#[test]
+fn a_standby_reports_that_the_cluster_is_silent_and_that_it_is_back() {
+    let locks = Locks::start("hold-silence");
+    let holder = locks.start_hold(&["a"]);
+    holder.expect_error("held, with token");
+    let standby = locks.start_hold(&["a"]);
+    standby.expect_error("waiting behind 1");
+    locks.trio.nodes.iter().for_each(|node| signal(node.id(), Signal::STOP));
+    standby.expect_error("a: the cluster does not answer; still waiting\n");
+    locks.trio.nodes.iter().for_each(|node| signal(node.id(), Signal::CONT));
+    standby.expect_error("a: the cluster answers again");
+}
+
+#[test]
+fn the_documented_unit_has_no_start_limit() {
+    let page = page("use/failover.md");
+    let unit = page.split_once("[Unit]\n").unwrap().1.split_once("[Service]\n").unwrap().0;
+    assert!(unit.contains("\nStartLimitIntervalSec=0\n"), "{unit}");
+}

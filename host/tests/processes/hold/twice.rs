@@ -1,0 +1,126 @@
+//! Nothing that a holder has started outlives its lock.
+
+use std::fs;
+
+use rustix::process::Signal;
+
+use super::{Locks, child, exists, guard, signal};
+use crate::process::{CORACLE, Process, eventually};
+
+/// Ignores SIGTERM, and prints the id of a grandchild in another session.
+const STUBBORN: &str =
+    "trap '' TERM; setsid sh -c 'sh -c \"echo \\$\\$; exec sleep 100\"; :' & exec sleep 100";
+/// Runs its arguments where no control group can be found.
+const WITHOUT_CGROUPS: &str = "umount --all --lazy --types cgroup2 && exec \"$@\"";
+
+#[test]
+fn descendants_end_before_the_next_holder_starts_whatever_is_stopped() {
+    outlive(&[], &[]);
+}
+
+#[test]
+#[ignore = "needs root, setpriv and unshare: run tests/run namespaces"]
+fn without_a_namespace_a_command_that_drops_root_ends_before_the_next_holder_starts() {
+    let nobody = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"];
+    outlive(&[], &nobody);
+    outlive(&["unshare", "--mount", "sh", "-c", WITHOUT_CGROUPS, "sh"], &nobody);
+}
+
+/// Lets holders without a namespace fail in several ways. Their successors look for survivors.
+fn outlive(around_hold: &[&str], around_command: &[&str]) {
+    let locks = Locks::start("hold-outlive");
+    let cases = ["hold is killed", "all are stopped", "the guard is killed", "the first is killed"];
+    let mut pairs = cases.map(|name| {
+        let words = [&["--no-namespace", name, "--"], around_command, &["sh", "-c", STUBBORN]];
+        let words = locks.words(&words.concat());
+        let words = words.iter().map(String::as_str);
+        let words: Vec<_> = around_hold.iter().copied().chain([CORACLE]).chain(words).collect();
+        let mut first = Process::start_program(words[0], &words[1..]);
+        let grandchild = first.line();
+        let command = child(child(guard(&first)));
+        let look = format!("test ! -e /proc/{command} -a ! -e /proc/{grandchild}");
+        let second = locks.start_hold(&["--no-namespace", name, "--", "sh", "-c", &look]);
+        second.expect_error("waiting behind 1");
+        (name, first, second)
+    });
+    let [killed, stopped, guardless, firstless] = pairs.each_ref().map(|(_, first, _)| first);
+    signal(killed.id(), Signal::KILL);
+    for process in [stopped.id(), child(stopped.id()), guard(stopped), child(guard(stopped))] {
+        signal(process, Signal::STOP);
+    }
+    signal(guard(guardless), Signal::KILL);
+    signal(child(guard(firstless)), Signal::KILL);
+    for (name, _, second) in &mut pairs {
+        assert_eq!(second.status().code(), Some(0), "{name}: {}", second.errors());
+    }
+    pairs[2].1.expect_error("the guard was killed, and the command with it");
+}
+
+#[test]
+fn a_kill_that_was_not_confirmed_is_not_reported() {
+    let locks = Locks::start("hold-unconfirmed");
+    let words = ["--no-namespace", "--on-loss", "echo loss", "a", "--", "sh", "-c", STUBBORN];
+    let mut hold = locks.start_hold(&words);
+    hold.line();
+    signal(child(hold.id()), Signal::KILL);
+    hold.expect("loss");
+    // This also waits for all that share its standard error.
+    assert_eq!(hold.status().code(), Some(2));
+    assert!(hold.errors().contains("the command cannot be confirmed"), "{}", hold.errors());
+}
+
+#[test]
+fn a_child_that_hold_has_inherited_is_not_killed() {
+    let locks = Locks::start("hold-inherited");
+    let script = "sleep 100 >&- 2>&- & echo $!; exec \"$@\"";
+    let words = locks.words(&["--no-namespace", "a", "--", "sh", "-c", "sleep 100 & exit 3"]);
+    let words = [&["-c", script, "sh", CORACLE].map(str::to_owned)[..], &words].concat();
+    let mut hold = Process::start_program("sh", &words);
+    let bystander = hold.line().parse().unwrap();
+    assert_eq!(hold.status().code(), Some(3), "{}", hold.errors());
+    let status = fs::read_to_string(format!("/proc/{bystander}/status")).unwrap();
+    assert!(status.contains("State:\tS"), "{status}");
+    signal(bystander, Signal::KILL);
+}
+
+#[test]
+fn the_job_of_keep_alive_ends_before_its_lease_though_the_wrapper_is_killed() {
+    let locks = Locks::start("hold-keep-alive");
+    let (trio, servers) = (&locks.trio, locks.trio.servers());
+    let lease = trio.done(&["lease", "grant", "10s"]);
+    trio.done(&["set", "--lease", &lease, "lock", "1"]);
+    let words = ["client", "--servers", &servers, "lease", "keep-alive", &lease, "--"];
+    let mut kept = Process::start(&[&words[..], &["sh", "-c", STUBBORN]].concat());
+    let job = kept.line().parse().unwrap();
+    kept.kill();
+    assert!(eventually(|| trio.client(&["get", "--raw", "lock"]).code == Some(2)));
+    assert!(!exists(job));
+}
+
+#[test]
+fn on_loss_runs_at_the_start_only_if_an_earlier_holder_has_missed_it() {
+    let locks = Locks::start("hold-missed");
+    let (gain, loss) = ("echo gain $CORACLE_TOKEN", "echo loss $CORACLE_TOKEN");
+    let words = ["ip", "--on-gain", gain, "--on-loss", loss];
+    let mut first = locks.start_hold(&words);
+    let gained = first.line();
+    // As a service manager does: nobody is left to run the hook.
+    let [reaper, guard] = [child(first.id()), guard(&first)];
+    signal(first.id(), Signal::STOP);
+    let is_stopped = |id| fs::read_to_string(format!("/proc/{id}/status")).unwrap().contains("\tT");
+    assert!(eventually(|| is_stopped(first.id())));
+    signal(reaper, Signal::KILL);
+    signal(guard, Signal::KILL);
+    first.kill();
+    assert_eq!(first.rest(), "");
+
+    let mut second = locks.start_hold(&words);
+    second.expect(&gained.replace("gain", "loss"));
+    let gained = second.line();
+    // A standby on the same machine leaves a living holder's address alone.
+    let mut third = locks.start_hold(&words);
+    third.expect_error("waiting behind 1");
+    signal(second.id(), Signal::TERM);
+    second.expect(&gained.replace("gain", "loss"));
+    assert!(third.line().starts_with("gain "), "{}", third.output);
+}
