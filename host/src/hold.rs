@@ -30,7 +30,7 @@ use crate::servers::ServersArguments;
 use crate::timing::Span;
 
 #[cfg(target_os = "linux")]
-pub use claim::{Claim, Doubt, SHARED, check, own_directory};
+pub use claim::{Claim, Doubt, SHARED, check, own_directory, user_directories};
 #[cfg(target_os = "linux")]
 pub use guard::GuardArguments;
 
@@ -94,6 +94,11 @@ pub struct HoldArguments {
     /// Run COMMAND with this primary group [default: that of --user]
     #[arg(long, value_name = "GROUP", requires = "command")]
     group: Option<String>,
+    /// Pass systemd's notification socket, watchdog and activated sockets on to COMMAND
+    ///
+    /// While the lock is held, COMMAND must answer the watchdog. The unit needs NotifyAccess=all.
+    #[arg(long, requires = "command")]
+    pass_systemd: bool,
     /// Keep the lock this long after COMMAND ends, so that `coracle holds` checks notice first
     #[arg(long, value_name = "TIME")]
     linger: Option<Span>,

@@ -21,7 +21,7 @@ pub struct HoldsArguments {
 pub fn run(arguments: &HoldsArguments) -> ExitCode {
     use coracle_store::lock::now;
 
-    use crate::hold::{Claim, Doubt, SHARED, check, own_directory};
+    use crate::hold::{Claim, Doubt, SHARED, check, own_directory, user_directories};
     use crate::print::{complain, failed, give};
 
     let HoldsArguments { name, directory } = arguments;
@@ -38,6 +38,17 @@ pub fn run(arguments: &HoldsArguments) -> ExitCode {
             Ok(claim) => return give(&format_args!("{name}: held, with token {}", claim.token)),
             Err(why) => doubt = doubt.max(why),
         }
+    }
+    // Anybody can write such a file, so it is only a reason for doubt.
+    let claims = |other: &PathBuf| Claim::find(name, other, now).is_ok();
+    if directory.is_none()
+        && let Some(other) = user_directories().find(claims)
+    {
+        let other = other.display();
+        return failed(format_args!(
+            "error: {name}: another user's `coracle hold` may have it; to trust that user, pass \
+             --directory {other}"
+        ));
     }
     let why = match doubt {
         Doubt::NoClaim => "no `coracle hold` that runs here has it",

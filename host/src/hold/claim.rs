@@ -132,6 +132,18 @@ pub fn own_directory() -> PathBuf {
     )
 }
 
+/// The default directories of all users but root.
+pub fn user_directories() -> impl Iterator<Item = PathBuf> {
+    let list = |parent: PathBuf| fs::read_dir(parent).into_iter().flatten().flatten();
+    let runtime = list(PathBuf::from("/run/user")).map(|user| user.path().join("coracle"));
+    let temporary = list(env::temp_dir()).filter(|entry| {
+        let name = entry.file_name();
+        let user = name.to_str().and_then(|name| name.strip_prefix("coracle-"));
+        user.is_some_and(|user| user.parse::<u32>().is_ok())
+    });
+    runtime.chain(temporary.map(|entry| entry.path()))
+}
+
 /// The file in such a directory that records that a lock's `--on-loss` has yet to run.
 pub fn marker_file(name: &str, directory: &Path) -> PathBuf {
     directory.join(format!(".{}.on-loss", file_name(name)))

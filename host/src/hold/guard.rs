@@ -59,6 +59,10 @@ pub struct Task {
     pub hook_timeout: Duration,
     /// Which processes the kernel ends.
     pub reach: Reach,
+    /// Whether `/proc` is mounted for the namespace.
+    pub has_own_proc: bool,
+    /// Whether the command is told that the sockets of a service manager are its own.
+    pub has_sockets: bool,
     /// Who runs the command and the stop command.
     pub account: Account,
     /// Whether the task lasts until the command's last descendant has ended.

@@ -1,5 +1,6 @@
 //! Waits for a lock, and runs the task while it is held.
 
+use std::env;
 use std::fs;
 use std::io;
 use std::mem;
@@ -91,6 +92,9 @@ impl<'a> Hold<'a> {
             on_loss: arguments.on_loss.clone(),
             hook_timeout: arguments.hook_timeout.into(),
             reach,
+            has_own_proc: reach.can_mount_proc(),
+            has_sockets: arguments.pass_systemd
+                && env::var("LISTEN_PID").is_ok_and(|id| id == std::process::id().to_string()),
             account: Account { user: arguments.user.clone(), group: arguments.group.clone() },
             is_forking: arguments.forking,
             stop_signal: arguments.stop_signal,
@@ -316,7 +320,11 @@ impl<'a> Hold<'a> {
             for signal in self.signals.try_iter() {
                 guarded.pass_on(signal);
             }
-            self.show_life();
+            if self.arguments.pass_systemd {
+                self.pulse.beat();
+            } else {
+                self.show_life();
+            }
         };
         self.notifier.tell("STOPPING=1");
         self.give_back(held);
@@ -388,14 +396,17 @@ impl<'a> Hold<'a> {
     }
 
     /// What the command and the hooks are told, and what a service manager tells `hold` alone.
-    fn environment(&self, token: &str) -> [(&'static str, Option<String>); 5] {
-        [
+    fn environment(&self, token: &str) -> Vec<(&'static str, Option<String>)> {
+        let mut environment = vec![
             ("CORACLE_LOCK", Some(self.name.to_owned())),
             (TOKEN, Some(token.to_owned())),
-            ("NOTIFY_SOCKET", None),
-            ("WATCHDOG_USEC", None),
+            // Without it, the watchdog is for whichever process reads the other two.
             ("WATCHDOG_PID", None),
-        ]
+        ];
+        if !self.arguments.pass_systemd {
+            environment.extend([("NOTIFY_SOCKET", None), ("WATCHDOG_USEC", None)]);
+        }
+        environment
     }
 
     /// Who has the lock.

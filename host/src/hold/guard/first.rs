@@ -13,7 +13,7 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, getpgid};
 
-use super::{ORPHANS, Task, inherited, report, stage, tree, warn};
+use super::{ORPHANS, Task, inherited, reach, report, stage, tree, warn};
 use crate::timing::Span;
 
 /// Runs the task's `--on-gain` or its command, and returns the status.
@@ -34,7 +34,16 @@ pub fn run(task: &Task, is_hook: bool, orders: i32, reports: i32) -> io::Result<
     let status = match task.on_gain.as_deref().filter(|_| is_hook) {
         Some(hook) => first.run_hook(hook, task)?,
         None => {
-            task.reach.show();
+            if let Err(error) = task.reach.vary_next_id() {
+                warn(format!("the command may get the same process id as before: {error}"));
+            }
+            if task.has_own_proc
+                && let Err(error) = reach::mount_proc()
+            {
+                warn(format!(
+                    "the command sees the processes of the whole machine in /proc: {error}"
+                ));
+            }
             first.run_command(task, &reports)?
         }
     };
@@ -208,7 +217,7 @@ impl<'a> Service<'a> {
     fn start(task: &'a Task) -> io::Result<Self> {
         Ok(Self {
             task,
-            command: stage::spawn(&task.command, Some(&task.account))?.id(),
+            command: stage::spawn(&task.command, Some(task))?.id(),
             status: None,
             stopper: None,
             is_ending: false,
@@ -246,7 +255,7 @@ impl<'a> Service<'a> {
             self.kill_within(self.task.stop_timeout);
             if let Some(hook) = &self.task.stop_command {
                 if is_first {
-                    self.stopper = Some(stage::spawn(&shell(hook), Some(&self.task.account))?.id());
+                    self.stopper = Some(stage::spawn(&shell(hook), Some(self.task))?.id());
                 }
                 return Ok(());
             }

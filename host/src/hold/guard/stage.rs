@@ -13,7 +13,9 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::getppid;
 
 use super::super::program::status_of;
-use super::{Account, Deadline, Marker, Reach, Task, first, nanoseconds, reaper, warn, watch};
+use super::{
+    Account, Deadline, Marker, Reach, Task, first, nanoseconds, reach, reaper, warn, watch,
+};
 
 /// `coracle guard`.
 #[derive(Args)]
@@ -26,7 +28,11 @@ pub struct GuardArguments {
 #[derive(Subcommand)]
 enum Stage {
     /// Tries whether there can be such a namespace.
-    Probe { reach: Reach },
+    Probe {
+        reach: Reach,
+        #[arg(long)]
+        mount: bool,
+    },
     /// The reaper.
     Reap {
         #[arg(long)]
@@ -66,6 +72,8 @@ enum Stage {
         user: Option<String>,
         #[arg(long)]
         group: Option<String>,
+        #[arg(long)]
+        sockets: bool,
         #[arg(last = true)]
         command: Vec<OsString>,
     },
@@ -108,7 +116,8 @@ impl Stage {
     fn run(&self) -> io::Result<u8> {
         let open = |marker: &Option<PathBuf>| marker.clone().map(Marker::from);
         match self {
-            Self::Probe { reach } => reach.enter().map(|()| 0),
+            Self::Probe { reach, mount: false } => reach.enter().map(|()| 0),
+            Self::Probe { mount: true, .. } => Ok(reach::mount_proc().map(|()| 0)?),
             Self::Reap { marker, link, task } => {
                 reaper::run(&task.task()?, link, open(marker).as_ref())
             }
@@ -117,9 +126,9 @@ impl Stage {
             Self::First { orders, reports, hook, task } => {
                 first::run(&task.task()?, *hook, *orders, *reports)
             }
-            Self::Run { parent, user, group, command } => {
+            Self::Run { parent, user, group, sockets, command } => {
                 let account = Account { user: user.clone(), group: group.clone() };
-                become_command(*parent, &account, command)
+                become_command(*parent, &account, *sockets, command)
             }
         }
     }
@@ -160,10 +169,12 @@ pub fn command(stage: &str) -> Command {
     command
 }
 
-/// Starts a command that dies with this process, and has no signals blocked.
-pub fn spawn(words: &[OsString], account: Option<&Account>) -> io::Result<Child> {
+/// Starts a command that dies with this process, and has no signals blocked. With a `task`, it
+/// gets the account and sockets of that.
+pub fn spawn(words: &[OsString], task: Option<&Task>) -> io::Result<Child> {
     let mut run = command("run");
-    if let Some(Account { user, group }) = account {
+    if let Some(Task { account: Account { user, group }, has_sockets, .. }) = task {
+        run.args(has_sockets.then_some("--sockets"));
         run.args(user.iter().map(|user| format!("--user={user}")));
         run.args(group.iter().map(|group| format!("--group={group}")));
     }
@@ -171,10 +182,18 @@ pub fn spawn(words: &[OsString], account: Option<&Account>) -> io::Result<Child>
 }
 
 /// Runs the command in the place of this process, so that it dies with its parent.
-fn become_command(parent: i32, account: &Account, words: &[OsString]) -> io::Result<u8> {
+fn become_command(
+    parent: i32,
+    account: &Account,
+    has_sockets: bool,
+    words: &[OsString],
+) -> io::Result<u8> {
     let (program, arguments) =
         words.split_first().map_or((OsStr::new(""), &[][..]), |(it, rest)| (it, rest));
     let mut command = Command::new(program);
+    if has_sockets {
+        command.env("LISTEN_PID", std::process::id().to_string());
+    }
     // This comes first, because a change of user clears the parent-death signal.
     account.enter(&mut command)?;
     set_pdeathsig(Signal::SIGKILL)?;

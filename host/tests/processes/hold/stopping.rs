@@ -1,11 +1,14 @@
 //! A service runs and stops under `hold` as it does without.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::net::UnixDatagram;
 
 use rustix::process::Signal;
 
 use super::{Locks, signal};
-use crate::process::{CORACLE, Process};
+use crate::process::{CORACLE, PATIENCE, Process};
+use crate::trio::run_in;
 
 /// With and without a namespace.
 const REACHES: [&[&str]; 2] = [&[], &["--no-namespace"]];
@@ -118,4 +121,69 @@ fn the_command_runs_as_another_user_without_a_user_namespace_and_hooks_as_root()
     let ended = locks.ended(&[&words[..], &["sh", "-c", script]].concat());
     let map = fs::read_to_string("/proc/self/uid_map").unwrap();
     assert_eq!(ended.output, format!("0\nnobody nobody 4242\n{map}"), "{ended:?}");
+}
+
+#[test]
+fn the_id_of_the_command_differs_from_run_to_run() {
+    let locks = Locks::start("hold-id");
+    let id = |_| locks.ended(&["a", "--", "sh", "-c", "echo $$"]).output;
+    let ids: BTreeSet<String> = (0..5).map(id).collect();
+    assert!(ids.len() > 1 && !ids.contains("2\n"), "{ids:?}");
+}
+
+#[test]
+#[ignore = "needs root, unshare and strace: run tests/run namespaces"]
+fn the_proc_of_a_namespace_respects_a_hardened_unit() {
+    let locks = Locks::start("hold-hardened");
+    let run = |setup: &str, script: &str| {
+        let setup = format!("mount --make-rshared / && {setup} \"$@\"");
+        let around = ["--mount", "--propagation", "private", "sh", "-c", &setup, "sh", CORACLE];
+        let words = locks.words(&["a", "--", "sh", "-c", script]);
+        let words = [&around.map(str::to_owned)[..], &words].concat();
+        let mut hold = Process::start_program("unshare", &words);
+        assert_eq!(hold.status().code(), Some(0), "{setup}: {}", hold.errors());
+    };
+    run("", "read id rest </proc/self/stat; test $id = $$");
+    // As with ProtectKernelTunables, which also takes the usual way to vary the id.
+    let read_only = "mount --bind -o ro /proc/sys /proc/sys &&";
+    run(read_only, "test ! -w /proc/sys/kernel/hostname -a $$ != 2");
+    // As with SystemCallFilter.
+    run("strace -f -o /dev/null -e trace=mount -e inject=mount:signal=KILL", "true");
+}
+
+#[test]
+fn on_request_the_command_gets_the_watchdog_and_sockets_of_a_service_manager() {
+    let locks = Locks::start("hold-systemd");
+    let socket = format!("{}/notify", locks.folder.path());
+    let manager = UnixDatagram::bind(&socket).unwrap();
+    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    let unit = format!(
+        "LISTEN_PID=$$ WATCHDOG_PID=$$ WATCHDOG_USEC=3000 NOTIFY_SOCKET={socket} exec \"$@\" 3<&0"
+    );
+    let script = "sleep 0.2; test $LISTEN_PID = $$ && true <&3 && \
+                  echo $NOTIFY_SOCKET $WATCHDOG_USEC $WATCHDOG_PID";
+    let words = locks.words(&["--pass-systemd", "a", "--", "sh", "-c", script]);
+    let words = [&["-c", &unit, "sh", CORACLE].map(str::to_owned)[..], &words].concat();
+    let mut hold = Process::start_program("sh", &words);
+    let told = || {
+        let mut told = [0; 1000];
+        let length = manager.recv(&mut told).unwrap();
+        String::from_utf8(told[..length].to_vec()).unwrap()
+    };
+    while !told().starts_with("STATUS=held, with token ") {}
+    assert_eq!(told(), "STOPPING=1", "hold must not answer the watchdog for the command");
+    hold.expect(&format!("{socket} 3000"));
+}
+
+#[test]
+fn the_file_of_another_user_is_a_reason_for_doubt() {
+    let locks = Locks::start("hold-doubt");
+    let (other, servers) = (format!("{}/coracle-4242", locks.folder.path()), locks.trio.servers());
+    let holds = || run_in(&["holds", "doubtful"], &[("TMPDIR", locks.folder.path())]);
+    assert_eq!(holds().code, Some(2));
+    let hold = Process::start(&["hold", "--servers", &servers, "--directory", &other, "doubtful"]);
+    hold.expect_error("held, with token");
+    let ended = holds();
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.errors.contains(&format!("--directory {other}")), "{ended:?}");
 }
