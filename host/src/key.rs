@@ -66,7 +66,12 @@ pub fn take(file: Option<PathBuf>) -> io::Result<()> {
 pub fn take_or_make(file: &Path) -> io::Result<()> {
     let named =
         |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", file.display()));
-    if fs::metadata(file).map_or(0, |data| data.len()) == 0 {
+    let is_empty = match fs::metadata(file) {
+        Ok(data) => data.len() == 0,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+        Err(error) => return Err(named(error)),
+    };
+    if is_empty {
         let mut options = fs::OpenOptions::new();
         let mut open = options.write(true).create(true).mode(0o600).open(file).map_err(named)?;
         writeln!(open, "{}", line(&new()?)).map_err(named)?;
