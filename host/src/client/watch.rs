@@ -47,6 +47,7 @@ pub fn run(
                 }
                 continue;
             }
+            Err(error @ StoreError::FormedAnew) => return Err(Trouble::Gone(error.to_string())),
             event => event?,
         };
         if std::mem::take(&mut is_silent) {

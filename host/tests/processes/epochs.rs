@@ -36,6 +36,24 @@ fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_s
     assert_eq!(trio.done(&["get"]), "5");
 }
 
+#[test]
+fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
+    let mut trio = Trio::start(&[]);
+    let set = trio.done(&["set", "--json", "--if-absent", "A", "1"]);
+    let from = set.parse::<serde_json::Value>().unwrap()["index"].to_string();
+    let servers = trio.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let mut watch =
+        Process::start(&["client", "--servers", &servers, "watch", "A", "--from", &from]);
+    assert!(watch.line().ends_with("A = 1"));
+
+    trio.nodes.iter_mut().for_each(Process::kill);
+    for place in 0..3 {
+        trio.nodes[place] = Process::start(&trio.arguments(place, &[]));
+    }
+    watch.expect_error("forgotten: the cluster was formed anew");
+    assert_eq!(watch.status().code(), Some(6));
+}
+
 /// What a client has got for a command that was applied, and of which it was not told.
 fn token_of_add_7(trio: &Trio) -> String {
     let relay = Relay::start(trio.ports[trio.leader()]);
