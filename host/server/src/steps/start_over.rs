@@ -7,6 +7,7 @@ use coracle_disk::{DiskError, set_aside};
 use log::warn;
 
 use super::Steps;
+use crate::address::place;
 use crate::platform::ThreadMachine;
 use crate::settings::Settings;
 
@@ -53,6 +54,15 @@ impl<M: ThreadMachine> Steps<M> {
         if let Some(path) = &self.settings.data_dir {
             let aside = set_aside(path).map_err(io::Error::other)?;
             what = format!("{what}. Its files move to {}", aside.display());
+        }
+        // Joining again would displace the original, if this is a copy of a member that still runs.
+        let raft = self.node.raft();
+        let listed = raft.configuration().find(raft.member()).and_then(|it| place(&it.address));
+        if let Some(listed) = listed.filter(|listed| Some(*listed) != self.moving.address()) {
+            return Err(io::Error::other(format!(
+                "node {what}. The cluster knows node {id} at {listed}: if it still runs there, give this copy \
+                 another id. Otherwise start it again, and it joins as a new member"
+            )));
         }
         if self.renewal.is_none() {
             return Err(io::Error::other(format!(

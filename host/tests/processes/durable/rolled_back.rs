@@ -71,9 +71,15 @@ fn clone_is_stopped(name: &str, leader: usize) {
         let at = line.iter().position(|word| word == flag).unwrap();
         line[at + 1] = value;
     }
-    let clone = Process::start(&line);
-    clone.expect_error("Node 3 went back in time");
+    let mut clone = Process::start(&line);
+    clone.expect_error("node 3 went back in time");
+    clone.expect_error("give this copy another id");
+    assert_eq!(clone.status().code(), Some(1));
+
+    // A supervisor starts it again.
+    let _clone = Process::start(&line);
     assert!(eventually(|| status(port).is_some_and(|it| it["role"] == "blank")));
+    assert!(Path::new(folder.path()).join("rolled-back/state").exists());
     nodes.node(0).expect_error("node 3 speaks from two addresses");
 
     // The original still counts, also in an election beside the clone.
