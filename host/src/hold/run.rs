@@ -1,27 +1,28 @@
 //! Waits for a lock, and runs the task while it is held.
 
+mod line;
+
 use std::env;
 use std::fs;
 use std::io;
 use std::mem;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle_store::lock::{Held, MAX_HOLD, Place, Stand, Why, Wish, now};
-use coracle_store::{Client, StoreError};
+use coracle_store::Client;
+use coracle_store::lock::{Held, Place, Stand, Why, now};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 
 use super::claim::{self, Claim};
 use super::guard::{self, Account, Cleanup, Deadline, Guarded, Marker, Reach, Report, TOKEN, Task};
 use super::pulse::Pulse;
-use super::{HoldArguments, copies, program};
-use crate::commands::{printable, refusal};
+use super::{HoldArguments, program};
+use crate::commands::printable;
 use crate::logging;
 use crate::notify::Notifier;
 use crate::print::failed;
@@ -138,135 +139,6 @@ impl<'a> Hold<'a> {
         }
         logging::say_within(format!("error: {problem}\n"), LOOK);
         Err(ExitCode::from(program::status_of(&error)))
-    }
-
-    /// Waits until the lock is held.
-    fn wait(&mut self, mut client: Client) -> Result<(Arc<Place>, Held), End> {
-        self.catch_up();
-        let begun = Instant::now();
-        let place = Arc::new(self.stand_in_line(&mut client, begun)?);
-        self.pulse.beat();
-        let watched = self.pulse.watch(Arc::downgrade(&place), self.arguments.ttl);
-        watched.map_err(|error| End::Because(format!("error: no thread: {error}"), 1))?;
-        let held = self.wait_in_line(&place, client, begun);
-        // Without an answer the place takes its time to go, and a signal need not wait for that.
-        HAS_ENDED.store(held.is_err(), Ordering::Relaxed);
-        Ok((place, held?))
-    }
-
-    fn wait_in_line(
-        &mut self,
-        place: &Place,
-        mut client: Client,
-        begun: Instant,
-    ) -> Result<Held, End> {
-        let (mut is_silent, mut held_since) = (false, None);
-        loop {
-            self.check(begun)?;
-            let news = place.next(LOOK * 5);
-            let is_clean = self.catch_up();
-            if mem::replace(&mut is_silent, place.silence() > SILENCE) != is_silent {
-                self.say(if is_silent {
-                    "the cluster does not answer; still waiting"
-                } else {
-                    "the cluster answers again; still waiting"
-                });
-            }
-            if let Stand::Held(held) = place.stand() {
-                // An earlier holder's late --on-loss would undo this one's --on-gain.
-                if !is_clean && held_since.is_none() {
-                    self.say("waiting for the --on-loss of an earlier holder on this machine");
-                }
-                let waited = held_since.get_or_insert_with(Instant::now).elapsed();
-                // If it is late already, the next renewal will do.
-                if (is_clean || waited > self.task.hook_timeout) && now() < deadline(&held).stop {
-                    return Ok(held);
-                }
-            }
-            match news {
-                None | Some(Stand::Held(_) | Stand::Coming) => {}
-                Some(Stand::Waiting { ahead }) => {
-                    let holder = self.holder(&mut client);
-                    if self.arguments.is_try {
-                        return Err(End::Because(format!("not free: {holder}"), NOT_FREE));
-                    }
-                    self.say(&format!("waiting behind {ahead}: {holder}"));
-                }
-                Some(Stand::Closed { longest }) => self.say(&format!(
-                    "waiting for {} s: a cluster that was just formed knows of no earlier holder",
-                    longest.as_secs() + 1
-                )),
-                Some(Stand::Refused(why)) => {
-                    self.say(&format!("no place in line: {}; still trying", refusal(why)));
-                }
-                Some(Stand::Lost(why)) => return Err(End::Because(lost(why).to_owned(), LOST)),
-                Some(Stand::Left) => return Err(End::Because(HUNG.to_owned(), LOST)),
-            }
-        }
-    }
-
-    /// Takes a place in line, once the cluster answers.
-    fn stand_in_line(&mut self, client: &mut Client, begun: Instant) -> Result<Place, End> {
-        let wish = Wish::new().long_span(self.arguments.ttl);
-        let wish = match &self.arguments.who {
-            Some(who) => wish.who(who),
-            None => wish,
-        };
-        let (mut is_told, mut is_checked) = (false, false);
-        loop {
-            client.session().limit(SILENCE);
-            let place = match client.stand_in_line(self.name, &wish) {
-                Ok(place) => Some(place),
-                Err(StoreError::Failure(failure)) => {
-                    if !mem::replace(&mut is_told, true) {
-                        self.say(&format!("{}; still trying", failure.why()));
-                    }
-                    None
-                }
-                Err(why) => return Err(End::Because(format!("error: {why}"), 1)),
-            };
-            is_checked = is_checked || self.check_copies(client);
-            if let Some(place) = place {
-                return Ok(place);
-            }
-            self.catch_up();
-            let again = Instant::now() + AGAIN;
-            while Instant::now() < again {
-                self.check(begun)?;
-                thread::sleep(LOOK);
-            }
-        }
-    }
-
-    /// Warns if the cluster cannot fail over. Returns whether it has answered.
-    fn check_copies(&self, client: &mut Client) -> bool {
-        let copies = copies::needs_all_servers(client.session());
-        if let Ok(Some(copies)) = copies {
-            self.say(&format!(
-                "no failover when a server dies: with --copies {copies}, no lock can be taken \
-                 while one is down"
-            ));
-        }
-        copies.is_ok()
-    }
-
-    /// Whether to go on waiting.
-    fn check(&mut self, begun: Instant) -> Result<(), End> {
-        self.show_life();
-        for signal in self.signals.try_iter().filter(|signal| !is_message(*signal)) {
-            if signal != SIGHUP || self.has_terminal {
-                return Err(End::Signal(signal));
-            }
-            self.say("ignoring SIGHUP: there is no command to reload; still waiting");
-        }
-        let HoldArguments { wait, is_try, .. } = self.arguments;
-        let longest = wait
-            .map(Duration::from)
-            .or(is_try.then_some(self.arguments.ttl.max(MAX_HOLD) + MORE_TO_TRY));
-        if longest.is_some_and(|longest| begun.elapsed() >= longest) {
-            return Err(End::Because("not held in time; nothing happened".to_owned(), NOT_FREE));
-        }
-        Ok(())
     }
 
     /// Runs the task while the lock is held, and then gives the lock up.
@@ -409,17 +281,6 @@ impl<'a> Hold<'a> {
         environment
     }
 
-    /// Who has the lock.
-    fn holder(&self, client: &mut Client) -> String {
-        client.session().limit(AGAIN);
-        let line = client.lines(Some(self.name)).ok().and_then(|lines| lines.into_iter().next());
-        let holder = line.and_then(|line| line.places.into_iter().next());
-        holder.map_or_else(
-            || "its holder is not known".to_owned(),
-            |holder| format!("held by {}", printable(holder.who.as_bytes())),
-        )
-    }
-
     /// Lets `coracle holds` know how long the lock is held at least.
     fn claim(&mut self, held: &Held) {
         let claim = self.claim_of(held);
@@ -512,13 +373,5 @@ static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 const STOP_PERCENT: u32 = 60;
 const KILL_PERCENT: u32 = 90;
 const LOOK: Duration = Duration::from_millis(20);
-/// The pause before a cluster that has not answered is asked again.
-const AGAIN: Duration = Duration::from_secs(1);
-/// After this time without an answer the user is told.
-const SILENCE: Duration = Duration::from_secs(3);
-/// A cluster that was formed anew grants no lock for as long as one may be held, and then has to be asked.
-const MORE_TO_TRY: Duration = Duration::from_secs(5);
-/// The status when a condition did not hold, as of `coracle client`.
-const NOT_FREE: u8 = 5;
 /// The status when a lease has ended, as there.
 const LOST: u8 = 2;
