@@ -9,7 +9,7 @@ use std::path::Path;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-/// Looks for an executable file as `execvp` does.
+/// Looks for an executable file as a shell does.
 ///
 /// # Errors
 /// What running it would fail with.
@@ -20,9 +20,11 @@ pub fn check(program: &OsStr) -> io::Result<()> {
     let path = env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
     let mut error = Errno::NOENT;
     for directory in env::split_paths(&path) {
-        match check_file(&directory.join(program)) {
+        let file = directory.join(program);
+        match check_file(&file) {
             Ok(()) => return Ok(()),
-            Err(Errno::ACCESS) => error = Errno::ACCESS,
+            // A directory that cannot be searched is no sign that the file is there.
+            Err(Errno::ACCESS) if file.exists() => error = Errno::ACCESS,
             Err(_) => {}
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
+use std::process::Command;
 
 use rustix::process::Signal;
 
@@ -147,8 +148,16 @@ fn the_proc_of_a_namespace_respects_a_hardened_unit() {
     // As with ProtectKernelTunables, which also takes the usual way to vary the id.
     let read_only = "mount --bind -o ro /proc/sys /proc/sys &&";
     run(read_only, "test ! -w /proc/sys/kernel/hostname -a $$ != 2");
-    // As with SystemCallFilter.
-    run("strace -f -o /dev/null -e trace=mount -e inject=mount:signal=KILL", "true");
+    if Command::new("strace")
+        .args(["-o", "/dev/null", "true"])
+        .status()
+        .is_ok_and(|it| it.success())
+    {
+        // As with SystemCallFilter.
+        run("strace -f -o /dev/null -e trace=mount -e inject=mount:signal=KILL", "true");
+    } else {
+        println!("skipped in part: the program strace is not there or not permitted");
+    }
 }
 
 #[test]
