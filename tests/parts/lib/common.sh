@@ -9,8 +9,8 @@ readonly TARGET=thumbv7m-none-eabi
 # Miri comes with a nightly toolchain only; this one is known to have it.
 readonly NIGHTLY=nightly-2026-05-20
 readonly SEEDS=${SEEDS:-20000}
-# What a release leaves out of `coracle` is tested in it as well.
-readonly WHOLE=(--locked --workspace --features coracle-host/zeromq)
+# The same packages and features as plain `cargo test`, so that nothing is compiled twice.
+readonly WHOLE=(--locked --workspace)
 # For what runs briefly, or never.
 readonly UNOPTIMISED=(--locked --config profile.dev.package.coracle.opt-level=0)
 

@@ -1,20 +1,28 @@
 //! The examples of a package as programs, for its tests.
 
-use std::env;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
 
-/// Where an example is. Cargo builds it first, since not every `cargo test` does.
-///
-/// `tests/run` has built all, and says so: for one package alone cargo would build the dependencies once more.
+/// Returns the path of an example. Plain `cargo test` builds the examples, but
+/// `cargo test --test NAME` does not, so this refuses one that is missing or out of date.
 pub fn example(name: &str) -> PathBuf {
-    if env::var_os("CORACLE_EXAMPLES_ARE_BUILT").is_none() {
-        let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let package = env!("CARGO_PKG_NAME");
-        let arguments = ["build", "--locked", "--quiet", "--package", package, "--example", name];
-        let built = Command::new(cargo).args(arguments).status().expect("cargo");
-        assert!(built.success(), "the example {name} is not built");
-    }
     let test = env::current_exe().expect("a path");
-    test.ancestors().nth(2).expect("a folder").join("examples").join(name)
+    let path = test.ancestors().nth(2).expect("a folder").join("examples").join(name);
+    if let Err(error) = check_is_fresh(&path) {
+        panic!("example {name}: {error}; run `cargo build --examples` first");
+    }
+    path
+}
+
+/// Compares the program's age with that of the sources in cargo's dep-info file.
+fn check_is_fresh(program: &Path) -> io::Result<()> {
+    let built = fs::metadata(program)?.modified()?;
+    // The file is a make rule, with spaces in paths escaped.
+    let rule = fs::read_to_string(program.with_extension("d"))?.replace("\\ ", "\0");
+    for source in rule.split_whitespace().skip(1).map(|source| source.replace('\0', " ")) {
+        if fs::metadata(&source)?.modified()? > built {
+            return Err(io::Error::other(format!("{source} has changed since it was built")));
+        }
+    }
+    Ok(())
 }

@@ -1,0 +1,63 @@
+//! A few runs of the real program for `cargo test`. They need no other tool and no privileges.
+
+#[allow(dead_code, reason = "the other suites use the rest")]
+#[path = "processes/process.rs"]
+mod process;
+
+use process::{Process, free_port};
+
+/// Runs a client to its end, and returns its output.
+#[track_caller]
+fn client(server: &str, words: &[&str]) -> String {
+    let options = ["client", "--timeout", "20s", "--servers", server];
+    let mut client = Process::start(&[&options, words].concat());
+    assert!(client.status().success(), "{words:?}: {}", client.errors());
+    client.rest()
+}
+
+/// Sends a line to a prompt, and checks how the answer starts.
+#[track_caller]
+fn ask(prompt: &mut Process, line: &str, start: &str) {
+    prompt.send(line);
+    let answer = prompt.line();
+    assert!(answer.starts_with(start), "{line}: {answer}");
+}
+
+#[test]
+fn a_cluster_keeps_its_value_when_the_leader_is_killed() {
+    let mut cluster = Process::start(&["cluster", "--base-port", &free_port().to_string()]);
+    while !cluster.line().starts_with("ready: ") {}
+    ask(&mut cluster, "add 5", "committed: add 5");
+    ask(&mut cluster, "kill leader", "killed node ");
+    ask(&mut cluster, "add 1", "committed: add 1");
+    cluster.send("get");
+    cluster.expect("6");
+    cluster.send("quit");
+    assert!(cluster.status().success(), "{}", cluster.errors());
+}
+
+#[test]
+fn a_durable_node_keeps_its_keys_when_it_is_killed() {
+    let folder = tempfile::TempDir::new().unwrap();
+    let data = folder.path().join("node");
+    let (data, server) = (data.to_str().unwrap(), format!("127.0.0.1:{}", free_port()));
+    let start = || {
+        let node = Process::start(&["node", "--id", "1", "--listen", &server, "--data-dir", data]);
+        // A client gives up early on an address where nothing listens.
+        let answers = || Process::start(&["status", "--server", &server]).status().success();
+        assert!(process::eventually(answers), "{}", node.errors());
+        node
+    };
+    let mut node = start();
+    client(&server, &["set", "colour", "blue"]);
+    node.kill();
+    let _node = start();
+    assert_eq!(client(&server, &["get", "colour"]), "colour = blue\n");
+}
+
+#[test]
+fn an_unknown_option_is_named_and_refused() {
+    let mut node = Process::start(&["node", "--no-such-option"]);
+    assert_eq!(node.status().code(), Some(2));
+    assert!(node.errors().contains("--no-such-option"), "{}", node.errors());
+}
