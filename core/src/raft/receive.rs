@@ -185,7 +185,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return Ok(());
         }
         if kind == Kind::Promise {
-            self.on_promise(peer, number, body::read_promise(body).ok_or(DecodeError::Body)?);
+            let promise = body::read_promise(body).ok_or(DecodeError::Body)?;
+            // A grant exists only in the tagged form.
+            self.mark_inside(peer);
+            self.on_promise(peer, number, promise);
             return Ok(());
         }
         let message = body::read(kind, body)?;

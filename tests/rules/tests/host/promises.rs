@@ -52,6 +52,16 @@ fn a_voter_keeps_its_promise_whatever_its_options_are() {
     assert_eq!(bench.raft.role(), RoleName::PreCandidate);
 }
 
+/// A node that campaigns no longer assumes that the others know its tag.
+#[test]
+fn a_voter_that_was_campaigning_grants_in_the_tagged_form() {
+    let mut bench = voter();
+    bench.pass_unseen(PROMISED);
+    assert_eq!(bench.raft.role(), RoleName::PreCandidate);
+    assert!(bench.hears_kind(ONE, PROMISE, &REQUEST));
+    assert_eq!(sent(&mut bench, ONE, PROMISE), [GRANT]);
+}
+
 #[test]
 fn a_restarted_voter_keeps_a_promise_that_it_may_have_made() {
     let bench = voter();
