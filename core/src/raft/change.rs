@@ -288,11 +288,21 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return self.resign();
         }
         let recruits = || self.configuration.members.iter().filter(|it| it.part == Part::Recruit);
-        if let Some(id) = recruits().find(|it| self.is_close(it.member)).map(|it| it.member.id) {
+        let is_ready = |it: &&Member| self.is_close(it.member) && self.may_vote(it);
+        if let Some(id) = recruits().find(is_ready).map(|it| it.member.id) {
             let _entry = self.change(&[Change::Promote(id)]);
         } else if let Some(gone) = recruits().find(|it| self.is_displaced(it)).map(|it| it.member) {
             self.settle_members(Some(gone));
         }
+    }
+
+    /// Whether witnesses are still no majority once this recruit votes. Otherwise it waits for more servers, and
+    /// must not hold up their promotion.
+    fn may_vote(&self, recruit: &Member) -> bool {
+        let stays = |it: &&Member| it.part == Part::Voter && it.member.id != recruit.member.id;
+        let voters = self.configuration.members.iter().filter(stays);
+        let witnesses = voters.clone().filter(|it| it.is_witness()).count();
+        !recruit.is_witness() || 2 * witnesses < voters.count()
     }
 
     /// Appends the configuration that follows a joint one, or the same one without an incarnation that is gone.

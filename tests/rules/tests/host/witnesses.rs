@@ -67,6 +67,32 @@ fn a_new_witness_gets_its_vote_once_it_has_answered() {
     }
 }
 
+#[test]
+fn a_witness_that_must_wait_for_more_servers_does_not_hold_up_their_votes() {
+    let mut members = voters(3);
+    members[2].sizes = Sizes::witness(DATAGRAM_BYTES);
+    (members[0].sizes, members[0].part) = (members[2].sizes, Part::Recruit);
+    let mut bench = Bench::exact(&options(TWO), Small::fresh(), members, (1, None), &[1]);
+    bench.disk.is_forgetful = true;
+    bench.get_elected();
+    let parts_after_beats = |bench: &mut Bench| {
+        for _ in 0..10 {
+            let sent = bench.beats();
+            for from in [ONE, THREE, FOUR] {
+                let Some(number) = sent.append_number_to(from) else { continue };
+                let held = if from == ONE { 0 } else { bench.raft.last().index.0 };
+                bench.hears(from, matched(2, number, held));
+            }
+        }
+        [ONE, FOUR].map(|id| bench.raft.configuration().find(member(id)).map(|it| it.part))
+    };
+    assert_eq!(parts_after_beats(&mut bench), [Some(Part::Recruit), None]);
+    let (sizes, address) = (bench.raft.sizes(), Address::EMPTY);
+    let server = Change::Add { member: member(FOUR), sizes, address, is_voter: true };
+    bench.raft.change(&[server]).unwrap();
+    assert_eq!(parts_after_beats(&mut bench)[1], Some(Part::Voter));
+}
+
 /// Half a window is what it lacks under a steady load. To wait for more would hold up every command.
 #[test]
 fn a_server_that_was_gone_counts_again_once_it_lacks_little() {
