@@ -146,9 +146,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Change::Promote(id) => {
                 let has_vote =
                     |member: &&Member| member.member.id == id && member.part == Part::Voter;
-                let recruit = members.iter_mut().find(|member| {
-                    member.member.id == id && matches!(member.part, Part::Learner | Part::Recruit)
-                });
+                let waits = |it: &Member| {
+                    it.member.id == id && matches!(it.part, Part::Learner | Part::Recruit)
+                };
+                // A voter that was demoted while it was being replaced is a learner beside its successor.
+                let waiting = members.iter_mut().filter(|it| waits(it));
+                let recruit = waiting.max_by_key(|it| it.part == Part::Recruit);
                 let Some(recruit) = recruit else {
                     let found = members.iter().find(has_vote);
                     return Err(
@@ -161,6 +164,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     return Ok(());
                 }
                 recruit.part = Part::Incoming;
+                members.retain(|it| !waits(it));
                 for member in members.iter_mut().filter(|m| m.member.id == id) {
                     if member.part.is_in_old_half() {
                         member.part = Part::Outgoing;

@@ -1,13 +1,14 @@
 //! What a node makes of a change of the members: who it is to them, and what it knows of them.
 
-use coracle::wire::Route;
+use coracle::message::Message;
+use coracle::wire::{self, Route};
 use coracle::{
-    Address, Change, ChangeError, EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part,
-    ProposeError, RoleName, Ticks,
+    Address, Change, ChangeError, Checksum, EntryKind, Incarnation, Index, Member, MemberId,
+    NodeId, Part, ProposeError, RoleName, Ticks,
 };
 use coracle_rules::harness::{
     Bench, DATAGRAM, DATAGRAM_BYTES, ELECTION_MAX, FOUR, HEARTBEAT, MEMBERS, ONE, Run, Sent, Small,
-    THREE, append, at, configuration, heartbeat, member, pre_vote, sizes, voters,
+    THREE, append, at, configuration, heartbeat, matched, member, pre_vote, sizes, voters,
 };
 
 /// An entry of term 1 that names these members.
@@ -242,4 +243,33 @@ fn the_old_half_is_the_present_voters_whatever_changes_are_combined() {
     assert!(accepted > 100, "only {accepted} calls were accepted");
     let [remove, _, _, add, _] = of_id(ONE);
     assert!(leader.raft.clone().change(&[remove, add]).is_ok());
+}
+
+/// Such members remain when a voter is demoted while its new incarnation catches up.
+#[test]
+fn a_recruit_beside_a_learner_of_its_id_gets_its_vote_and_replaces_it() {
+    let mut members = voters(3);
+    let gone = MemberId { id: THREE, incarnation: Incarnation(member(THREE).incarnation.0 - 1) };
+    members.insert(2, Member { member: gone, part: Part::Learner, ..members[2] }).unwrap();
+    members[3].part = Part::Recruit;
+    let mut bench = Bench::stored(Small::fresh(), members, 1, None, &[1]);
+    // Only the recruit answers for its id.
+    bench.voters.retain(|it| it.member != gone);
+    bench.disk.is_forgetful = true;
+    bench.get_elected();
+    for _ in 0..10 {
+        bench.raft.tick(HEARTBEAT);
+        let mut appends = Vec::new();
+        bench.drive_into(&mut |to, bytes| {
+            if let Ok((header, Message::Append(_))) = wire::decode(bytes, &Checksum) {
+                appends.push((to, header.number));
+            }
+        });
+        for (from, echo) in appends {
+            let held = bench.raft.last().index.0;
+            bench.hears(from, matched(2, echo, held));
+        }
+    }
+    let part = |member| bench.raft.configuration().find(member).map(|it| it.part);
+    assert_eq!([gone, member(THREE)].map(part), [None, Some(Part::Voter)]);
 }
