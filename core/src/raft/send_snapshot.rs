@@ -121,11 +121,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         datagram.min(self.options.datagram).saturating_sub(overhead).max(1)
     }
 
-    /// The next follower that a chunk may be sent to.
+    /// The next follower that a chunk may be sent to. Those that answer come first: the quota is shared, and a
+    /// dead follower is asked again with each heartbeat.
     #[inline]
     pub(super) fn next_chunk(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
-        if leader.chunks_left == 0 { None } else { self.chunks.first() }
+        let first = self.chunks.first().filter(|_| leader.chunks_left > 0)?;
+        let heard = leader.heard_since(self.now.since(self.options.timing.election_min));
+        Some(self.chunks.both(heard).first().unwrap_or(first))
     }
 
     /// The chunk that is due, if there is one; else none is owed to this peer any more.

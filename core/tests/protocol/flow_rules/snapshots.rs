@@ -215,6 +215,37 @@ fn pieces_that_wait_for_the_next_heartbeat_are_not_taken_for_lost() {
 }
 
 #[test]
+fn a_dead_follower_does_not_use_up_the_chunks_of_one_that_answers() {
+    let options = Options { snapshot_chunks: 1, ..options(TWO) };
+    let mut bench = Bench::tuned(&options, Large::fresh(), voters(5), (1, None), &[1]);
+    bench.disk.is_forgetful = true;
+    bench.get_elected();
+    // Node 1 is dead, node 3 answers and lacks the log, and the others are a majority with the leader.
+    let beat = |bench: &mut Bench<Large>| {
+        let (mut appends, mut has_chunk) = (Vec::new(), false);
+        bench.raft.tick(HEARTBEAT);
+        bench.drive_into(&mut |to, bytes| match wire::decode(bytes, &Checksum) {
+            Ok((header, Message::Append(_))) if to != ONE => appends.push((to, header.number)),
+            Ok((_, Message::Chunk(_))) => has_chunk |= to == THREE,
+            _ => {}
+        });
+        for (from, echo) in appends {
+            let last = bench.raft.last().index.0;
+            let lacks = mismatch(2, echo, at(0, 0));
+            bench.hears(from, if from == THREE { lacks } else { matched(2, echo, last) });
+        }
+        has_chunk
+    };
+    for _ in 0..=ELECTION_MIN.0 / HEARTBEAT.0 {
+        beat(&mut bench);
+    }
+    bench.drive();
+    bench.compact();
+    assert!(bench.raft.is_sending_snapshot());
+    assert!((0..20).any(|_| beat(&mut bench)));
+}
+
+#[test]
 fn a_follower_that_has_lost_all_pieces_gets_as_many_at_once_as_before() {
     let mut bench = behind(12);
     let mut upto = 0;
