@@ -40,7 +40,7 @@ fn starts() -> &'static [(Atlas, World); 4] {
             (Start::Divided, coracle::MIN_DATAGRAM),
         ];
         cases.map(|(start, datagram)| {
-            let mut atlas = Atlas::new(Settings { datagram });
+            let mut atlas = Atlas::new(Settings::three(datagram));
             let world = start.world(&mut atlas, MOST_TERMS, ALL);
             (atlas, world.expect("a cluster begins well"))
         })
@@ -50,6 +50,7 @@ fn starts() -> &'static [(Atlas, World); 4] {
 const ALL: Left = Left {
     timeouts: 100,
     entries: 5,
+    changes: 0,
     crashes: 5,
     losses: 20,
     duplicates: 20,

@@ -44,7 +44,7 @@ type Cluster = ([Member; NODES], [Vec<Vec<u8>>; NODES]);
 fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
-        let members = members(Settings { datagram: 1200 }).expect("a cluster begins well");
+        let members = members(Settings::three(1200)).expect("a cluster begins well");
         let mut addresses: [Vec<Vec<u8>>; NODES] = Default::default();
         let mut busy = members.clone();
         for _ in 0..4 {

@@ -64,6 +64,8 @@ pub enum Cause {
     Silence,
     /// The command of this number is proposed.
     Propose(u8),
+    /// It is asked to add or to remove the node at this place.
+    Change(u8),
     /// It is started again.
     Crash,
     /// Its disk confirms a write.
@@ -80,6 +82,7 @@ impl Cause {
             Self::Silence => OTHERS + 4,
             Self::Crash => OTHERS + 6,
             Self::Write => OTHERS + 8,
+            Self::Change(place) => OTHERS + 1024 + (u32::from(place) << 1),
             Self::Propose(number) => OTHERS + 10 + (u32::from(number) << 1),
         }
     }
@@ -138,6 +141,7 @@ impl Atlas {
                 command = self.settings.command(number);
                 Event::Propose(&command)
             }
+            Cause::Change(place) => Event::Change(usize::from(place)),
             Cause::Crash => Event::Crash,
             Cause::Write => Event::Write,
         };

@@ -9,7 +9,7 @@ use crate::member::{is_lending, name};
 use crate::world::{Action, World, ends};
 
 /// The events of a run, a line each, with what becomes of the node.
-pub fn run(start: &World, atlas: &mut Atlas, actions: &[Action]) -> Vec<String> {
+pub fn run<const N: usize>(start: &World<N>, atlas: &mut Atlas, actions: &[Action]) -> Vec<String> {
     let mut world = *start;
     let mut lines = Vec::new();
     for action in actions {
@@ -37,15 +37,15 @@ pub fn run(start: &World, atlas: &mut Atlas, actions: &[Action]) -> Vec<String> 
     lines
 }
 
-fn event(world: &World, atlas: &Atlas, action: Action) -> String {
+fn event<const N: usize>(world: &World<N>, atlas: &Atlas, action: Action) -> String {
     let late = |is_late| if is_late { ", and its disk is late" } else { "" };
     match action {
         Action::Lose { way } => {
-            let (from, to) = ends(usize::from(way));
+            let (from, to) = ends(way);
             format!("all that is on its way from {} to {} is lost", name(from), name(to))
         }
         Action::Arrive { way, place, again, is_late } => {
-            let (from, to) = ends(usize::from(way));
+            let (from, to) = ends(way);
             let said = datagram(atlas.datagram_at(world.datagram(way, place)));
             let overtakes = if place > 0 { ", before older ones" } else { "" };
             let again = if again { ", and will again" } else { "" };
@@ -59,6 +59,9 @@ fn event(world: &World, atlas: &Atlas, action: Action) -> String {
                 Cause::Pause => "hears nothing for a while",
                 Cause::Silence => "hears nobody until it stands for election",
                 Cause::Propose(_) => "is asked for a command",
+                Cause::Change(place) => {
+                    &format!("is asked to add or remove {}", name(usize::from(place)))
+                }
                 Cause::Crash => "crashes, and starts again",
                 Cause::Write => "has its oldest write stored",
             };

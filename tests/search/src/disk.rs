@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use coracle::{HardState, Index, Receipt, Write};
+use coracle::{EntryId, HardState, Index, Receipt, Write};
 
 use crate::hash::{mix_all, mix_bytes};
 
@@ -11,6 +11,8 @@ use crate::hash::{mix_all, mix_bytes};
 pub struct Disk {
     /// The hard state written last.
     pub hard: HardState,
+    /// What a witness has seen; none on a server.
+    pub seen: Option<EntryId>,
     /// The entries from index 1 on, each encoded.
     entries: Vec<Vec<u8>>,
     /// Writes that a crash would lose, the oldest first.
@@ -23,18 +25,26 @@ struct Late {
     hard: Option<HardState>,
     first: Index,
     run: Vec<u8>,
+    seen: Option<EntryId>,
 }
 
 impl Disk {
     /// Stores this at once.
     pub fn store(&mut self, write: &Write<'_>) {
+        self.seen = self.seen.map(|_| write.last);
         self.put(write.hard, write.first, &write.runs.concat());
     }
 
     /// Takes it, to store it later.
     pub fn take(&mut self, write: &Write<'_>, receipt: Receipt) {
         let (hard, first, run) = (write.hard, write.first, write.runs.concat());
-        self.late.push_back(Late { receipt, hard, first, run });
+        self.late.push_back(Late {
+            receipt,
+            hard,
+            first,
+            run,
+            seen: self.seen.map(|_| write.last),
+        });
     }
 
     /// Whether something is on its way.
@@ -45,6 +55,7 @@ impl Disk {
     /// Stores the oldest write that is on its way.
     pub fn catch_up(&mut self) -> Option<Receipt> {
         let late = self.late.pop_front()?;
+        self.seen = late.seen;
         self.put(late.hard, late.first, &late.run);
         Some(late.receipt)
     }
@@ -82,9 +93,9 @@ impl Disk {
         let entries = self.entries.iter().map(|entry| mix_bytes(entry));
         let late = self.late.iter().flat_map(|late| {
             let hard = late.hard.map_or(0, print);
-            [hard, late.first.0, mix_bytes(&late.run)]
+            [hard, late.first.0, mix_bytes(&late.run), print_seen(late.seen)]
         });
-        let counts = [self.entries.len() as u64, print(self.hard)];
+        let counts = [self.entries.len() as u64, print(self.hard), print_seen(self.seen)];
         mix_all(counts.into_iter().chain(entries).chain(late))
     }
 }
@@ -93,4 +104,8 @@ fn print(hard: HardState) -> u64 {
     let HardState { incarnation, epoch, term, vote, commit } = hard;
     let vote = vote.map_or(0, |vote| u64::from(vote.id.0));
     mix_all([incarnation.0, epoch.0, term.0, vote, commit.0])
+}
+
+fn print_seen(seen: Option<EntryId>) -> u64 {
+    seen.map_or(0, |seen| mix_all([seen.term.0, seen.index.0]))
 }

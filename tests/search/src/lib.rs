@@ -1,6 +1,6 @@
-//! Takes three nodes of the real core through every run that some bounds allow, and judges every state.
+//! Takes three to five nodes of the real core through every run that some bounds allow, and judges every state.
 //!
-//! A [`world`] is three members and the datagrams on their way. What one [`member`] does follows from its own state
+//! A [`world`] is the members and the datagrams on their way. What one [`member`] does follows from its own state
 //! and one event alone. So the [`atlas`] keeps each state of a member once, and the core computes each step from it
 //! once. A world is then a few numbers, and going from one to the next is mostly looking something up.
 //!

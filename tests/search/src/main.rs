@@ -1,22 +1,21 @@
-//! `cargo run --release -p coracle-search`: takes three nodes of the real core through every run of events that the
+//! `cargo run --release -p coracle-search`: takes up to five nodes of the real core through every run of events that the
 //! bounds allow, one event longer each time, and judges every state. See the library for how.
 //!
 //! A clock runs on at each node alone, so that any timeout may come before or after anything else. Datagrams are late
 //! as long as you like, which for a run is the same as lost: losses are counted only where later datagrams on the same
-//! way arrive. What is left out: changes of the members, snapshots, reads, transfers and clients' sessions, which the
+//! way arrive. What is left out: lost disks, snapshots, reads, transfers and clients' sessions, which the
 //! simulator has.
 
 use std::time::{Duration, Instant};
 
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use coracle_search::atlas::Atlas;
-use coracle_search::member::Settings;
 use coracle_search::search::{End, Limits, Reached, Search};
 use coracle_search::seen::{MOST_EVENTS, Seen, confusion};
 use coracle_search::start::Start;
 use coracle_search::world::{Left, World};
 
-/// Takes three nodes through every run of events within some bounds, and judges every state.
+/// Takes up to five nodes through every run of events within some bounds, and judges every state.
 #[derive(Parser)]
 struct Arguments {
     /// How many events there are in a row.
@@ -32,6 +31,9 @@ struct Arguments {
     /// How many commands may be proposed.
     #[arg(long, alias = "commands", default_value_t = 2)]
     entries: u8,
+    /// How many times a leader may be asked to add or remove a node.
+    #[arg(long, default_value_t = 0)]
+    changes: u8,
     /// How many times a clock may run on until something is due.
     #[arg(long, default_value_t = 6)]
     timeouts: u8,
@@ -57,8 +59,8 @@ struct Arguments {
     #[arg(long)]
     large: bool,
     /// Where it begins.
-    #[arg(long, value_enum, default_value_t = From::Formed)]
-    from: From,
+    #[arg(long, value_enum, default_value_t = Start::Formed)]
+    from: Start,
     /// How many minutes it may take.
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
@@ -70,14 +72,6 @@ struct Arguments {
     threads: u8,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum From {
-    /// A cluster that has just formed.
-    Formed,
-    /// A leader was cut off with two entries of its own, and another one has just been elected.
-    Divided,
-}
-
 fn bytes(text: &str) -> Result<usize, String> {
     let units = [("GiB", 30), ("MiB", 20)];
     let unit = units.iter().find_map(|(name, bits)| Some((text.strip_suffix(name)?, bits)));
@@ -87,10 +81,11 @@ fn bytes(text: &str) -> Result<usize, String> {
 }
 
 impl Arguments {
-    fn start(&self, atlas: &mut Atlas) -> Result<World, String> {
+    fn start<const N: usize>(&self, atlas: &mut Atlas) -> Result<World<N>, String> {
         let left = Left {
             timeouts: self.timeouts,
             entries: self.entries,
+            changes: self.changes,
             crashes: self.crashes,
             losses: self.loss,
             duplicates: self.duplicates,
@@ -98,15 +93,11 @@ impl Arguments {
             late_writes: self.late_writes,
             faults: self.faults,
         };
-        let start = match self.from {
-            From::Formed => Start::Formed,
-            From::Divided => Start::Divided,
-        };
-        start.world(atlas, self.terms, left)
+        self.from.world(atlas, self.terms, left)
     }
 
-    fn search(&self, until: Instant) -> Result<Search, String> {
-        let settings = Settings { datagram: if self.large { coracle::MIN_DATAGRAM } else { 1200 } };
+    fn search<const N: usize>(&self, until: Instant) -> Result<Search<N>, String> {
+        let settings = self.from.settings(if self.large { coracle::MIN_DATAGRAM } else { 1200 });
         let mut atlases = Vec::new();
         let mut start = None;
         for _ in 0..self.threads {
@@ -123,9 +114,17 @@ impl Arguments {
 
 fn main() {
     let arguments = Arguments::parse();
+    match arguments.from.nodes() {
+        3 => run::<3>(&arguments),
+        4 => run::<4>(&arguments),
+        _ => run::<5>(&arguments),
+    }
+}
+
+fn run<const N: usize>(arguments: &Arguments) {
     let began = Instant::now();
     let until = began + Duration::from_secs_f64(60.0 * arguments.minutes.clamp(0.0, 1e6));
-    let mut search = arguments.search(until).unwrap_or_else(|why| {
+    let mut search = arguments.search::<N>(until).unwrap_or_else(|why| {
         println!("it does not begin: {why}");
         std::process::exit(1);
     });
@@ -160,7 +159,7 @@ fn main() {
     }
 }
 
-fn print(events: u8, reached: &Reached, search: &Search, began: Instant) {
+fn print<const N: usize>(events: u8, reached: &Reached, search: &Search<N>, began: Instant) {
     let Reached { steps, members, leaders, committed, .. } = reached;
     let states = search.states();
     println!(

@@ -3,24 +3,28 @@
 use coracle::message::{AppendOutcome, Message};
 use coracle::wire;
 use coracle::{
-    Array, Checksum, ClusterId, EntryId, EntryKind, Index, MemberId, NodeId, Options, Output, Raft,
-    RoleName, Saved, Ticks, Timing,
+    Address, Array, Change, Checksum, ClusterId, EntryId, EntryKind, Index, MemberId, Members,
+    NodeId, Options, Output, Part, Raft, RoleName, Saved, Ticks, Timing,
 };
 use rand_core::TryRng;
 
 use crate::disk::Disk;
 use crate::hash::{mix_all, mix_bytes};
 
-/// How many members there are.
+/// How many members there are, unless a start has more.
 pub const NODES: usize = 3;
 
-type Core = Raft<Array<1024, 16>, Even, Checksum, NODES>;
+/// How many there are at most.
+const MOST_NODES: usize = 5;
+
+type Core = Raft<Array<1024, 16>, Even, Checksum, MOST_NODES>;
 
 /// A member and what it has stored.
 #[derive(Clone)]
 pub struct Member {
     core: Core,
     disk: Disk,
+    settings: Settings,
     /// How many times it was started.
     starts: u8,
 }
@@ -38,6 +42,8 @@ pub enum Event<'a> {
     Silence,
     /// It is asked for this command.
     Propose(&'a [u8]),
+    /// It is asked to remove the node at this place, or to add it as a voter if it is no member.
+    Change(usize),
     /// It loses its memory, and what was not stored, and is started again.
     Crash,
     /// Its disk confirms the oldest write that it was late with.
@@ -71,6 +77,35 @@ pub struct Face {
     pub stored: Vec<Known>,
     /// The vote that it has stored, and in which term.
     pub vote: Option<(u64, usize)>,
+    /// Whether it is a candidate.
+    pub stands: bool,
+    /// The voters that it counts.
+    pub voters: Voters,
+    /// Those that it counted before its latest configuration.
+    pub earlier_voters: Voters,
+    /// If it is a witness, the term and the index of the last entry that it has stored as seen.
+    pub seen: Option<(u64, usize)>,
+}
+
+/// The two halves of a configuration, with one bit for each place. They are the same unless it is joint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Voters(pub [u8; 2]);
+
+impl Voters {
+    fn of(members: Members<'_>) -> Self {
+        Self([Part::is_in_new_half, Part::is_in_old_half].map(|is_in| {
+            let voters = members.iter().filter(|member| is_in(member.part));
+            voters.fold(0, |half, voter| half | 1 << (place(voter.member.id) % 8))
+        }))
+    }
+
+    /// Whether the places for which this holds are a majority of each half.
+    pub fn has_quorum(self, holds: impl Fn(usize) -> bool) -> bool {
+        self.0.iter().all(|half| {
+            let holders = (0..MOST_NODES).filter(|place| half >> place & 1 == 1 && holds(*place));
+            2 * holders.count() > half.count_ones() as usize
+        })
+    }
 }
 
 impl Member {
@@ -82,7 +117,12 @@ impl Member {
     pub fn new(place: usize, settings: Settings) -> Self {
         let (options, others) = settings.of(place);
         let core = Raft::new(&options, &others, Array::zeroed(), Even::of(place, 0), Checksum);
-        Self { core: core.expect("the options are in order"), disk: Disk::default(), starts: 0 }
+        let (mut core, mut disk) = (core.expect("the options are in order"), Disk::default());
+        if settings.is_witness(place) {
+            core.be_witness(EntryId::default());
+            disk.seen = Some(EntryId::default());
+        }
+        Self { core, disk, settings, starts: 0 }
     }
 
     /// Has something happen. A disk that is late confirms nothing of it yet.
@@ -104,6 +144,7 @@ impl Member {
                 // One that cannot take it now has refused it.
                 let _entry = self.core.propose(command);
             }
+            Event::Change(place) => self.change(place),
             Event::Crash => self.restart()?,
             Event::Write => {
                 if let Some(receipt) = self.disk.catch_up() {
@@ -114,6 +155,17 @@ impl Member {
         self.drive(is_late, &mut outcome)?;
         self.judge(&before, event == Event::Crash)?;
         Ok(outcome)
+    }
+
+    fn change(&mut self, place: usize) {
+        let other = Self::new(place, self.settings).core;
+        let (member, sizes) = (other.member(), other.sizes());
+        let change = match self.core.configuration().find(member) {
+            Some(_) => Change::Remove(member.id),
+            None => Change::Add { member, sizes, address: Address::EMPTY, is_voter: true },
+        };
+        // One that cannot take it now has refused it.
+        let _entry = self.core.change(&[change]);
     }
 
     fn due(&self) -> Ticks {
@@ -132,6 +184,10 @@ impl Member {
             }
             self.drive(false, &mut Outcome::default())?;
         }
+        // A node without a vote never stands, and the only voter needs no answer.
+        if self.core.role() != RoleName::Leader || self.core.configuration().voters() == 1 {
+            return Ok(());
+        }
         Err(format!("node {} leads though nobody answers", self.id()))
     }
 
@@ -139,7 +195,7 @@ impl Member {
         self.disk.crash();
         self.starts += 1;
         let place = self.place();
-        let (options, others) = Settings { datagram: self.core.datagram() }.of(place);
+        let (options, others) = self.settings.of(place);
         let saved = Saved {
             hard: self.disk.hard,
             applied: Index::ZERO,
@@ -151,6 +207,9 @@ impl Member {
         let core = Raft::recover(&options, &others, memory, random, Checksum, &saved);
         self.core = core.map_err(|why| format!("node {place} does not start: {why:?}"))?;
         self.core.was_down_for(Ticks::NEVER);
+        if let Some(seen) = self.disk.seen {
+            self.core.be_witness(seen);
+        }
         let taken = self.core.recover_run(&self.disk.run());
         taken.map_err(|why| format!("node {place} does not read its log: {why}"))
     }
@@ -213,7 +272,13 @@ impl Member {
                 };
                 let stored = self.disk.entries().iter().map(|entry| known(entry));
                 let is_there = stored.take(matched).eq(self.log().take(matched));
-                hard.term >= reply.term && is_there && matched <= self.disk.entries().len()
+                let holds = match self.disk.seen {
+                    Some(seen) => {
+                        matched == 0 || seen.term == reply.term && seen.index.0 as usize >= matched
+                    }
+                    None => is_there && matched <= self.disk.entries().len(),
+                };
+                hard.term >= reply.term && holds
             }
             _ => true,
         };
@@ -238,6 +303,12 @@ impl Member {
             || after.log.last().is_some_and(|(term, _)| *term > after.term)
         {
             return wrong("has terms in its log that fall, or are above its own");
+        }
+        if after.stands && after.log.last().is_some_and(|(term, _)| *term == after.term) {
+            return wrong("is a candidate, and holds an entry of its own term");
+        }
+        if after.seen < before.seen {
+            return wrong("forgets what it has seen as a witness");
         }
         if has_crashed {
             let is_whole = after.log == before.stored && after.vote == before.vote;
@@ -264,7 +335,16 @@ impl Member {
     #[must_use]
     pub fn face(&self) -> Face {
         let hard = self.disk.hard;
+        let entries =
+            (1..=self.core.last().index.0).rev().map_while(|at| self.core.entry(Index(at)));
+        let configurations = entries.filter(|entry| entry.kind == EntryKind::Configuration);
+        let mut voters =
+            configurations.filter_map(|entry| Members::parse(entry.data)).map(Voters::of);
         Face {
+            stands: self.core.role() == RoleName::Candidate,
+            voters: voters.next().unwrap_or_default(),
+            earlier_voters: voters.next().unwrap_or_default(),
+            seen: self.disk.seen.map(|seen| (seen.term.0, seen.index.0 as usize)),
             term: self.core.term().0,
             leads: self.core.role() == RoleName::Leader,
             commit: self.core.commit().0 as usize,
@@ -307,6 +387,9 @@ impl Member {
     /// Whether it leads or follows, with all that it has committed.
     #[must_use]
     pub fn is_settled(&self) -> bool {
+        if self.core.is_witness() {
+            return self.core.leader().is_some();
+        }
         self.core.commit() > Index::ZERO && self.core.commit() == self.core.last().index
     }
 
@@ -358,14 +441,31 @@ pub struct Prospects {
 pub struct Settings {
     /// The largest datagram.
     pub datagram: u16,
+    /// How many nodes form the cluster. The others wait to be added.
+    pub founders: usize,
+    /// How many of these are witnesses: the last ones.
+    pub witnesses: usize,
 }
 
 impl Settings {
+    /// Three servers.
+    #[must_use]
+    pub const fn three(datagram: u16) -> Self {
+        Self { datagram, founders: NODES, witnesses: 0 }
+    }
+
+    fn is_witness(self, place: usize) -> bool {
+        (self.founders - self.witnesses..self.founders).contains(&place)
+    }
+
     fn of(self, place: usize) -> (Options, Vec<NodeId>) {
         let id = name(place);
         let mut options = Options::new(ClusterId(7), id, Timing::from_heartbeat(Ticks(10)));
         options.datagram = self.datagram;
-        (options, (0..NODES).map(name).filter(|other| *other != id).collect())
+        options.is_joining = place >= self.founders;
+        let others =
+            (0..self.founders).map(name).filter(|other| *other != id && !options.is_joining);
+        (options, others.collect())
     }
 
     /// The content of a command: so long that no datagram has room for two of them, if datagrams are small.
@@ -393,7 +493,9 @@ fn known(entry: &[u8]) -> Known {
     // Two bytes of length, the term, which has one byte here, and the kind.
     match entry {
         [_, _, term, kind, data @ ..] => {
-            (u64::from(*term), mix_all([u64::from(*kind), mix_bytes(data)]))
+            // Members with a witness among them have a kind of their own.
+            let kind = if *kind == 64 { 1 } else { *kind };
+            (u64::from(*term), mix_all([u64::from(kind), mix_bytes(data)]))
         }
         _ => (0, 0),
     }

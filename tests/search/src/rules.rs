@@ -1,12 +1,12 @@
 //! Figure 3 of the paper, for worlds: election safety, log matching, leader completeness and state machine safety.
 //! What concerns one member alone is judged in [`member`](crate::member).
 //!
-//! For each term a byte remembers who has led it, and whom each member has voted for, as far as that was stored: two
+//! For each term a word remembers who has led it, and whom each member has voted for, as far as that was stored: three
 //! bits each, in which zero is nobody.
 
 use crate::atlas::Atlas;
 use crate::hash::mix_all;
-use crate::member::{Face, Known, NODES};
+use crate::member::{Face, Known};
 use crate::world::{TERMS, World};
 
 /// What was ever committed: each entry with the first term in which a node knew that.
@@ -39,7 +39,11 @@ impl Annals {
 ///
 /// # Errors
 /// What must not be.
-pub fn judge(world: &mut World, atlas: &mut Atlas, node: usize) -> Result<(), String> {
+pub fn judge<const N: usize>(
+    world: &mut World<N>,
+    atlas: &mut Atlas,
+    node: usize,
+) -> Result<(), String> {
     let face = atlas.face(world.members[node]);
     if face.leads {
         note(&mut world.terms, face.term, 0, node)
@@ -53,6 +57,7 @@ pub fn judge(world: &mut World, atlas: &mut Atlas, node: usize) -> Result<(), St
     }
     let faces = world.members.map(|member| atlas.face(member));
     logs_match(&faces, node)?;
+    no_term_is_won_twice(&world.terms, &faces)?;
     let annals = atlas.annals_at(world.annals);
     if let Some(longer) = commit(annals, &faces, node)? {
         world.annals = atlas.annals(longer);
@@ -63,10 +68,10 @@ pub fn judge(world: &mut World, atlas: &mut Atlas, node: usize) -> Result<(), St
 }
 
 /// Notes the one who leads a term, or has a vote in it.
-fn note(terms: &mut [u8; TERMS], term: u64, place: usize, node: usize) -> Result<(), u8> {
+fn note(terms: &mut [u32; TERMS], term: u64, place: usize, node: usize) -> Result<(), u32> {
     let Some(term) = terms.get_mut(term as usize) else { return Ok(()) };
-    let (shift, node) = (2 * place, node as u8 + 1);
-    let before = *term >> shift & 3;
+    let (shift, node) = (3 * place, node as u32 + 1);
+    let before = *term >> shift & 7;
     if before != 0 && before != node {
         return Err(before);
     }
@@ -74,8 +79,29 @@ fn note(terms: &mut [u8; TERMS], term: u64, place: usize, node: usize) -> Result
     Ok(())
 }
 
+/// Once a term has a leader, no candidate can reach a quorum of its own configuration in it.
+fn no_term_is_won_twice(terms: &[u32; TERMS], faces: &[&Face]) -> Result<(), String> {
+    for (node, face) in faces.iter().enumerate().filter(|(_, face)| face.stands) {
+        let Some(term) = terms.get(face.term as usize).filter(|term| **term & 7 != 0) else {
+            continue;
+        };
+        let may_grant = |voter: usize| match term >> (3 * voter + 3) & 7 {
+            0 => faces[voter].term <= face.term && age(faces[voter]) <= age(face),
+            vote => vote as usize == node + 1,
+        };
+        if face.voters.has_quorum(may_grant) {
+            let (node, leader) = (node + 1, term & 7);
+            return Err(format!(
+                "node {node} could still win term {}, which {leader} has won",
+                face.term
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Two entries with one index and term are the same, and so is all that stands before them.
-fn logs_match(faces: &[&Face; NODES], node: usize) -> Result<(), String> {
+fn logs_match(faces: &[&Face], node: usize) -> Result<(), String> {
     let one = &faces[node].log;
     for (other_node, other) in faces.iter().enumerate().filter(|(other, _)| *other != node) {
         let pairs = one.iter().zip(&other.log);
@@ -89,7 +115,7 @@ fn logs_match(faces: &[&Face; NODES], node: usize) -> Result<(), String> {
 }
 
 /// What a member knows to be committed is what was committed there, and is stored by a majority.
-fn commit(annals: &Annals, faces: &[&Face; NODES], node: usize) -> Result<Option<Annals>, String> {
+fn commit(annals: &Annals, faces: &[&Face], node: usize) -> Result<Option<Annals>, String> {
     let face = faces[node];
     let known = annals.entries.iter().map(|(entry, _)| entry);
     if let Some(at) = face.log.iter().take(face.commit).zip(known).position(|(one, it)| one != it) {
@@ -108,8 +134,13 @@ fn commit(annals: &Annals, faces: &[&Face; NODES], node: usize) -> Result<Option
         longer.push(*entry, if at < face.commit { face.term.min(*by) } else { *by });
     }
     for (at, entry) in face.log.iter().enumerate().take(face.commit).skip(annals.count()) {
-        let copies = faces.iter().filter(|face| face.stored.get(at) == Some(entry)).count();
-        if 2 * copies <= NODES {
+        let holds = |voter: usize| match faces[voter].seen {
+            Some(seen) => seen >= (face.term, at + 1),
+            None => faces[voter].stored.get(at) == Some(entry),
+        };
+        // A leader appends its next configuration in the step in which it commits the one before.
+        if !face.voters.has_quorum(holds) && !face.earlier_voters.has_quorum(holds) {
+            let copies = (0..faces.len()).filter(|voter| holds(*voter)).count();
             let (node, index) = (node + 1, at + 1);
             return Err(format!("node {node} commits entry {index}, which {copies} have stored"));
         }
@@ -120,7 +151,7 @@ fn commit(annals: &Annals, faces: &[&Face; NODES], node: usize) -> Result<Option
 
 /// A leader has what leaders of earlier terms have committed. And nobody without that could be elected now: it would
 /// have the votes of a majority by the age of its log. The second finds an error an election earlier.
-fn leaders_are_complete(annals: &Annals, faces: &[&Face; NODES]) -> Result<(), String> {
+fn leaders_are_complete(annals: &Annals, faces: &[&Face]) -> Result<(), String> {
     for (node, face) in faces.iter().enumerate() {
         let lacks = |(at, (entry, _)): (usize, &(Known, u64))| face.log.get(at) != Some(entry);
         let Some(missing) = annals.entries.iter().enumerate().position(lacks) else { continue };
@@ -131,8 +162,7 @@ fn leaders_are_complete(annals: &Annals, faces: &[&Face; NODES]) -> Result<(), S
                 "node {node} leads term {term} without entry {index} of term {by}"
             ));
         }
-        let voters = faces.iter().filter(|voter| age(face) >= age(voter)).count();
-        if 2 * voters > NODES {
+        if face.voters.has_quorum(|voter| age(face) >= age(faces[voter])) {
             return Err(format!(
                 "node {node} could be elected without entry {index}, committed in term {by}"
             ));
@@ -143,16 +173,17 @@ fn leaders_are_complete(annals: &Annals, faces: &[&Face; NODES]) -> Result<(), S
 
 /// What section 5.4.1 compares.
 fn age(face: &Face) -> (u64, usize) {
-    (face.log.last().map_or(0, |(term, _)| *term), face.log.len())
+    face.seen.unwrap_or((face.log.last().map_or(0, |(term, _)| *term), face.log.len()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::member::Voters;
 
     fn with_log(terms: &[u64]) -> Face {
         let log: Vec<Known> = terms.iter().map(|term| (*term, *term)).collect();
-        Face { term: 9, stored: log.clone(), log, ..Face::default() }
+        Face { term: 9, voters: Voters([0b111; 2]), stored: log.clone(), log, ..Face::default() }
     }
 
     fn committed(count: usize) -> Annals {
@@ -170,6 +201,20 @@ mod tests {
         assert_eq!(note(&mut terms, 2, 0, 2), Err(2));
         assert_eq!(note(&mut terms, 2, 3, 1), Err(1));
         assert_eq!(note(&mut terms, 3, 0, 2), Ok(()));
+    }
+
+    #[test]
+    fn a_candidate_whose_voters_have_not_voted_for_the_winner_is_noticed() {
+        let mut terms = [0; TERMS];
+        for (place, node) in [(0, 0), (1, 0), (2, 1), (3, 0)] {
+            note(&mut terms, 9, place, node).unwrap();
+        }
+        let other = with_log(&[1]);
+        for (voters, is_safe) in [(0b00111, true), (0b11111, false)] {
+            let candidate = Face { stands: true, voters: Voters([voters; 2]), ..other.clone() };
+            let faces = [&other, &candidate, &other, &other, &other];
+            assert_eq!(no_term_is_won_twice(&terms, &faces).is_ok(), is_safe);
+        }
     }
 
     #[test]

@@ -51,8 +51,8 @@ pub struct Reached {
 }
 
 /// A search that goes on from one length to the next.
-pub struct Search {
-    start: World,
+pub struct Search<const N: usize> {
+    start: World<N>,
     walkers: Vec<Walker>,
     seen: Seen,
     states: AtomicU64,
@@ -82,10 +82,10 @@ struct Common<'a> {
     does_reduce: bool,
 }
 
-impl Search {
+impl<const N: usize> Search<N> {
     /// From a world whose parts all of these atlases have under the same numbers; each is for one thread.
     #[must_use]
-    pub fn new(start: World, atlases: Vec<Atlas>, seen: Seen, limits: Limits) -> Self {
+    pub fn new(start: World<N>, atlases: Vec<Atlas>, seen: Seen, limits: Limits) -> Self {
         let walkers = atlases.into_iter().enumerate().map(|(number, atlas)| Walker {
             atlas,
             is_reversed: number % 2 == 1,
@@ -151,7 +151,12 @@ impl Search {
 }
 
 impl Walker {
-    fn walk(&mut self, start: &World, events: u8, common: &Common<'_>) -> Result<(), End> {
+    fn walk<const N: usize>(
+        &mut self,
+        start: &World<N>,
+        events: u8,
+        common: &Common<'_>,
+    ) -> Result<(), End> {
         self.run.clear();
         // All threads go on from the start, whoever has claimed it.
         let _claim = common.seen.claim(start.key(&self.atlas), events);
@@ -162,10 +167,11 @@ impl Walker {
         }
         end
     }
-    fn go(
+
+    fn go<const N: usize>(
         &mut self,
-        world: &World,
-        before: (&World, Action),
+        world: &World<N>,
+        before: (&World<N>, Action),
         left: u8,
         common: &Common<'_>,
     ) -> Result<(), End> {
@@ -195,22 +201,23 @@ impl Walker {
     /// later node has led from `p` to `s`. Then it is also reached by `a` from the state behind `p` and `b`, which is
     /// as near to the start as `s`. If `a` is left out there too, it was for an event at a still later node. So it
     /// goes on, and after the last node there is none.
-    fn go_on(
+    fn go_on<const N: usize>(
         &mut self,
-        world: &World,
-        before: Option<(&World, Action)>,
+        world: &World<N>,
+        before: Option<(&World<N>, Action)>,
         left: u8,
         common: &Common<'_>,
     ) -> Result<(), End> {
-        let leaders = world.terms.iter().filter(|term| **term & 3 != 0).count();
+        let leaders = world.terms.iter().filter(|term| **term & 7 != 0).count();
         self.reached.leaders = self.reached.leaders.max(leaders);
         let committed = self.atlas.annals_at(world.annals).count();
         self.reached.committed = self.reached.committed.max(committed);
         let mut actions = self.lists.pop().unwrap_or_default();
         world.actions(&self.atlas, &mut actions);
         if let Some((earlier, last)) = before.filter(|_| common.does_reduce) {
-            let is_left_out =
-                |action| World::comes_first(action, last) && world.may_swap(earlier, last, action);
+            let is_left_out = |action| {
+                World::<N>::comes_first(action, last) && world.may_swap(earlier, last, action)
+            };
             actions.retain(|action| !is_left_out(*action));
         }
         if self.is_reversed {

@@ -1,4 +1,4 @@
-//! Three members and what is on its way between them.
+//! The members and what is on its way between them.
 
 use crate::atlas::{Atlas, Cause};
 use crate::hash::{mix_all, mix_twice};
@@ -12,6 +12,8 @@ pub struct Left {
     pub timeouts: u8,
     /// Commands.
     pub entries: u8,
+    /// Changes of the members that a leader is asked for.
+    pub changes: u8,
     /// Crashes.
     pub crashes: u8,
     /// Losses, each of all that is on one way.
@@ -33,8 +35,8 @@ impl Left {
         if faults > 0 {
             return Some(Self { faults, ..self });
         }
-        let Self { timeouts, entries, .. } = self;
-        Some(Self { timeouts, entries, ..Self::default() })
+        let Self { timeouts, entries, changes, .. } = self;
+        Some(Self { timeouts, entries, changes, ..Self::default() })
     }
 
     fn kinds(&self) -> u8 {
@@ -77,7 +79,7 @@ impl Action {
     /// but for datagrams that it adds there.
     fn node(self) -> Option<usize> {
         match self {
-            Self::Arrive { way, again: false, .. } => Some(ends(usize::from(way)).1),
+            Self::Arrive { way, again: false, .. } => Some(ends(way).1),
             Self::Happen { node, .. } => Some(usize::from(node)),
             Self::Arrive { .. } | Self::Lose { .. } => None,
         }
@@ -89,12 +91,13 @@ impl Action {
 }
 /// All there is at one moment.
 #[derive(Clone, Copy, Debug)]
-pub struct World {
+pub struct World<const N: usize = NODES> {
     /// The states of the members.
-    pub members: [u32; NODES],
-    ways: [Way; WAYS],
+    pub members: [u32; N],
+    /// By sender and receiver.
+    ways: [[Way; N]; N],
     /// What was seen of elections, by term: see [`rules`].
-    pub terms: [u8; TERMS],
+    pub terms: [u32; TERMS],
     /// What was committed.
     pub annals: u32,
     /// No run goes on when a node enters a later one.
@@ -135,11 +138,11 @@ impl Way {
     }
 }
 
-impl World {
+impl<const N: usize> World<N> {
     /// These members, with nothing on its way and nothing seen.
     #[must_use]
-    pub fn new(members: [u32; NODES], annals: u32) -> Self {
-        let (ways, terms) = ([Way::default(); WAYS], [0; TERMS]);
+    pub fn new(members: [u32; N], annals: u32) -> Self {
+        let (ways, terms) = ([[Way::default(); N]; N], [0; TERMS]);
         Self { members, ways, terms, annals, last_term: u8::MAX, left: Left::default(), burst: 0 }
     }
 
@@ -149,7 +152,7 @@ impl World {
         let left = self.left;
         let lateness = &[false, true][..1 + usize::from(left.late_writes > 0)];
         for &is_late in lateness {
-            for (way, on_it) in (0..).zip(&self.ways) {
+            for (way, on_it) in self.busy_ways() {
                 for place in 0..on_it.count {
                     if place > 0 && left.overtakings == 0 {
                         break;
@@ -173,6 +176,9 @@ impl World {
                 if left.entries > 0 && prospects.leads {
                     happen(Cause::Propose(left.entries));
                 }
+                if left.changes > 0 && prospects.leads {
+                    (0..N as u8).for_each(|place| happen(Cause::Change(place)));
+                }
             }
         }
         for (node, member) in (0..).zip(self.members) {
@@ -189,9 +195,24 @@ impl World {
             }
         }
         if left.losses > 0 {
-            let ways = (0..).zip(&self.ways).filter(|(_, on_it)| on_it.count > 0);
-            ways.for_each(|(way, _)| actions.push(Action::Lose { way }));
+            self.busy_ways().for_each(|(way, _)| actions.push(Action::Lose { way }));
         }
+    }
+
+    /// The ways that something is on, with their numbers.
+    fn busy_ways(&self) -> impl Iterator<Item = (u8, &Way)> {
+        let ways = self.ways.as_flattened().iter().enumerate().filter(|(_, on_it)| on_it.count > 0);
+        ways.map(|(place, on_it)| (way(place / N, place % N), on_it))
+    }
+
+    fn on(&self, way: u8) -> &Way {
+        let (from, to) = ends(way);
+        &self.ways[from][to]
+    }
+
+    fn on_mut(&mut self, way: u8) -> &mut Way {
+        let (from, to) = ends(way);
+        &mut self.ways[from][to]
     }
 
     /// Whether the same world is reached from `before` with these two events in the other order: `first` has led from
@@ -204,10 +225,12 @@ impl World {
     pub fn may_swap(&self, before: &Self, first: Action, second: Action) -> bool {
         let (Some(one), Some(other)) = (first.node(), second.node()) else { return false };
         let was_possible = match second {
-            Action::Arrive { way, place, .. } => place < before.ways[usize::from(way)].count,
+            Action::Arrive { way, place, .. } => place < before.on(way).count,
             Action::Happen { .. } | Action::Lose { .. } => true,
         };
-        let has_room = |world: &Self| world.ways.iter().all(|way| usize::from(way.count) <= ROOMY);
+        let has_room = |world: &Self| {
+            world.ways.as_flattened().iter().all(|way| usize::from(way.count) <= ROOMY)
+        };
         let are_proposals = first.is_proposal() && second.is_proposal();
         one != other && was_possible && !are_proposals && has_room(before) && has_room(self)
     }
@@ -238,24 +261,25 @@ impl World {
         let (node, cause, is_late) = match action {
             Action::Lose { way } => {
                 next.left.losses -= 1;
-                next.ways[usize::from(way)] = Way::default();
+                *next.on_mut(way) = Way::default();
                 return Ok(next.with_faults_of(self));
             }
             Action::Arrive { way, place, again, is_late } => {
-                let on_it = &mut next.ways[usize::from(way)];
+                let on_it = next.on_mut(way);
                 let datagram = on_it.take(usize::from(place));
                 if again {
                     on_it.push(datagram);
-                    next.left.duplicates -= 1;
                 }
                 on_it.sum_up(atlas);
+                next.left.duplicates -= u8::from(again);
                 next.left.overtakings -= u8::from(place > 0);
-                (ends(usize::from(way)).1, Cause::Arrival(datagram), is_late)
+                (ends(way).1, Cause::Arrival(datagram), is_late)
             }
             Action::Happen { node, cause, is_late } => {
                 match cause {
                     Cause::Wait | Cause::Pause | Cause::Silence => next.left.timeouts -= 1,
                     Cause::Propose(_) => next.left.entries -= 1,
+                    Cause::Change(_) => next.left.changes -= 1,
                     Cause::Crash => next.left.crashes -= 1,
                     Cause::Write | Cause::Arrival(_) => {}
                 }
@@ -272,15 +296,15 @@ impl World {
         }
         next.left.late_writes -= u8::from(is_late);
         next.members[node] = step.next;
-        let mut told = [0_u8; NODES];
+        let mut told = [0_u8; N];
         for (to, datagram) in &step.sent {
             let to = usize::from(*to);
-            next.ways[way(node, to)].push(*datagram);
+            next.ways[node][to].push(*datagram);
             told[to] = told[to].saturating_add(1);
         }
-        for to in (0..NODES).filter(|to| told[*to] > 0) {
+        for to in (0..N).filter(|to| told[*to] > 0) {
             next.burst = next.burst.max(told[to]);
-            next.ways[way(node, to)].sum_up(atlas);
+            next.ways[node][to].sum_up(atlas);
         }
         let (before, after) = (atlas.spot(self.members[node]), atlas.spot(next.members[node]));
         if after.term > self.last_term {
@@ -300,45 +324,40 @@ impl World {
     #[must_use]
     pub fn key(&self, atlas: &Atlas) -> (u64, u64) {
         let members = self.members.map(|member| atlas.spot(member).print);
-        let ways = self.ways.each_ref().map(|way| way.print);
-        let [low, high] = [0, 8].map(|from| {
-            let terms = self.terms[from..from + 8].iter();
-            terms.fold(0, |word, term| word << 8 | u64::from(*term))
-        });
+        let ways = self.busy_ways().map(|(way, on_it)| on_it.print.wrapping_add(u64::from(way)));
+        let terms = self.terms[..TERMS.min(usize::from(self.last_term) + 1)].chunks(3);
+        let terms = terms.map(|three| three.iter().fold(0, |word, it| word << 21 | u64::from(*it)));
         let Left { timeouts, entries, faults, .. } = self.left;
         let Left { crashes, losses, duplicates, overtakings, late_writes, .. } = self.left;
         let kinds = [crashes, losses, duplicates, overtakings, late_writes];
         let left = [timeouts, entries, faults].into_iter().chain(kinds);
         let left = left.fold(0, |word, left| word << 8 | u64::from(left));
-        let rest = [low, high, left, atlas.annals_at(self.annals).print()];
-        mix_twice(members.into_iter().chain(ways).chain(rest))
+        let rest = [left, u64::from(self.left.changes), atlas.annals_at(self.annals).print()];
+        mix_twice(members.into_iter().chain(terms).chain(rest).chain(ways))
     }
 
     /// The datagram at a place of a way.
     #[must_use]
     pub fn datagram(&self, way: u8, place: u8) -> u32 {
-        self.ways[usize::from(way)].datagrams[usize::from(place)]
+        self.on(way).datagrams[usize::from(place)]
     }
 
     /// All that is on its way is lost.
     pub fn lose_all(&mut self) {
-        self.ways = [Way::default(); WAYS];
+        self.ways = [[Way::default(); N]; N];
     }
 }
 
-/// The way from one member to another.
-fn way(from: usize, to: usize) -> usize {
-    from * (NODES - 1) + to - usize::from(to > from)
+/// The number of the way from one member to another.
+const fn way(from: usize, to: usize) -> u8 {
+    (from << 4 | to) as u8
 }
 
 /// The members at the ends of a way.
 #[must_use]
-pub fn ends(way: usize) -> (usize, usize) {
-    let (from, to) = (way / (NODES - 1), way % (NODES - 1));
-    (from, to + usize::from(to >= from))
+pub fn ends(way: u8) -> (usize, usize) {
+    (usize::from(way >> 4), usize::from(way & 15))
 }
-
-const WAYS: usize = NODES * (NODES - 1);
 
 /// A datagram too many pushes the oldest one out, which is lost.
 const MOST_ON_ONE_WAY: usize = 8;
@@ -355,10 +374,8 @@ mod tests {
 
     #[test]
     fn each_way_has_two_ends_and_each_pair_a_way() {
-        for number in 0..WAYS {
-            let (from, to) = ends(number);
-            assert!(from != to && to < NODES, "{from} {to}");
-            assert_eq!(way(from, to), number);
+        for (from, to) in (0..25).map(|pair| (pair / 5, pair % 5)) {
+            assert_eq!(ends(way(from, to)), (from, to));
         }
     }
 
@@ -374,8 +391,9 @@ mod tests {
 
     #[test]
     fn more_datagrams_at_once_than_a_roomy_way_holds_end_the_search() {
-        let mut atlas = Atlas::new(crate::member::Settings { datagram: 1200 });
-        let world = crate::start::Start::Formed.world(&mut atlas, 2, Left::default()).unwrap();
+        let mut atlas = Atlas::new(crate::member::Settings::three(1200));
+        let world: World =
+            crate::start::Start::Formed.world(&mut atlas, 2, Left::default()).unwrap();
         assert!(World { burst: 4, ..world }.check_burst().is_ok());
         let refusal = World { burst: 5, ..world }.check_burst().err();
         assert_eq!(refusal.as_deref(), Some("5 datagrams at once are too many for the search"));
