@@ -91,6 +91,8 @@ const fn millisecond(second: Ticks) -> Ticks {
 /// A promise lasts three of the voter's own heartbeats. Call
 /// [`Raft::set_millisecond`](crate::Raft::set_millisecond) on every member, and the leader ignores voters
 /// with a shorter heartbeat. Otherwise the **heartbeat** must be the same on all members.
+/// A restarted voter waits for three of its present heartbeats. Before it starts with a shorter one, it must
+/// stay down for three of the old ones.
 ///
 /// The drift must cover everything that changes the rate of a clock, not only the error of its
 /// crystal. A time service that slews the clock matters most: chrony does so by up to 8.3 % unless its

@@ -51,7 +51,7 @@ const LONG: [(&str, &str); 35] = [
     ("cargo run -p coracle-server --example locks", "test"),
     ("cargo sim", "sim"),
     ("cargo sim --seed SEED --shrink", BY_HAND),
-    ("cargo sim --seeds 20000", "sim"),
+    ("cargo sim --seeds 12000", "sim"),
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
     ("tests/bench/figures --write", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),

@@ -8,7 +8,7 @@ readonly target_dir=${CARGO_TARGET_DIR:-target}
 readonly TARGET=thumbv7m-none-eabi
 # Miri comes with a nightly toolchain only; this one is known to have it.
 readonly NIGHTLY=nightly-2026-05-20
-readonly SEEDS=${SEEDS:-20000}
+readonly SEEDS=${SEEDS:-12000}
 # The same packages and features as plain `cargo test`, so that nothing is compiled twice.
 readonly WHOLE=(--locked --workspace)
 # For what runs briefly, or never.

@@ -22,7 +22,7 @@ pub struct Wishes {
     #[arg(long, value_name = "WHAT", value_delimiter = ',', hide_possible_values = true,
         conflicts_with_all = ["with", "without"])]
     only: Vec<Named>,
-    /// Each seed draws from the whole list, also what is off by default.
+    /// Runs that are not mixed draw load and witnesses too.
     #[arg(long, conflicts_with = "only")]
     all: bool,
     /// Round trips between these, in heartbeats, `0..20` or `1.5..4` or `3`; makes all links slow.
@@ -95,8 +95,8 @@ impl ValueEnum for Named {
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let row = self.0.row();
-        let default = if row.is_on { "on" } else { "off" };
-        Some(PossibleValue::new(row.name).help(format!("{} [{default} by default]", row.about)))
+        let only = if row.is_plain { "" } else { " [by default in mixed runs only]" };
+        Some(PossibleValue::new(row.name).help(format!("{}{only}", row.about)))
     }
 }
 

@@ -17,6 +17,7 @@ use crate::machine::{Change, Command, OperationId, WRITE_STEP};
 use crate::network::{Address, NODES};
 use crate::plan::{ClientPlan, Plan, Spans};
 use crate::queue::Micros;
+use crate::run::leftover::LEFTOVER;
 
 /// What operations leave behind, whoever asked for them.
 #[derive(Clone, Debug, Default)]
@@ -107,7 +108,7 @@ pub fn encode_command(operation: OperationId, key: u8, change: Change, padding: 
 /// One client.
 #[derive(Debug)]
 pub struct Client {
-    core: CoreClient<Address, Checksum, Xoshiro256PlusPlus, NODES, 2048>,
+    core: CoreClient<Address, Checksum, Xoshiro256PlusPlus, { NODES + 1 }, 2048>,
     chance: Chance,
     /// Up to when it knows of the time.
     told: Micros,
@@ -144,7 +145,10 @@ impl Client {
         };
         let server =
             |(place, id)| Server { address: Address::Node(place), id: chance.coin().then_some(id) };
-        let servers: Vec<_> = plan.ids.iter().copied().enumerate().map(server).collect();
+        let mut servers: Vec<_> = plan.ids.iter().copied().enumerate().map(server).collect();
+        if plan.has_leftover {
+            servers.insert(chance.place(servers.len()), Server { address: LEFTOVER, id: None });
+        }
         let random = Xoshiro256PlusPlus::seed_from_u64(mix(plan.seed, 0x6372_0000 + place as u64));
         let core = CoreClient::new(options, &servers, random, Checksum).expect("sound options");
         let decides_at = Micros(chance.below(plan.clients.think.0 + 1));

@@ -30,6 +30,15 @@ pub enum Dimension {
     Levels,
     Witnesses,
     Boards,
+    Mixes,
+    Filters,
+    SlowClocks,
+    Ambushes,
+    Options,
+    Copies,
+    Leftovers,
+    Outgrowth,
+    Rollbacks,
 }
 
 /// What is known of a dimension.
@@ -41,46 +50,71 @@ pub struct Row {
     pub name: &'static str,
     /// What it is.
     pub about: &'static str,
-    /// Whether runs have it unless it is asked for. One that is off is one that core cannot bear yet.
-    pub is_on: bool,
+    /// Whether runs that are not mixed draw it too.
+    pub is_plain: bool,
+    /// How many mixed runs in a thousand add it, at medium density. Expensive dimensions have less.
+    pub weight: u64,
 }
 
 /// All of them, in the order of the variants.
 pub const DIMENSIONS: &[Row] = &[
-    row(Dimension::Changes, "changes", "an operator changes the members, and who leads", true),
-    row(Dimension::FirstStarts, "first-starts", "a majority forms the cluster", true),
-    row(Dimension::Leases, "leases", "reads need no round, and clocks are nearly right", true),
-    row(Dimension::Losses, "losses", "nodes come back with nothing, as if they had no disk", true),
-    row(Dimension::Troubles, "troubles", "loss, partitions, crashes, pauses, wrong clocks", true),
-    row(Dimension::SlowLinks, "slow-links", "round trips of many heartbeats, which change", true),
-    row(Dimension::Stops, "stops", "processes stand still between any two steps of a host", true),
-    row(Dimension::Timings, "timings", "each node has its own heartbeat and time-outs", true),
-    row(Dimension::Directories, "directories", "a node has a wrong one for a while", true),
-    row(Dimension::Hangs, "hangs", "disks hang for a while, or through the whole calm", true),
-    row(Dimension::Load, "load", "commands keep coming while a node is taken in", false),
-    row(Dimension::Rooms, "rooms", "little room for snapshots, and damage to them", true),
-    row(Dimension::Sleep, "sleep", "clocks stand still while a machine sleeps", true),
-    row(
+    plain(Dimension::Changes, "changes", 250, "an operator changes the members, and who leads"),
+    plain(Dimension::FirstStarts, "first-starts", 50, "a majority forms the cluster"),
+    plain(Dimension::Leases, "leases", 250, "reads need no round, and clocks are nearly right"),
+    plain(Dimension::Losses, "losses", 100, "nodes come back with nothing, as if they had no disk"),
+    plain(Dimension::Troubles, "troubles", 0, "loss, partitions, crashes, pauses, wrong clocks"),
+    plain(Dimension::SlowLinks, "slow-links", 30, "round trips of many heartbeats, which change"),
+    plain(Dimension::Stops, "stops", 150, "processes stand still between any two steps of a host"),
+    plain(Dimension::Timings, "timings", 100, "each node has its own heartbeat and time-outs"),
+    plain(Dimension::Directories, "directories", 80, "a node has a wrong one for a while"),
+    plain(Dimension::Hangs, "hangs", 100, "disks hang for a while, or through the whole calm"),
+    mixed(Dimension::Load, "load", 60, "commands keep coming while a node is taken in"),
+    plain(Dimension::Rooms, "rooms", 100, "little room for snapshots, and damage to them"),
+    plain(Dimension::Sleep, "sleep", 100, "clocks stand still while a machine sleeps"),
+    plain(
         Dimension::NarrowLinks,
         "narrow-links",
+        20,
         "links drop what is too much, snapshots are long",
-        true,
     ),
-    row(Dimension::FullDisks, "full-disks", "disks have no room for commands for a while", true),
-    row(Dimension::Moves, "moves", "members get other addresses, some or all at once", true),
-    row(
+    plain(Dimension::FullDisks, "full-disks", 80, "disks have no room for commands for a while"),
+    plain(Dimension::Moves, "moves", 100, "members get other addresses, some or all at once"),
+    plain(
         Dimension::Seals,
         "seals",
-        "datagrams are sealed, and somebody without a key repeats and changes them",
-        true,
+        30,
+        "datagrams are sealed; an adversary repeats and alters them",
     ),
-    row(Dimension::Levels, "levels", "numbers end by themselves, and some programs are old", true),
-    row(Dimension::Witnesses, "witnesses", "some voters keep no log", false),
-    row(Dimension::Boards, "boards", "witnesses are the small ones for microcontrollers", true),
+    plain(Dimension::Levels, "levels", 120, "numbers end by themselves, and some programs are old"),
+    mixed(Dimension::Witnesses, "witnesses", 300, "some voters keep no log"),
+    plain(Dimension::Boards, "boards", 0, "witnesses are the small ones for microcontrollers"),
+    plain(Dimension::Mixes, "mixes", 0, "a random subset of all other dimensions, at once"),
+    mixed(Dimension::Filters, "filters", 400, "a link drops or holds one kind of message for long"),
+    mixed(Dimension::SlowClocks, "slow-clocks", 200, "one clock runs up to 100 times too slowly"),
+    mixed(
+        Dimension::Ambushes,
+        "ambushes",
+        450,
+        "faults and changes are aimed at running elections",
+    ),
+    mixed(Dimension::Options, "options", 450, "each node draws its own options at each start"),
+    mixed(Dimension::Copies, "copies", 300, "servers beside witnesses require several copies"),
+    mixed(Dimension::Leftovers, "leftovers", 100, "clients also ask a node of an earlier epoch"),
+    mixed(
+        Dimension::Outgrowth,
+        "outgrowth",
+        30,
+        "all founders of a grown cluster lose their disks",
+    ),
+    mixed(Dimension::Rollbacks, "rollbacks", 80, "a follower is restored to an earlier disk image"),
 ];
 
-const fn row(dimension: Dimension, name: &'static str, about: &'static str, is_on: bool) -> Row {
-    Row { dimension, name, about, is_on }
+const fn plain(dimension: Dimension, name: &'static str, weight: u64, about: &'static str) -> Row {
+    Row { dimension, name, about, is_plain: true, weight }
+}
+
+const fn mixed(dimension: Dimension, name: &'static str, weight: u64, about: &'static str) -> Row {
+    Row { is_plain: false, ..plain(dimension, name, weight, about) }
 }
 
 impl Dimension {
@@ -96,6 +130,8 @@ impl Dimension {
 enum Share {
     /// None.
     None,
+    /// Mixed runs whose seed says so.
+    Mixed,
     /// Those whose seed says so.
     Drawn,
     /// All that can.
@@ -114,7 +150,7 @@ pub struct Choice {
 
 impl Default for Choice {
     fn default() -> Self {
-        let share = |row: &Row| if row.is_on { Share::Drawn } else { Share::None };
+        let share = |row: &Row| if row.is_plain { Share::Drawn } else { Share::Mixed };
         Self {
             shares: DIMENSIONS.iter().map(share).collect(),
             round_trip: 0..=20_000,
@@ -132,7 +168,7 @@ impl Choice {
         choice
     }
 
-    /// Every dimension is drawn, also what is off by default.
+    /// Every dimension is drawn, also in runs that are not mixed.
     pub fn draw_all(&mut self) {
         self.shares.fill(Share::Drawn);
     }
@@ -156,10 +192,38 @@ impl Choice {
     #[must_use]
     pub fn has(&self, dimension: Dimension, drawn: bool) -> bool {
         match self.shares[dimension as usize] {
-            Share::None => false,
+            Share::None | Share::Mixed => false,
             Share::Drawn => drawn,
             Share::All => true,
         }
+    }
+
+    /// Whether any run may have it.
+    #[must_use]
+    pub fn allows(&self, dimension: Dimension) -> bool {
+        let is_mixed_in = self.shares[dimension as usize] == Share::Mixed;
+        self.has(dimension, true) || is_mixed_in && self.has(Dimension::Mixes, true)
+    }
+
+    /// The choice for one seed. Most seeds are mixed: they add each dimension independently of the others, at a
+    /// density of their own. Sparse runs get far in few features, and dense ones make features meet.
+    #[must_use]
+    pub fn of_seed(&self, seed: u64) -> Self {
+        let mut choice = self.clone();
+        let chance = &mut Chance::new(seed, PURPOSES - 2);
+        if !self.has(Dimension::Mixes, chance.permille(MIXED)) {
+            return choice;
+        }
+        choice.add(Dimension::Mixes);
+        let density = chance.pick(&[50, 100, 100, 180]);
+        for row in DIMENSIONS {
+            // Drawn for every row, so that leaving one dimension out changes no other.
+            let is_drawn = chance.permille(row.weight * density / 100);
+            if is_drawn && self.shares[row.dimension as usize] != Share::None {
+                choice.add(row.dimension);
+            }
+        }
+        choice
     }
 
     /// What the run of a seed draws a dimension from, if it has it. Each has a generator of its own, so
@@ -167,13 +231,16 @@ impl Choice {
     #[must_use]
     pub fn draws(&self, dimension: Dimension, seed: u64) -> Option<Chance> {
         let chance = Chance::new(seed, PURPOSES + dimension as u64);
-        // One of them at most, unless more are asked for: each has excuses of its own.
+        // One of them at most, unless the run is mixed or more are asked for.
         let drawn = Chance::new(seed, PURPOSES - 1).below(SHARES) == dimension as u64;
         self.has(dimension, drawn).then_some(chance)
     }
 }
 
 const PURPOSES: u64 = 0x6469_6d00;
+
+/// How many runs in a thousand are mixed.
+const MIXED: u64 = 750;
 
 /// Of this many runs one has a certain dimension.
 const SHARES: u64 = 20;
@@ -187,6 +254,27 @@ mod tests {
         for (place, row) in DIMENSIONS.iter().enumerate() {
             assert_eq!(row.dimension as usize, place, "{}", row.name);
         }
+    }
+
+    #[test]
+    fn every_pair_of_dimensions_meets_in_the_seeds_of_an_ordinary_batch() {
+        let choice = Choice::default();
+        let choices: Vec<Choice> = (0..10_000).map(|seed| choice.of_seed(seed)).collect();
+        let rows = || DIMENSIONS.iter().filter(|row| row.weight > 0);
+        for (one, other) in rows().flat_map(|one| rows().map(move |other| (one, other))) {
+            let has_both =
+                |it: &Choice| it.has(one.dimension, false) && it.has(other.dimension, false);
+            assert!(choices.iter().any(has_both), "{} and {}", one.name, other.name);
+        }
+    }
+
+    #[test]
+    fn a_mix_adds_nothing_that_was_removed() {
+        let mut choice = Choice::default();
+        choice.remove(Dimension::Witnesses);
+        assert!((0..100).all(|seed| !choice.of_seed(seed).has(Dimension::Witnesses, true)));
+        choice.remove(Dimension::Mixes);
+        assert!((0..100).all(|seed| choice.of_seed(seed) == choice));
     }
 
     #[test]

@@ -65,6 +65,9 @@ pub struct Habits {
     /// Whether the hard state is written before the entries, or else behind them: then entries may
     /// survive whose term the hard state does not know.
     pub hard_first: bool,
+    /// Whether writes that wait are merged, as in a directory: the newest hard state may survive without the
+    /// entries that were submitted before it.
+    pub merges: bool,
     /// Whether a snapshot that is saved waits for everything written before it, or else for nothing.
     pub snapshot_is_barrier: bool,
     /// How many writes in a thousand fail.
@@ -273,8 +276,22 @@ impl Disk {
                 self.counts.torn += 1;
             }
         }
+        if self.habits.merges && !self.habits.is_witness && chance.coin() {
+            self.keep_newest_hard_state();
+        }
         self.lose();
         self.chance = Some(chance);
+    }
+
+    fn keep_newest_hard_state(&mut self) {
+        let writes = self.journal.iter().map_while(|submitted| match &submitted.work {
+            Work::Write(entries) => Some(entries),
+            Work::Save(..) | Work::Install(_) | Work::Record(_) => None,
+        });
+        if let Some(hard) = writes.filter_map(|entries| entries.hard).last() {
+            let first = self.durable.end().next();
+            self.store(&Entries { hard: Some(hard), first, run: Vec::new(), seen: None }, 0, true);
+        }
     }
 
     /// What was on its way is lost, and what was to be told.
@@ -328,6 +345,11 @@ impl Disk {
         (self.aside, self.is_saving, self.kept) = (None, false, None);
         self.untold.clear();
         self.synced = self.submitted;
+    }
+
+    /// The disk goes back to an earlier image of itself.
+    pub fn restore(&mut self, image: Durable) {
+        self.graves.push(std::mem::replace(&mut self.durable, image));
     }
 
     /// The node is started with an empty directory, and its own stays as it is.

@@ -1,7 +1,7 @@
 //! What goes wrong in a run, and when.
 
 use crate::chance::Chance;
-use crate::network::{Partition, Weather};
+use crate::network::{Partition, Sieve, Weather};
 use crate::queue::Micros;
 
 /// A while in which the network is of one kind, and things happen to nodes.
@@ -70,6 +70,26 @@ pub enum Trouble {
         /// The rate.
         rate: u64,
     },
+    /// Its clock runs many times too slowly for a while.
+    SlowClock {
+        /// The node, or whoever leads.
+        victim: Victim,
+        /// How many times.
+        slowdown: u64,
+        /// How long.
+        length: Micros,
+    },
+    /// Some kinds of messages between it and some others are dropped or held for a while.
+    Filter {
+        /// The node, or whoever leads.
+        victim: Victim,
+        /// The others, as bits.
+        peers: u8,
+        /// Which messages, and what becomes of them.
+        sieve: Sieve,
+        /// How long.
+        length: Micros,
+    },
     /// It is started with an empty directory.
     WrongDirectory {
         /// The node.
@@ -137,6 +157,8 @@ impl Trouble {
             | Self::Pause { victim, .. }
             | Self::Stop { victim, .. }
             | Self::Rate { victim, .. }
+            | Self::SlowClock { victim, .. }
+            | Self::Filter { victim, .. }
             | Self::WrongDirectory { victim }
             | Self::OwnDirectory { victim }
             | Self::Hang { victim, .. }

@@ -11,7 +11,7 @@ use crate::clock::Clock;
 use crate::disk::Shared;
 use crate::invariants::{Violation, ensure};
 use crate::machine::{Diary, Machine, Tape};
-use crate::network::Address;
+use crate::network::{Address, NODES};
 use crate::peer::{Peer, boot};
 use crate::places::Way;
 use crate::plan::Plan;
@@ -46,6 +46,8 @@ pub struct Host {
     pub moment: Option<Moment>,
     /// What it takes for the time.
     pub clock: Clock,
+    /// Whether a lease depended on it when the latest request for a pre-vote came from each node.
+    pub must_refuse: [bool; NODES],
     /// What has arrived and was not looked at yet.
     pub inbox: VecDeque<Arrived>,
     /// When it is woken next.
@@ -102,6 +104,7 @@ impl Host {
             looked_at: EntryId::default(),
             moment: None,
             clock: Clock::new(plan.tick, Micros(0)),
+            must_refuse: [false; NODES],
             inbox: VecDeque::new(),
             run_at: None,
             paused_until: Micros(0),
@@ -166,12 +169,15 @@ impl Host {
             machine = machine.with_era(levels.era(self.known), &self.diary);
             self.clock.set_fine_rate(now, levels.rates[place]);
         }
-        let booted = boot(plan, (place, self.timing), random, disk, machine);
+        let booted = boot(plan, (place, self.life), random, disk, machine);
         let failure = booted.as_ref().err().cloned();
         ensure(14, failure.is_none(), || {
             format!("node {} does not start: {}", plan.ids[place], failure.unwrap_or_default())
         })?;
         self.peer = booted.ok();
+        if let Some(peer) = self.peer.as_mut().filter(|_| plan.states_millisecond) {
+            peer.set_millisecond(Ticks(1000 / plan.tick.0));
+        }
         self.take_up_image(plan.ids[place])
     }
 

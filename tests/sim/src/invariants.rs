@@ -10,6 +10,7 @@ mod applying;
 mod durability;
 mod elections;
 mod endings;
+mod lemmas;
 mod logs;
 #[cfg(test)]
 mod tests;
@@ -69,6 +70,8 @@ pub const fn name(invariant: u8) -> &'static str {
         18 => "what is sealed is taken once, by the process that it is for",
         19 => "time is the same everywhere, and nothing ends early",
         20 => "no command before all members know it",
+        21 => "the lemmas behind elections and leases",
+        22 => "no success before the required copies exist",
         _ => "an invariant without a name",
     }
 }
@@ -170,6 +173,8 @@ pub struct Sightings {
     pub committed_of_earlier_terms: u64,
     /// Leaderships of a term below that of a leader that was seen earlier.
     pub late_leaders: u64,
+    /// Steps of a candidate beside a leader or a candidate of its term that counts other voters.
+    pub rivals: u64,
 }
 
 /// What was true in one epoch.

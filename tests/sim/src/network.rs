@@ -1,5 +1,9 @@
 //! The network: datagrams are lost, delayed, overtaken, doubled, kept for minutes and damaged.
 
+mod filter;
+
+pub use filter::{Filters, Passage, Sieve};
+
 use std::fmt;
 
 use coracle::Checksum;
@@ -135,6 +139,8 @@ pub struct Network {
     pub counts: NetworkCounts,
     /// How much links take, if that is little.
     pub narrowness: Option<Narrowness>,
+    /// The links that drop or hold some kinds of messages.
+    pub filters: Filters,
     /// For each link which span it is in, and how many datagrams it took in that.
     taken: [[(u64, u64); NODES]; NODES],
     blocked: [u8; NODES],
@@ -154,6 +160,7 @@ impl Network {
             blocked: [0; NODES],
             chance,
             narrowness: None,
+            filters: Filters::default(),
             taken: [[(0, 0); NODES]; NODES],
         }
     }

@@ -6,8 +6,8 @@ use coracle::{
     Buffers, Change, ChangeError, Checksum, Contents, Dropped, EntryId, EntryKind, Event, Full,
     HardState, Index, Members, Node, NodeError, NodeId, Options, Persisted, Place, Platform,
     ProposeError, Raft, ReadError, ReadId, Receipt, ResumeError, RetireError, SaveOutcome, Saving,
-    Sink, Slot, Snapshot, SnapshotName, Staging, Storage, Summary, Ticks, Timing, TransferError,
-    Write,
+    Sink, Slot, Snapshot, SnapshotName, Staging, Storage, Summary, TableLimits, Ticks,
+    TransferError, Write,
 };
 
 use crate::chance::{Chance, Draws};
@@ -59,6 +59,8 @@ pub trait Peer {
     fn tick(&mut self, elapsed: Ticks);
     /// It was down for so long before it started.
     fn was_down_for(&mut self, _downtime: Ticks) {}
+    /// So many of its ticks are a millisecond.
+    fn set_millisecond(&mut self, millisecond: Ticks);
     /// When it wants to be woken.
     fn next_timeout(&self) -> Option<Ticks>;
     /// A datagram arrived.
@@ -67,6 +69,8 @@ pub trait Peer {
     fn propose(&mut self, command: &Command<'_>) -> Result<EntryId, ProposeError>;
     /// A change of the members.
     fn change(&mut self, change: Change) -> Result<EntryId, ChangeError>;
+    /// From now on it requires this many copies, if it is a server.
+    fn need_copies(&mut self, _copies: u8) {}
     /// Another leader.
     fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError>;
     /// A linearizable read.
@@ -106,6 +110,10 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
         self.was_down_for(downtime);
     }
 
+    fn set_millisecond(&mut self, millisecond: Ticks) {
+        self.set_millisecond(millisecond);
+    }
+
     fn next_timeout(&self) -> Option<Ticks> {
         self.next_timeout()
     }
@@ -120,6 +128,10 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
 
     fn change(&mut self, change: Change) -> Result<EntryId, ChangeError> {
         self.change(change)
+    }
+
+    fn need_copies(&mut self, copies: u8) {
+        self.need_copies(copies);
     }
 
     fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
@@ -161,12 +173,12 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
 /// What the core says to its own writing.
 pub fn boot(
     plan: &Plan,
-    (place, timing): (usize, Timing),
+    (place, life): (usize, u32),
     random: Draws,
     disk: &Shared,
     machine: Machine,
 ) -> Result<Box<dyn Peer>, String> {
-    let (options, others) = options(plan, (place, timing), disk);
+    let (options, others) = options(plan, (place, life), disk);
     disk.0.borrow_mut().ask_witness()?;
     let machine = machine.with_ballast(plan.ballast);
     if plan.is_board(place) {
@@ -176,20 +188,39 @@ pub fn boot(
     if plan.is_witness(place) {
         raft.be_witness(disk.0.borrow().durable().last());
     }
+    let own = plan.own_of(place, life);
+    if own.is_some_and(|own| own.never_leads) {
+        raft.never_lead();
+    }
+    if let Some(copies) = plan.copies.get(place) {
+        raft.need_copies(*copies);
+    }
+    if plan.listens && !plan.is_witness(place) {
+        let timing = plan.timing_of(place, life);
+        raft.listen_before_forming(
+            timing.election_max.plus(timing.election_min).plus(timing.heartbeat),
+        );
+    }
+    let limits = own.map(|own| own.limits);
     match plan.tables {
-        Tables::Tiny => node::<2, 1>(raft, disk, machine),
-        Tables::Small => node::<4, 4>(raft, disk, machine),
-        Tables::Roomy => node::<16, 8>(raft, disk, machine),
+        Tables::Tiny => node::<2, 1>(raft, disk, machine, limits),
+        Tables::Small => node::<4, 4>(raft, disk, machine, limits),
+        Tables::Roomy => node::<16, 8>(raft, disk, machine, limits),
     }
 }
 
 /// How a node is set up, and with which others.
-fn options(plan: &Plan, (place, timing): (usize, Timing), disk: &Shared) -> (Options, Vec<NodeId>) {
-    let id = plan.ids[place];
+fn options(plan: &Plan, (place, life): (usize, u32), disk: &Shared) -> (Options, Vec<NodeId>) {
+    let (id, timing) = (plan.ids[place], plan.timing_of(place, life));
     let mut options = Options::new(plan.cluster, id, timing);
     options.datagram = plan.datagrams[place];
     options.window_bytes = plan.window_bytes;
     options.lease = plan.lease;
+    if let Some(own) = plan.own_of(place, life) {
+        (options.lease, options.priority) = (own.lease.and(plan.lease), own.priority);
+        (options.window_bytes, options.snapshot_chunks) = (own.window_bytes, own.snapshot_chunks);
+        options.timing.retransmit_min = own.retransmit_min.min(timing.heartbeat);
+    }
     options.is_joining = place >= plan.founders;
     let founders = plan.ids.iter().copied().take(plan.founders);
     let others = founders.filter(|other| *other != id && !options.is_joining).collect();
@@ -230,8 +261,12 @@ fn node<const SESSIONS: usize, const PENDING: usize>(
     raft: SimRaft,
     disk: &Shared,
     machine: Machine,
+    limits: Option<TableLimits>,
 ) -> Result<Box<dyn Peer>, String> {
     let mut node = Node::<Sim, MEMBERS, SESSIONS, PENDING>::new(raft, disk.clone(), machine);
+    if let Some(limits) = limits {
+        node.limit(limits);
+    }
     if let Some(snapshot) = &disk.0.borrow().durable().snapshot
         && disk.is_durable()
     {

@@ -1,19 +1,23 @@
 //! What a seed decides before its run begins: the cluster, its sizes and its speeds.
 
+mod aims;
 mod directories;
 mod levels;
 mod links;
 mod media;
 mod moves;
 mod narrow;
+mod options;
 mod parts;
 mod rooms;
 mod stops;
 mod timings;
 mod witnesses;
 
+pub use aims::{Ambush, Cue, Tactic, Target};
 pub use levels::{Levels, Spans};
 pub use links::Slowness;
+pub use options::Own;
 pub use parts::{Part, Trait};
 pub use stops::Telling;
 
@@ -113,6 +117,22 @@ pub struct Plan {
     pub has_boards: bool,
     /// Whether one thing fails at a time, and nothing else until all have caught up.
     pub fails_singly: bool,
+    /// Faults that wait for a step of the protocol instead of a time.
+    pub ambushes: Vec<Ambush>,
+    /// The options of each node, one life after another, where they have their own.
+    pub options: Vec<Vec<Own>>,
+    /// How many copies each node requires; empty where one is enough.
+    pub copies: Vec<u8>,
+    /// Whether clients also know a node of an earlier epoch.
+    pub has_leftover: bool,
+    /// Whether the cluster grows in the calm, and then all founders lose their disks.
+    pub is_outgrown: bool,
+    /// Whether blank servers listen for a living cluster before they form one.
+    pub listens: bool,
+    /// Whether nodes know how long a tick is, so that their heartbeats may differ beside leases.
+    pub states_millisecond: bool,
+    /// Whether a follower is restored to an earlier image of its disk in the calm.
+    pub has_rollback: bool,
 }
 
 /// How bad the restarts are where nothing is stored.
@@ -201,15 +221,20 @@ impl Plan {
     /// The run of a seed, made of what was chosen.
     #[must_use]
     pub fn of(seed: u64, choice: &Choice) -> Self {
+        let choice = &choice.of_seed(seed);
         let chance = &mut Chance::new(seed, PURPOSE);
         let mut shape = Shape::draw(choice, seed);
         let founders = cluster_size(chance);
         let founders = shape.as_ref().map_or(founders, |shape| shape.founders);
+        let growth = choice.draws(Dimension::Outgrowth, seed).filter(|_| shape.is_none());
+        let growth = growth.map(growth_of);
+        let founders = growth.map_or(founders, |(founders, _)| founders);
         let fails_singly = shape.as_ref().is_some_and(|shape| shape.fails_singly);
         let has_boards = shape.as_ref().is_some_and(|shape| shape.has_boards);
         let is_operated = choice.has(Dimension::Changes, chance.permille(300)) && !fails_singly;
         let spares = if is_operated { chance.below((NODES - founders) as u64 + 1) } else { 0 };
-        let nodes = founders + spares as usize;
+        let is_operated = is_operated || growth.is_some();
+        let nodes = growth.map_or(founders + spares as usize, |(_, nodes)| nodes);
         let ids = ids(nodes, chance);
         let (tick, timing) = timing(chance);
         let lease = lease(timing, choice, chance);
@@ -259,16 +284,38 @@ impl Plan {
             hangs_in_calm: false,
             is_full_in_calm: false,
             has_moves: false,
-            has_load: is_operated && choice.draws(Dimension::Load, seed).is_some(),
+            has_load: is_operated
+                && growth.is_none()
+                && choice.draws(Dimension::Load, seed).is_some(),
             // Beside whatever else a run has, since every kind of run must work sealed.
             is_sealed: choice.has(Dimension::Seals, Chance::new(seed, SEALING).permille(SEALED)),
             levels: None,
             witnesses: shape.as_mut().map(|shape| shape.witnesses(nodes)).unwrap_or_default(),
             has_boards,
             fails_singly,
+            ambushes: Vec::new(),
+            options: Vec::new(),
+            copies: Vec::new(),
+            has_leftover: choice.draws(Dimension::Leftovers, seed).is_some(),
+            is_outgrown: growth.is_some(),
+            listens: growth.is_some(),
+            states_millisecond: false,
+            has_rollback: choice.draws(Dimension::Rollbacks, seed).is_some(),
         };
-        plan.with_window_for_load()
-            .with_first_start(choice, &mut Chance::new(seed, STARTING))
+        plan.with_dimensions(choice)
+    }
+
+    fn with_dimensions(mut self, choice: &Choice) -> Self {
+        let has_options = choice.draws(Dimension::Options, self.seed).is_some();
+        self.states_millisecond = has_options && self.tick == Micros(1);
+        if self.is_outgrown {
+            // Seven members with addresses, and a new incarnation, must fit one entry.
+            self.datagrams.iter_mut().for_each(|bytes| *bytes = (*bytes).max(512));
+            self.logs.iter_mut().for_each(|log| log.bytes = log.bytes.max(1024));
+        }
+        let starting = &mut Chance::new(self.seed, STARTING);
+        self.with_window_for_load()
+            .with_first_start(choice, starting)
             .with_troubles(choice)
             .with_own_timings(choice)
             .with_slow_links(choice)
@@ -281,6 +328,11 @@ impl Plan {
             .with_wrong_directories(choice)
             .with_moves(choice)
             .with_levels(choice)
+            .with_filters(choice)
+            .with_slow_clocks(choice)
+            .with_ambushes(choice)
+            .with_own_options(choice)
+            .with_copies(choice)
             .with_single_failures()
     }
 
@@ -344,7 +396,8 @@ impl fmt::Display for Plan {
         write!(
             f,
             "{} nodes {:?}, {} of them from the start, operated: {}, forgetful: {}, storm: {:?}, warm: {}, first start: {} without {:?}, lease: {:?}, ticks of {} us, heartbeat {heartbeat}, election {election_min} to \
-             {election_max}, logs {:?}, datagrams {:?}, tables {:?}, window {}, {:?}, {:?}, calm {:?}, {:?}, timings {:?}, sealed: {}, levels {:?}, witnesses {:?}, boards: {}, fails singly: {}",
+             {election_max}, logs {:?}, datagrams {:?}, tables {:?}, window {}, {:?}, {:?}, calm {:?}, {:?}, timings {:?}, sealed: {}, levels {:?}, witnesses {:?}, boards: {}, fails singly: {}, \
+             ambushes {:?}, options {:?}, copies {:?}, leftover: {}, outgrown: {}, listens: {}, rollback: {}",
             self.ids.len(),
             self.ids,
             self.founders,
@@ -370,6 +423,13 @@ impl fmt::Display for Plan {
             self.witnesses,
             self.has_boards,
             self.fails_singly,
+            self.ambushes,
+            self.options,
+            self.copies,
+            self.has_leftover,
+            self.is_outgrown,
+            self.listens,
+            self.has_rollback,
         )
     }
 }
@@ -396,6 +456,15 @@ fn cluster_size(chance: &mut Chance) -> usize {
         68..96 => 5,
         _ => NODES,
     }
+}
+
+/// The founders and all nodes of a cluster whose later members are a majority by themselves.
+fn growth_of(mut chance: Chance) -> (usize, usize) {
+    let founders = chance.pick(&[1, 1, 2, 3]);
+    (
+        founders as usize,
+        chance.between(2 * founders + 1, (2 * founders + 3).min(NODES as u64)) as usize,
+    )
 }
 
 /// Ids that are not in the order in which the nodes were made.
@@ -495,6 +564,7 @@ fn disk(election: Micros, chance: &mut Chance) -> DiskPlan {
     let habits = Habits {
         at_once,
         hard_first: chance.coin(),
+        merges: false,
         snapshot_is_barrier: chance.coin(),
         failing: chance.pick(&[0, 0, 0, 2]),
         snapshot_room: chance.pick(&[u64::MAX, u64::MAX, u64::MAX, 250]),

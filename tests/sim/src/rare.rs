@@ -11,6 +11,13 @@ pub const MANY: u64 = 10_000;
 type Row = (&'static str, Option<Dimension>);
 
 const RARE: &[Row] = &[
+    ("ambushes", Some(Dimension::Ambushes)),
+    ("changes: batches tried on a copy", Some(Dimension::Changes)),
+    ("copies: successes checked", Some(Dimension::Copies)),
+    ("datagrams held by filters", Some(Dimension::Filters)),
+    ("leftovers: answers", Some(Dimension::Leftovers)),
+    ("lemmas: rivals with other voters", Some(Dimension::Changes)),
+    ("reads at deposed leaders", Some(Dimension::Ambushes)),
     ("clusters given up by their operator", Some(Dimension::Losses)),
     ("configurations taken back", Some(Dimension::Changes)),
     ("configurations taken back, joint ones", Some(Dimension::Changes)),
@@ -31,6 +38,7 @@ const RARE: &[Row] = &[
     ("entries of earlier terms committed", None),
     ("entries taken back", None),
     ("first starts without some", Some(Dimension::FirstStarts)),
+    ("founders that all lost their disks", Some(Dimension::Outgrowth)),
     ("images damaged", Some(Dimension::Losses)),
     ("images taken up", Some(Dimension::Losses)),
     ("leases that did not cover a read", Some(Dimension::Leases)),
@@ -40,6 +48,7 @@ const RARE: &[Row] = &[
     ("nodes with a wrong directory", Some(Dimension::Directories)),
     ("own commands overwritten", None),
     ("restarts with nothing stored", Some(Dimension::Losses)),
+    ("rollbacks detected", Some(Dimension::Rollbacks)),
     ("round trips that changed in the calm", Some(Dimension::SlowLinks)),
     ("sealed: dropped, another key", Some(Dimension::Seals)),
     ("sealed: dropped, forged", Some(Dimension::Seals)),
@@ -54,8 +63,12 @@ const RARE: &[Row] = &[
 ];
 
 /// What no run with witnesses has.
-const WITHOUT_WITNESSES: [&str; 3] =
-    ["images damaged", "images taken up", "nodes with a wrong directory"];
+const WITHOUT_WITNESSES: [&str; 4] = [
+    "founders that all lost their disks",
+    "images damaged",
+    "images taken up",
+    "nodes with a wrong directory",
+];
 
 /// What never happened in a batch, and should have.
 #[must_use]
@@ -63,7 +76,7 @@ pub fn missing(counts: &Counts, runs: u64, choice: &Choice) -> Vec<&'static str>
     if runs < MANY {
         return Vec::new();
     }
-    let may_be = |needs: &Option<Dimension>| needs.is_none_or(|it| choice.has(it, true));
+    let may_be = |needs: &Option<Dimension>| needs.is_none_or(|it| choice.allows(it));
     let due = RARE.iter().filter(|(_, needs)| may_be(needs)).map(|(name, _)| *name);
     let all_have_witnesses = choice.has(Dimension::Witnesses, false);
     let due = due.filter(|name| !(all_have_witnesses && WITHOUT_WITNESSES.contains(name)));

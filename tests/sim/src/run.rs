@@ -1,12 +1,18 @@
 //! One run: a seed's cluster, from its first datagram to the end.
 
+mod ambush;
 mod calm;
+mod copies;
+pub(crate) mod leftover;
 mod levels;
 mod load;
 mod local;
+mod loyalty;
 mod moves;
 mod operate;
+mod outgrow;
 mod post;
+mod rollback;
 mod siege;
 mod singly;
 pub(crate) mod step;
@@ -23,7 +29,7 @@ use crate::clients::{Client, Records};
 use crate::describe::describe;
 use crate::dimensions::Choice;
 use crate::disk::{News, Shared, Witness};
-use crate::faults::Trouble;
+use crate::faults::{Trouble, Victim};
 use crate::history::History;
 use crate::host::{Arrived, Host};
 use crate::invariants::{Chronicle, Verdict, ensure};
@@ -34,6 +40,7 @@ use crate::queue::{Micros, Queue};
 use crate::report::Counts;
 use crate::sealed::Sealed;
 use coracle::{Index, NodeId};
+use leftover::{LEFTOVER, Leftover};
 use local::Locals;
 
 /// What came of a run.
@@ -107,8 +114,20 @@ enum Event {
     Local,
     /// A node is asked how far it is.
     Probe,
+    /// A leader that another one has overtaken is asked how far it is.
+    ProbeDeposed { node: usize },
     /// An operator changes the members.
     Operate,
+    /// An ambush has the operator ask for one change.
+    OperateOnce,
+    /// An ambush restarts a node in no time.
+    Reboot(Victim),
+    /// A slow clock is right again.
+    ClockMended { node: usize },
+    /// The cluster outgrows its founders by one step.
+    Outgrow(outgrow::Step),
+    /// The next step towards a disk's rollback, and how often it may still be tried.
+    Rollback(rollback::Step, u32),
     /// Where one thing fails at a time: the next one does, or is over.
     Singly,
     /// A node gets a later program.
@@ -167,6 +186,11 @@ struct Run {
     /// When each client is woken next.
     client_at: Vec<Option<Micros>>,
     locals: Locals,
+    /// The node of an earlier epoch that clients know, if there is one.
+    leftover: Option<Leftover>,
+    lookout: ambush::Lookout,
+    /// The node that runs from an earlier image of its disk.
+    restored: Option<usize>,
     records: Records,
     chronicle: Chronicle,
     chance: Chance,
@@ -219,6 +243,9 @@ impl Run {
             client_at: vec![None; clients.len()],
             clients,
             locals: Locals::default(),
+            leftover: None,
+            restored: None,
+            lookout: ambush::Lookout::new(&plan),
             records: Records::default(),
             chronicle: Chronicle::new(nodes),
             chance: Chance::new(plan.seed, 3),
@@ -252,6 +279,9 @@ impl Run {
     /// Lets everything happen, in order.
     fn play(&mut self) -> Verdict {
         self.note(|| self.plan.to_string());
+        if self.plan.has_leftover {
+            self.leftover = Some(Leftover::new(&self.plan)?);
+        }
         for node in 0..self.hosts.len() {
             let life = self.hosts[node].life;
             let first = Micros(self.chance.below(self.plan.election().0));
@@ -310,7 +340,19 @@ impl Run {
             Event::Client { client } => self.on_client(client),
             Event::Local => self.on_local(),
             Event::Probe => self.on_probe(),
+            Event::ProbeDeposed { node } => self.probe_now(node),
             Event::Operate => self.on_operate(),
+            Event::OperateOnce => self.operate(),
+            Event::ClockMended { node } => {
+                self.mend_clock(node);
+                Ok(())
+            }
+            Event::Reboot(victim) => {
+                self.reboot(victim);
+                Ok(())
+            }
+            Event::Rollback(step, left) => self.on_rollback(step, left),
+            Event::Outgrow(step) => self.on_outgrow(step),
             Event::Singly => self.on_singly(),
             Event::Upgrade { node } => self.on_upgrade(node),
             Event::Search => self.on_search(),
@@ -379,6 +421,11 @@ impl Run {
         let from = arrived.from;
         match (from, to) {
             (Address::Client(_), _) | (_, Address::Client(_)) if self.is_silent => Ok(()),
+            (_, LEFTOVER) => self.ask_leftover(&arrived),
+            // What the adversary has kept would make a cut link come and go: more than one failure.
+            _ if self.plan.fails_singly && self.plan.is_sealed && self.network.is_cut(from, to) => {
+                Ok(())
+            }
             (_, Address::Node(node)) => {
                 let host = &mut self.hosts[node];
                 if host.peer.is_none() {

@@ -140,6 +140,7 @@ const MOST_EVENTS: u64 = 60_000_000;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dimensions::Dimension;
     use crate::faults::Trouble;
     use crate::network::Partition;
 
@@ -158,8 +159,10 @@ mod tests {
     #[test]
     fn what_a_failure_does_not_need_is_left_out() {
         let mut seen = 0;
+        let mut choice = Choice::default();
+        choice.remove(Dimension::Mixes);
         for seed in 0..200 {
-            let plan = Plan::new(seed);
+            let plan = Plan::of(seed, &choice);
             let Some(shrunk) = shrink_plan(plan.clone(), &breaks) else { continue };
             let rest = plan.without(&shrunk.small.omitted, shrunk.small.redraw);
             let troubles: usize = rest.phases.iter().map(|phase| phase.troubles.len()).sum();

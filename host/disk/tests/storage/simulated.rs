@@ -130,6 +130,9 @@ fn run(seed: u64, found: &Found) {
     // The medium beside a disk does not go with it when another one is put in its place.
     let mut choice = Choice::default();
     choice.remove(Dimension::Directories);
+    choice.remove(Dimension::Rollbacks);
+    // A witness stores a record, not a log.
+    choice.remove(Dimension::Witnesses);
     let mut plan = Plan::of(seed, &choice);
     let habits = &mut plan.disk.habits;
     if habits.is_memory {

@@ -135,7 +135,11 @@ impl Chronicle {
                 )
             })?;
             log = self.covered(hard, base)?;
+            let mut previous = base;
             for known in durable.entries() {
+                // A leader may crash in the very step that appends and writes an entry, before anybody looks.
+                super::annals(&mut self.epochs, hard.epoch).on_entry(*known, previous)?;
+                previous = known.id;
                 ensure(14, scene.entry(known.id.index) == Some(*known), || {
                     format!("{id} was started with another entry than {:?}", known.id)
                 })?;

@@ -10,8 +10,9 @@ impl Life {
     pub(super) fn check_progress(&self, view: &View) -> Verdict {
         let (old, id) = (&self.view, view.member.id);
         // Only a coordinator whose forming was cut off by a crash goes back to being blank: it has
-        // its own vote and no log.
-        let was_cut_off = old.hard.vote == Some(old.member) && old.last == EntryId::default();
+        // its own vote in the first term and no log. In a later term it would forget its votes.
+        let has_formed = old.hard.term == Term(1) && old.hard.vote == Some(old.member);
+        let was_cut_off = has_formed && old.last == EntryId::default();
         if was_cut_off && view.hard.epoch.0 == 0 {
             return ensure(7, old.member == view.member, || format!("{id} is another life"));
         }

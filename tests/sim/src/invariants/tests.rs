@@ -18,6 +18,8 @@ struct Stub {
     digest: u64,
     /// What node 3 has stored as a witness.
     seen: Option<EntryId>,
+    /// The voters, where they are not the three.
+    voters: Option<[u32; 3]>,
 }
 
 impl Scene for Stub {
@@ -31,7 +33,7 @@ impl Scene for Stub {
     }
 
     fn halves(&self) -> Vec<Vec<MemberId>> {
-        vec![(1..=3).map(member).collect()]
+        vec![self.voters.unwrap_or([1, 2, 3]).map(member).to_vec()]
     }
 
     fn is_durable(&self, member: MemberId, _: Known) -> bool {
@@ -48,6 +50,11 @@ impl Scene for Stub {
 
     fn seen(&self, member: MemberId) -> Option<EntryId> {
         self.seen.filter(|_| member.id == NodeId(3))
+    }
+
+    /// Members beyond the three are in the first term.
+    fn is_term_durable(&self, member: MemberId, term: Term) -> bool {
+        member.id.0 <= 3 || term <= Term(1)
     }
 }
 
@@ -410,4 +417,48 @@ fn a_node_that_knows_more_or_less_than_its_disk_breaks_14() {
     assert_eq!(start(&follower(1, 2, &[1]), &durable(&of.0, None)), 14);
     assert_eq!(start(&follower(1, 1, &[]), &durable(&of.0, None)), 14);
     assert_eq!(start(&follower(1, 2, &[1]), &Durable::default()), 14);
+}
+
+/// Which invariant the lemmas break at the last of these looks; all before it must be fine.
+fn lemmas(looks: &[(usize, (View, Stub))]) -> u8 {
+    let mut chronicle = Chronicle::new(3);
+    let ((place, (view, stub)), before) = looks.split_last().expect("at least one look");
+    assert_eq!(look_in(&mut chronicle, before), 0);
+    invariant(&chronicle.check_lemmas(*place, view, stub))
+}
+
+/// A candidate of term 2 among these voters, among members that all hold the first entry.
+fn candidate(id: u32, voters: [u32; 3]) -> (View, Stub) {
+    let (view, stub) = node(id, 2, RoleName::Candidate, &[1]);
+    let durable_lasts = vec![view.last; 7];
+    (view, Stub { voters: Some(voters), durable_lasts, ..stub })
+}
+
+#[test]
+fn an_entry_that_no_leader_wrote_breaks_21() {
+    let first = (0, leader(1, 1, &[1]));
+    assert_eq!(lemmas(&[first.clone(), (0, leader(1, 1, &[1, 1]))]), 0);
+    assert_eq!(lemmas(&[first.clone(), (1, follower(2, 1, &[1]))]), 0);
+    assert_eq!(lemmas(&[first, (1, follower(2, 1, &[1, 1]))]), 21);
+}
+
+#[test]
+fn a_candidate_with_an_entry_of_its_own_term_breaks_21() {
+    let winner = (0, leader(1, 2, &[1, 2]));
+    assert_eq!(lemmas(&[winner.clone(), (1, node(2, 3, RoleName::Candidate, &[1, 2]))]), 0);
+    assert_eq!(lemmas(&[winner, (1, node(2, 2, RoleName::Candidate, &[1, 2]))]), 21);
+}
+
+#[test]
+fn a_candidate_that_could_win_a_term_with_a_leader_breaks_21() {
+    let winner = (0, leader(1, 2, &[1, 2]));
+    assert_eq!(lemmas(&[winner.clone(), (1, candidate(2, [1, 2, 3]))]), 0);
+    assert_eq!(lemmas(&[winner, (1, candidate(2, [2, 4, 5]))]), 21);
+}
+
+#[test]
+fn two_candidates_whose_quorums_need_not_overlap_break_21() {
+    let first = (0, candidate(1, [1, 4, 5]));
+    assert_eq!(lemmas(&[first.clone(), (1, candidate(4, [1, 4, 5]))]), 0);
+    assert_eq!(lemmas(&[first, (1, candidate(2, [2, 4, 5]))]), 21);
 }

@@ -133,6 +133,10 @@ impl<const N: usize> Peer for Board<N> {
         self.show();
     }
 
+    fn set_millisecond(&mut self, millisecond: Ticks) {
+        self.witness.set_millisecond(millisecond);
+    }
+
     fn next_timeout(&self) -> Option<Ticks> {
         self.witness.next_timeout()
     }

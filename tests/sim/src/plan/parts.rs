@@ -21,6 +21,8 @@ pub enum Part {
     Client,
     /// A node.
     Member(usize),
+    /// An ambush.
+    Ambush(usize),
     /// All of a phase.
     Phase(usize),
     /// What the network does to datagrams in a phase.
@@ -46,7 +48,7 @@ const TRAITS: &[Trait] = &[
         name: "an operator, and nodes that wait to be added",
         is_there: |plan| plan.is_operated,
         leave_out: |plan| {
-            (plan.is_operated, plan.has_load) = (false, false);
+            (plan.is_operated, plan.has_load, plan.is_outgrown) = (false, false, false);
             (plan.founders..plan.nodes()).rev().for_each(|node| plan.leave_out_node(node));
         },
     },
@@ -72,6 +74,31 @@ const TRAITS: &[Trait] = &[
         name: "numbers that end, and old programs",
         is_there: |plan| plan.levels.is_some(),
         leave_out: |plan| (plan.levels, plan.clients.spans) = (None, None),
+    },
+    Trait {
+        name: "options of each node's own",
+        is_there: |plan| !plan.options.is_empty(),
+        leave_out: |plan| plan.options.clear(),
+    },
+    Trait {
+        name: "several copies",
+        is_there: |plan| !plan.copies.is_empty(),
+        leave_out: |plan| plan.copies.clear(),
+    },
+    Trait {
+        name: "a node of an earlier epoch",
+        is_there: |plan| plan.has_leftover,
+        leave_out: |plan| plan.has_leftover = false,
+    },
+    Trait {
+        name: "founders that all lose their disks",
+        is_there: |plan| plan.is_outgrown,
+        leave_out: |plan| plan.is_outgrown = false,
+    },
+    Trait {
+        name: "a disk that is rolled back",
+        is_there: |plan| plan.has_rollback,
+        leave_out: |plan| plan.has_rollback = false,
     },
     Trait {
         name: "members that move",
@@ -170,6 +197,7 @@ impl Plan {
         // Some of what goes wrong needs three founders.
         let spared = self.founders.min(3);
         parts.extend((spared..self.nodes()).map(Part::Member));
+        parts.extend((0..self.ambushes.len()).map(Part::Ambush));
         if self.fails_singly {
             return parts;
         }
@@ -207,6 +235,7 @@ impl Plan {
                 Part::Trait(it) => traits.push(it),
                 Part::Client => self.clients.count -= 1,
                 Part::Member(place) => drop(members.insert(place)),
+                Part::Ambush(place) => self.ambushes[place].strikes = 0,
                 Part::Phase(place) => drop(phases.insert(place)),
                 Part::Weather(place) => self.phases[place].weather = self.calm,
                 Part::Partition(place) => self.phases[place].partition = Partition::Whole,
@@ -252,7 +281,7 @@ impl Plan {
     }
 
     /// How long things go wrong.
-    fn length(&self) -> Micros {
+    pub(crate) fn length(&self) -> Micros {
         Micros(self.phases.iter().map(|phase| phase.length.0).sum())
     }
 
@@ -270,6 +299,12 @@ impl Plan {
         self.datagrams.remove(node);
         if !self.timings.is_empty() {
             self.timings.remove(node);
+        }
+        if !self.options.is_empty() {
+            self.options.remove(node);
+        }
+        if !self.copies.is_empty() {
+            self.copies.remove(node);
         }
         self.founders -= usize::from(node < self.founders);
         keep(&mut self.witnesses);
@@ -308,6 +343,7 @@ impl Plan {
             Part::Trait(it) => it.name.to_owned(),
             Part::Client => "one more client".to_owned(),
             Part::Member(place) => format!("node n{place}"),
+            Part::Ambush(place) => format!("{:?}", self.ambushes[place]),
             Part::Phase(place) => {
                 format!("phase {place}, {:.1} election time-outs", spans(self.phases[place].length))
             }

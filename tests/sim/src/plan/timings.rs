@@ -17,7 +17,12 @@ impl Plan {
         let is_rolling = chance.coin();
         for _ in 0..self.nodes() {
             let lives = if is_rolling { chance.between(1, 3) } else { 1 };
-            self.timings.push((0..lives).map(|_| self.own_timing(chance)).collect());
+            let mut own: Vec<Timing> = (0..lives).map(|_| self.own_timing(chance)).collect();
+            if self.lease.is_some() {
+                // A restarted voter waits for three of its present heartbeats, so these must not shrink.
+                own.sort_by_key(|timing| timing.heartbeat);
+            }
+            self.timings.push(own);
         }
         // Nobody can be heard between two heartbeats of the slowest leader.
         let all = self.timings.iter().flatten().chain([&self.timing]);
@@ -47,9 +52,13 @@ impl Plan {
             Ticks((span.0 * quarters / 4).max(1))
         };
         let usual = self.timing;
-        // Leases are made of heartbeats, which are the same on all nodes then.
+        // Leases are made of heartbeats, which must be the same on nodes that cannot compare them.
         let heartbeat = scaled(usual.heartbeat);
-        let heartbeat = if self.lease.is_some() { usual.heartbeat } else { heartbeat };
+        let heartbeat = if self.lease.is_some() && !self.states_millisecond {
+            usual.heartbeat
+        } else {
+            heartbeat
+        };
         let election_min = scaled(usual.election_min);
         let longer = usual.election_max.0 - usual.election_min.0;
         // What drift leaves of a lease is to be longer than a heartbeat.

@@ -4,6 +4,7 @@ use super::Plan;
 use crate::chance::Chance;
 use crate::dimensions::{Choice, Dimension};
 use crate::faults::quiet;
+use crate::queue::Micros;
 
 /// How many servers and witnesses a cluster begins with.
 pub(super) struct Shape {
@@ -19,7 +20,9 @@ impl Shape {
     pub(super) fn draw(choice: &Choice, seed: u64) -> Option<Self> {
         let mut chance = choice.draws(Dimension::Witnesses, seed)?;
         let (servers, witnesses) = chance.pick(&[(2, 1), (2, 1), (2, 1), (3, 1), (3, 2), (4, 1)]);
-        let fails_singly = chance.permille(300);
+        // Such a run is long, and leaves out most of what a mix adds.
+        let fails_singly =
+            chance.permille(if choice.has(Dimension::Mixes, false) { 60 } else { 300 });
         // From a generator of its own: runs without them stay as they are.
         let has_boards = choice.has(Dimension::Boards, Chance::new(seed, BOARDS).coin());
         let founders = servers + witnesses;
@@ -40,8 +43,15 @@ impl Plan {
         if !self.fails_singly {
             return self;
         }
-        self.phases = vec![quiet(self.pace().times(SINGLY), self.calm)];
+        // Where one node's timeouts are many of another's heartbeats, the run would have too many events.
+        let heartbeats =
+            self.timings.iter().flatten().map(|timing| timing.heartbeat.0 * self.tick.0);
+        let most = heartbeats.min().map_or(u64::MAX, |shortest| shortest * MOST_HEARTBEATS);
+        self.phases = vec![quiet(self.pace().times(SINGLY).min(Micros(most)), self.calm)];
         self.late.clear();
+        self.ambushes.clear();
+        self.copies.clear();
+        self.options.iter_mut().flatten().for_each(|own| own.never_leads = false);
         self.small_rooms.clear();
         self.disk.habits.failing = 0;
         self.disk.habits.damaging = 0;
@@ -70,5 +80,6 @@ impl Plan {
 
 /// How long they fail one by one, in election time-outs.
 const SINGLY: u64 = 200;
+const MOST_HEARTBEATS: u64 = 20_000;
 
 const BOARDS: u64 = 16;

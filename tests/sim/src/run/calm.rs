@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use coracle::{Condition, Epoch, Index, Term};
 
-use super::{Event, Outcome, Run};
+use super::{Event, Outcome, Run, outgrow, rollback};
 use crate::clock::TRUE_RATE;
 use crate::invariants::{Verdict, ensure};
-use crate::network::Partition;
+use crate::network::{Filters, Partition};
 use crate::peer::Peer;
 use crate::plan::Tables;
 use crate::queue::Micros;
@@ -37,6 +37,7 @@ impl Run {
             Some(Calm { term, seen: 0, looks: 0, tours: 0, followed_at: Micros(0), waits: 0 });
         self.network.weather = self.plan.calm;
         self.network.cut(Partition::Whole, None, self.hosts.len());
+        self.network.filters = Filters::default();
         self.is_aligned.set(false);
         if let Some(sealed) = &mut self.sealed {
             sealed.adversary.is_active = false;
@@ -64,19 +65,34 @@ impl Run {
             habits.snapshot_room = u64::MAX;
         }
         self.hang_in_calm();
+        self.relax_options();
         if self.hung.is_some() || self.plan.has_load {
             self.is_loaded = true;
             self.queue.put_in(self.plan.pace(), Event::Load);
         }
+        if self.plan.is_outgrown {
+            self.queue.put_in(self.plan.pace(), Event::Outgrow(outgrow::Step::FIRST));
+        } else if self.plan.has_rollback && !self.plan.disk.habits.is_memory && !self.is_loaded {
+            self.queue.put_in(
+                self.plan.pace(),
+                Event::Rollback(rollback::Step::Waiting, rollback::LOOKS),
+            );
+        } else {
+            self.await_recovery();
+        }
+        Ok(())
+    }
+
+    /// Lets the last things happen that a calm may have, and then expects a leader.
+    pub(super) fn await_recovery(&mut self) {
         if self.plan.slowness.later.is_some() {
-            self.queue.put_in(self.plan.pace().times(LEADER_WITHIN), Event::Turn);
+            self.queue.put_in(self.election_time(), Event::Turn);
         } else if self.may_be_besieged() {
             self.queue.put_in(self.plan.pace().times(LEADER_WITHIN), Event::Siege);
             self.queue.put_in(self.plan.pace().times(2 * LEADER_WITHIN), Event::Relief);
         } else {
             self.expect();
         }
-        Ok(())
     }
 
     /// Links become slower or faster, and that is the last thing that happens.
@@ -96,7 +112,14 @@ impl Run {
 
     /// From now on nothing happens but what must.
     pub(super) fn expect(&mut self) {
-        self.queue.put_in(self.plan.pace().times(LEADER_WITHIN), Event::LeaderDue);
+        self.queue.put_in(self.election_time(), Event::LeaderDue);
+    }
+
+    /// How long it may take until there is a leader. Sealed processes must meet first, which takes round trips
+    /// that count where links are slow.
+    fn election_time(&self) -> Micros {
+        let must_meet = self.plan.is_sealed && self.plan.slowness.longest > Micros(0);
+        self.plan.pace().times(if must_meet { 2 * LEADER_WITHIN } else { LEADER_WITHIN })
     }
 
     /// Notes whether this node knows of a leader.
@@ -464,6 +487,7 @@ impl Run {
             ("entries of earlier terms committed", seen.committed_of_earlier_terms),
             ("entries taken back", seen.truncated),
             ("logs replaced by a snapshot", seen.installed),
+            ("lemmas: rivals with other voters", seen.rivals),
             ("leaders", seen.leaders),
             ("elections without a winner", self.chronicle.split_votes()),
             ("leaders seen after a later one", seen.late_leaders),

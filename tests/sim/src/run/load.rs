@@ -1,7 +1,7 @@
 //! What must go on in the calm: commands are taken though the disk of one leader hangs, and a recruit
 //! gets its vote though they keep coming.
 
-use coracle::{Address, Change, Index, Part};
+use coracle::{Address, Change, Index, Member, Part};
 
 use super::{Event, Run};
 use crate::history::Wish;
@@ -64,6 +64,11 @@ impl Run {
         // Some are always on their way to the followers.
         let pause = self.plan.calm.latency.min(Micros(self.plan.election().0 / 20));
         let pause = pause.max(Micros(self.plan.pace().0 / 200));
+        // A log must hold what comes in the round trips of a snapshot, or a recruit never catches up.
+        // And where long snapshots leave a backlog, a link that reorders takes about one append each round trip.
+        let is_far =
+            self.plan.has_load && (self.plan.slowness.longest > Micros(0) || self.plan.ballast > 0);
+        let pause = if is_far { pause.max(self.network.weather.round_trip()) } else { pause };
         self.queue.put_in(pause.plus(Micros(1)), Event::Load);
         let Some(leader) = self.leader() else { return Ok(()) };
         if self.plan.has_load && self.recruited.is_none() {
@@ -96,11 +101,20 @@ impl Run {
         ensure(12, self.hung.is_none() || committed > self.committed_before, || {
             format!("nothing was committed behind {committed}, though most disks are well")
         })?;
-        let patience = self.plan.pace().times(5);
+        // Where the pace is a round trip, joining and a snapshot take several each.
+        let patience =
+            self.plan.pace().times(if self.plan.slowness.longest > Micros(0) { 15 } else { 5 });
         let is_late = self.recruited.is_some_and(|at| self.queue.now().since(at) > patience);
         let leader = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref());
         let waits = leader.is_some_and(|leader| {
-            leader.raft().configuration().members.iter().any(|it| it.part == Part::Recruit)
+            let members = &leader.raft().configuration().members;
+            // A node that is bound to another first start never follows.
+            let is_there =
+                |it: &&Member| self.is_alive(it.member, leader.raft().hard_state().epoch);
+            members
+                .iter()
+                .filter(is_there)
+                .any(|it| it.part == Part::Recruit && may_vote(it, members))
         });
         ensure(12, !(is_late && waits), || "a recruit gets no vote under steady load".to_owned())
     }
@@ -109,4 +123,12 @@ impl Run {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         peers.map(|peer| peer.raft().commit()).max().unwrap_or_default()
     }
+}
+
+/// Whether witnesses are at most half of the voters once this recruit has its vote.
+fn may_vote(recruit: &Member, members: &[Member]) -> bool {
+    let others =
+        members.iter().filter(|it| it.part == Part::Voter && it.member.id != recruit.member.id);
+    let voters = others.chain([recruit]);
+    2 * voters.clone().filter(|it| it.is_witness()).count() <= voters.count()
 }

@@ -148,9 +148,13 @@ impl Run {
             return Ok(());
         }
         let node = self.chance.place(self.hosts.len());
-        let now = self.queue.now();
         let pause = Micros(1 + self.chance.below(self.plan.election().0 / 2));
         self.queue.put_in(pause, Event::Probe);
+        self.probe_now(node)
+    }
+
+    pub(super) fn probe_now(&mut self, node: usize) -> Verdict {
+        let now = self.queue.now();
         let host = &mut self.hosts[node];
         let Some(peer) = &host.peer else { return Ok(()) };
         let committed = self.chronicle.committed(peer.raft().hard_state().epoch);

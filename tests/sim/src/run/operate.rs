@@ -2,7 +2,10 @@
 //! whether those who are left could agree on anything. What it asks for may still be refused, cut
 //! off by a crash, or undone by a new leader.
 
-use coracle::{Address as MemberAddress, Change, Epoch, Index, MemberId, NodeId, Part};
+use coracle::{
+    Address as MemberAddress, Change, ChangeError, Epoch, Incarnation, Index, MemberId, NodeId,
+    Part,
+};
 
 use super::step::halves;
 use super::{Event, Run};
@@ -15,19 +18,53 @@ impl Run {
         if self.calm.is_some() || !self.may_begin {
             return Ok(());
         }
-        if let Some(leader) = self.leader() {
-            if self.chance.permille(250) {
-                self.transfer(leader);
-            } else {
-                self.change(leader)?;
-            }
-            let now = self.queue.now();
-            self.observe(leader)?;
-            self.wake(leader, now);
-        }
+        self.operate()?;
         let pause = Micros(1 + self.chance.below(self.plan.election().times(4).0));
         self.queue.put_in(pause, Event::Operate);
         Ok(())
+    }
+
+    /// The operator asks the leader for one thing.
+    pub(super) fn operate(&mut self) -> Verdict {
+        let Some(leader) = self.leader().filter(|_| self.calm.is_none()) else { return Ok(()) };
+        if self.chance.permille(250) {
+            self.transfer(leader);
+        } else {
+            self.try_batch(leader)?;
+            self.change(leader)?;
+        }
+        self.observe(leader)?;
+        self.wake(leader, self.queue.now());
+        Ok(())
+    }
+
+    /// Invariant 10 for several changes in one call, mostly of the same ids: whatever they are, the old half is the
+    /// present voters. Only `Raft` takes several at once, and a node does not lend it out, so a copy gets them.
+    fn try_batch(&mut self, leader: usize) -> Verdict {
+        let Some(peer) = &self.hosts[leader].peer else { return Ok(()) };
+        let (mut raft, chance) = (peer.raft().clone(), &mut self.lookout.chance);
+        let ids = [chance.pick(&self.plan.ids), chance.pick(&self.plan.ids)];
+        let mut changes = Vec::new();
+        for _ in 0..chance.between(2, 4) {
+            let id = chance.pick(&ids);
+            let member = MemberId { id, incarnation: Incarnation(chance.between(1, 2)) };
+            let (sizes, address, is_voter) = (raft.sizes(), MemberAddress::EMPTY, chance.coin());
+            let add = Change::Add { member, sizes, address, is_voter };
+            let others = [Change::Remove(id), Change::Promote(id), Change::Demote(id)];
+            changes.push(if chance.permille(400) { add } else { chance.pick(&others) });
+        }
+        let present = halves(raft.configuration()).swap_remove(0);
+        if let Err(why) = raft.change(&changes) {
+            return ensure(10, why != ChangeError::Failed, || {
+                format!("one call stops the leader: {changes:?}")
+            });
+        }
+        self.counts.add("changes: batches tried on a copy", 1);
+        let old = halves(raft.configuration()).pop().unwrap_or_default();
+        ensure(10, old == present, || {
+            let (old, present) = (old.len(), present.len());
+            format!("one call leaves {old} in the old half of {present} voters: {changes:?}")
+        })
     }
 
     fn transfer(&mut self, leader: usize) {
@@ -116,7 +153,7 @@ impl Run {
 
     /// Whether a life has not been lost with its disk, was not absent from the first start, and is in
     /// no other one.
-    fn is_alive(&self, member: MemberId, epoch: Epoch) -> bool {
+    pub(super) fn is_alive(&self, member: MemberId, epoch: Epoch) -> bool {
         let Some(node) = self.place_of(member.id) else { return false };
         if !member.has_incarnation() {
             return false;

@@ -3,13 +3,15 @@
 
 use coracle::{Refused, Ticks};
 
+use super::leftover::LEFTOVER;
 use super::{Event, Run};
 use crate::chance::mix_bytes;
 use crate::describe::describe;
 use crate::host::Arrived;
 use crate::invariants::Violation;
-use crate::network::Address;
+use crate::network::{Address, Passage};
 use crate::places::Way;
+use crate::queue::Micros;
 use crate::sealed::{Leaving, Thrown};
 
 /// What a core receives, and from whom.
@@ -19,7 +21,8 @@ impl Run {
     /// Takes a datagram of a core.
     pub(super) fn send(&mut self, from: Address, to: Address, datagram: &[u8]) {
         let now = self.time_at(from);
-        let Some(sealed) = &mut self.sealed else {
+        let Some(sealed) = self.sealed.as_mut().filter(|_| from != LEFTOVER && to != LEFTOVER)
+        else {
             return self.transmit((from, to, self.way(from, to)), datagram, datagram);
         };
         for leaving in sealed.send(from, to, datagram, now) {
@@ -54,8 +57,22 @@ impl Run {
         if self.network.squeezes(queue.now(), from, to, text) {
             return;
         }
+        let passage = match (from, to) {
+            (Address::Node(from), Address::Node(to)) => {
+                self.network.filters.pass(queue.now(), (from, to), text)
+            }
+            (Address::Client(_), _) | (_, Address::Client(_)) => Passage::Free,
+        };
+        let held = match passage {
+            Passage::Free => Micros(0),
+            Passage::Held(span) => {
+                self.counts.add("datagrams held by filters", 1);
+                span
+            }
+            Passage::Dropped => return self.counts.add("datagrams dropped by filters", 1),
+        };
         self.network.send(from, to, bytes, |(delay, datagram)| {
-            queue.put_in(delay, Event::Arrive { from, to, way, datagram });
+            queue.put_in(delay.plus(held), Event::Arrive { from, to, way, datagram });
         });
     }
 
@@ -108,7 +125,9 @@ impl Run {
     ) -> Result<Option<Box<[u8]>>, Violation> {
         let Arrived { from, way, datagram } = arrived;
         let now = self.time_at(at);
-        let Some(sealed) = &mut self.sealed else { return Ok(Some(datagram)) };
+        let Some(sealed) = self.sealed.as_mut().filter(|_| from != LEFTOVER) else {
+            return Ok(Some(datagram));
+        };
         let opening = sealed.open(at, from, datagram, now)?;
         if let (Address::Node(node), Some(text)) = (at, &opening.text) {
             sealed.wishes.give(text)?;

@@ -1,7 +1,7 @@
 //! A node's step: time, datagrams, and then everything that it wants done. After each of them every
 //! invariant is checked.
 
-use coracle::message::Message;
+use coracle::message::{Answer, Message, Reply};
 use coracle::wire::{Introduction, Route, decode, encode};
 use coracle::{
     Checksum, Destination, EntryId, EntryKind, Index, MemberId, NodeError, NodeId, Part, RoleName,
@@ -189,9 +189,9 @@ impl Run {
             return Ok(());
         }
         let before = self.last_before_renewal(node, datagram);
-        if let Some(peer) = &mut self.hosts[node].peer {
-            // What is dropped is counted by the node.
-            let _dropped = peer.receive(from, datagram);
+        // What is dropped is counted by the node.
+        if self.hosts[node].peer.as_mut().is_some_and(|peer| peer.receive(from, datagram).is_ok()) {
+            self.note_loyalty(node, from, datagram);
         }
         if let Some(before) = before {
             self.wrote_nothing(node, before)?;
@@ -269,6 +269,10 @@ impl Run {
             {
                 self.counts.add("levels: old programs that stopped after their removal", 1);
                 self.on_upgrade(node)?;
+                Ok(Going::Down)
+            }
+            Err(NodeError::Violation(Broken::RolledBack)) if self.restored == Some(node) => {
+                self.on_rolled_back(node);
                 Ok(Going::Down)
             }
             Err(error) => {
@@ -353,6 +357,7 @@ impl Run {
         ensure(15, is_same, || {
             format!("n{node} sends {message:?}, which is encoded in another way")
         })?;
+        self.check_loyalty(node, to, &message)?;
         let limit = self.plan.datagrams[node];
         ensure(15, datagram.len() <= usize::from(limit), || {
             format!("n{node} sends {} bytes, and takes {limit} itself", datagram.len())
@@ -390,6 +395,10 @@ impl Run {
             })?;
             self.shows_what_all_hold(node, to, append.prev)?;
         }
+        drop(disk);
+        if let Message::Reply(Reply { answer: Answer::Applied { entry, .. }, .. }) = message {
+            self.has_copies(node, entry)?;
+        }
         Ok(())
     }
 
@@ -398,15 +407,20 @@ impl Run {
         let Some(peer) = &self.hosts[node].peer else { return Ok(()) };
         let view = view(&**peer);
         let stage = Stage { peer: &**peer, disks: &self.disks, ids: &self.plan.ids };
-        let leaders = self.chronicle.sightings.leaders;
+        let before = self.chronicle.sightings;
+        self.chronicle.check_lemmas(node, &view, &stage)?;
         self.chronicle.look(node, &view, &stage)?;
-        if self.chronicle.sightings.leaders > leaders {
+        if self.chronicle.sightings.committed > before.committed {
+            self.probe_deposed(node);
+        }
+        if self.chronicle.sightings.leaders > before.leaders {
             self.hosts[node].broadcast = Ticks(0);
             self.on_new_leader(node);
         }
         self.note_following(node);
         self.check_configurations(node)?;
         self.follow_configuration(node);
+        self.watch_for_cues(node, &view);
         self.look_at_levels(node)?;
         // A machine is not touched but by a poll, which tells what it did.
         ensure(2, self.hosts[node].tape.borrow().is_empty(), || {

@@ -3,13 +3,14 @@
 use coracle::Part;
 
 use super::{Event, Run, Trace};
+use crate::clock::{FINE, TRUE_RATE};
 use crate::faults::{Trouble, Victim};
 use crate::host::Host;
 use crate::hostile::{Target, forge};
 use crate::invariants::{Recovered, Verdict};
 use crate::network::{Address, Partition};
 use crate::peer::view;
-use crate::plan::Storm;
+use crate::plan::{Storm, Tactic};
 use crate::queue::Micros;
 
 use super::step::Stage;
@@ -90,9 +91,13 @@ impl Run {
     }
 
     pub(super) fn on_trouble(&mut self, trouble: Trouble) -> Verdict {
-        if self.calm.is_some() {
-            return Ok(());
+        if self.calm.is_none() {
+            self.cause(trouble);
         }
+        Ok(())
+    }
+
+    pub(super) fn cause(&mut self, trouble: Trouble) {
         self.note(|| format!("{trouble:?}"));
         let now = self.queue.now();
         match trouble {
@@ -112,23 +117,7 @@ impl Run {
                 self.hosts[node].crash_in_write = Some(down);
                 self.disks[node].0.borrow_mut().habits.crash_in_write = true;
             }
-            Trouble::Wipe { victim, down } => {
-                let node = self.victim(victim);
-                if self.plan.storm.is_some() {
-                    self.crash(node, down);
-                    return Ok(());
-                }
-                let is_careful = self.plan.is_operated || self.plan.is_first_start;
-                let is_too_much = is_careful && !self.may_lose(node)
-                    || self.plan.is_forgetful && !self.may_forget(node)
-                    || !self.is_spared(node);
-                if is_too_much {
-                    return Ok(());
-                }
-                self.fall(node, down);
-                self.lose_disk(node);
-                self.hosts[node].image = None;
-            }
+            Trouble::Wipe { victim, down } => self.wipe(self.victim(victim), down),
             Trouble::Pause { victim, length } => {
                 let node = self.victim(victim);
                 self.hosts[node].paused_until = now.plus(length);
@@ -166,8 +155,45 @@ impl Run {
                 let node = self.victim(victim);
                 self.insult(node);
             }
+            Trouble::SlowClock { victim, slowdown, length } => {
+                let node = self.victim(victim);
+                self.hosts[node].clock.set_fine_rate(now, TRUE_RATE * FINE / slowdown);
+                self.counts.add("clocks that are very slow", 1);
+                self.reset_alarm(node);
+                self.queue.put_in(length, Event::ClockMended { node });
+            }
+            Trouble::Filter { victim, peers, sieve, length } => {
+                // What it holds arrives when the faults stop, at the latest.
+                let (node, until) = (self.victim(victim), now.plus(length).min(self.plan.length()));
+                self.network.filters.add(node, peers, sieve, until);
+            }
         }
-        Ok(())
+    }
+
+    pub(super) fn mend_clock(&mut self, node: usize) {
+        self.set_rate(node, TRUE_RATE);
+        self.reset_alarm(node);
+    }
+
+    /// A node loses its disk, unless the others could not do without it.
+    fn wipe(&mut self, node: usize, down: Micros) {
+        if self.plan.storm.is_some() {
+            return self.crash(node, down);
+        }
+        // Elsewhere the plan has no more wipes than the founders can bear.
+        let is_aimed = self.plan.ambushes.iter().any(|ambush| ambush.tactic == Tactic::Wipe);
+        let is_careful = self.plan.is_operated || self.plan.is_first_start || is_aimed;
+        // An epoch whose only log is lost is found dead only if answers come within eight election timeouts.
+        let is_early =
+            is_aimed && self.plan.slowness.longest > Micros(0) && self.chronicle.worlds() == 0;
+        let is_too_much = is_early
+            || is_careful && !self.may_lose(node)
+            || self.plan.is_forgetful && !self.may_forget(node)
+            || !self.is_spared(node);
+        if !is_too_much {
+            self.fall(node, down);
+            self.lose_disk(node);
+        }
     }
 
     fn mistake_directory(&mut self, node: usize) {
@@ -211,7 +237,7 @@ impl Run {
         self.queue.put_in(Micros(0), Event::Arrive { from, to, way, datagram });
     }
 
-    fn victim(&self, victim: Victim) -> usize {
+    pub(super) fn victim(&self, victim: Victim) -> usize {
         match victim {
             Victim::Node(node) => node,
             Victim::Leader(node) => self.leader().unwrap_or(node),

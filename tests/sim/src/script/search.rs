@@ -146,7 +146,7 @@ impl Draft {
 const KINDS: [&str; 6] = ["append", "append-reply", "vote", "vote-reply", "heartbeat", "chunk"];
 
 /// The invariants that a scenario is held against.
-const JUDGED: [u8; 12] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 14, 15];
+const JUDGED: [u8; 13] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 14, 15, 21];
 
 /// Of as many that break it the shortest is shown.
 const ENOUGH: usize = 10;

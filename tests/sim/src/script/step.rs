@@ -110,6 +110,7 @@ impl World {
         let Some(peer) = self.hosts[place].peer.as_deref() else { return Ok(()) };
         let stage = Stage { peer, disks: &self.disks, ids: &self.plan.ids };
         let view = view(peer);
+        self.chronicle.check_lemmas(place, &view, &stage)?;
         self.chronicle.look(place, &view, &stage)?;
         self.note_life(place, view.hard.epoch, view.member.incarnation);
         self.tell_changes(place);
