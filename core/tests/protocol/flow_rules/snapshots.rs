@@ -220,29 +220,36 @@ fn a_dead_follower_does_not_use_up_the_chunks_of_one_that_answers() {
     let mut bench = Bench::tuned(&options, Large::fresh(), voters(5), (1, None), &[1]);
     bench.disk.is_forgetful = true;
     bench.get_elected();
-    // Node 1 is dead, node 3 answers and lacks the log, and the others are a majority with the leader.
-    let beat = |bench: &mut Bench<Large>| {
+    // Nodes 1 and 3 lack the log, and the others are a majority with the leader.
+    let beat = |bench: &mut Bench<Large>, dead: Option<NodeId>| {
         let (mut appends, mut has_chunk) = (Vec::new(), false);
         bench.raft.tick(HEARTBEAT);
         bench.drive_into(&mut |to, bytes| match wire::decode(bytes, &Checksum) {
-            Ok((header, Message::Append(_))) if to != ONE => appends.push((to, header.number)),
+            Ok((header, Message::Append(_))) if Some(to) != dead => {
+                appends.push((to, header.number))
+            }
             Ok((_, Message::Chunk(_))) => has_chunk |= to == THREE,
             _ => {}
         });
         for (from, echo) in appends {
             let last = bench.raft.last().index.0;
             let lacks = mismatch(2, echo, at(0, 0));
-            bench.hears(from, if from == THREE { lacks } else { matched(2, echo, last) });
+            bench.hears(
+                from,
+                if [ONE, THREE].contains(&from) { lacks } else { matched(2, echo, last) },
+            );
         }
         has_chunk
     };
     for _ in 0..=ELECTION_MIN.0 / HEARTBEAT.0 {
-        beat(&mut bench);
+        beat(&mut bench, None);
     }
     bench.drive();
     bench.compact();
-    assert!(bench.raft.is_sending_snapshot());
-    assert!((0..20).any(|_| beat(&mut bench)));
+    beat(&mut bench, None);
+    assert_eq!(bench.raft.counters().snapshots_sent, 2);
+    let beats_with_a_chunk = (0..40).filter(|_| beat(&mut bench, Some(ONE))).count();
+    assert!(beats_with_a_chunk > 30, "{beats_with_a_chunk} of 40");
 }
 
 #[test]
