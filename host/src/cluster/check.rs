@@ -11,18 +11,28 @@ use super::network::list;
 use super::{ASK_INTERVAL, Cluster};
 
 impl Cluster {
-    /// Waits up to a few seconds, to allow for an election.
+    /// Waits up to a few seconds, to allow for an election and for reachable nodes to notice it.
     pub(super) fn check(&mut self) -> Result<String, String> {
         let deadline = Instant::now() + LEAD_LIMIT;
         loop {
             let lead = self.wait_for_lead();
             let Lead::By { leader, term } = lead else { return Err(format!("failed: {lead}")) };
-            match judge((leader, term), &self.answers(), &self.ids()) {
-                Err(_) if Instant::now() < deadline => thread::sleep(ASK_INTERVAL),
-                judged => return judged.map_err(|why| format!("failed: {why}")),
+            let answers = self.answers();
+            let is_late = |(id, status): &Answer| {
+                self.network.is_joined(leader, *id)
+                    && !status.as_ref().is_some_and(|status| follows(status, (leader, term)))
+            };
+            let judged = judge((leader, term), &answers, &self.ids());
+            if (judged.is_ok() && !answers.iter().any(is_late)) || Instant::now() >= deadline {
+                return judged.map_err(|why| format!("failed: {why}"));
             }
+            thread::sleep(ASK_INTERVAL);
         }
     }
+}
+
+fn follows(status: &Status, (leader, term): (NodeId, Term)) -> bool {
+    status.term == term && status.leader == Some(leader)
 }
 
 /// Looks for rivals of the majority's leader, and reports which nodes follow it.
@@ -41,9 +51,10 @@ fn judge(
             format!("node {other} leads in term {of}, beside node {leader} in term {term}")
         });
     }
-    let follows = |status: &Status| status.term == term && status.leader == Some(leader);
-    let following: Vec<NodeId> =
-        statuses().filter(|(_, status)| follows(status)).map(|(id, _)| id).collect();
+    let following: Vec<NodeId> = statuses()
+        .filter(|(_, status)| follows(status, (leader, term)))
+        .map(|(id, _)| id)
+        .collect();
     if !following.contains(&leader) {
         return Err(format!("node {leader} leads no longer"));
     }
