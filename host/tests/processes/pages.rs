@@ -34,7 +34,7 @@ const PAGES: [&str; 16] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 35] = [
+const LONG: [(&str, &str); 34] = [
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
     ("cargo doc -p coracle-server --open", "rustdoc"),
@@ -50,6 +50,7 @@ const LONG: [(&str, &str); 35] = [
     ("cargo run --release -p coracle-search --", "search"),
     ("cargo run -p coracle-server --example locks", "test"),
     ("cargo sim", "sim"),
+    ("cargo sim --help", BY_HAND),
     ("cargo sim --seed SEED --shrink", BY_HAND),
     ("cargo sim --seeds 12000", "sim"),
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
@@ -63,9 +64,7 @@ const LONG: [(&str, &str); 35] = [
     ("tests/run fuzz", "fuzz"),
     ("tests/run mixed", "mixed"),
     ("tests/run release", "planted"),
-    ("tests/run seeds", "seeds"),
     ("tests/run soak", "soak"),
-    ("tests/run witnesses", "witnesses"),
     ("tests/udp/durable-figures --write", BY_HAND),
     ("tests/udp/figures --write", BY_HAND),
     ("tests/udp/slow-links --write", BY_HAND),
