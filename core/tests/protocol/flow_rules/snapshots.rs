@@ -226,7 +226,7 @@ fn a_dead_follower_does_not_use_up_the_chunks_of_one_that_answers() {
         bench.raft.tick(HEARTBEAT);
         bench.drive_into(&mut |to, bytes| match wire::decode(bytes, &Checksum) {
             Ok((header, Message::Append(_))) if Some(to) != dead => {
-                appends.push((to, header.number))
+                appends.push((to, header.number));
             }
             Ok((_, Message::Chunk(_))) => has_chunk |= to == THREE,
             _ => {}
