@@ -98,7 +98,12 @@ fn with_the_first_one_halted() -> Trio {
     let mut trio = Trio::start(&["-i", "4"]);
     trio.done(&["add", "5"]);
     agree(&mut trio, "9");
-    start_again(&mut trio, [1, 2], &["-i", "4"]);
+    // While it still leads, it may begin to replace a node that comes back, which is then not blank.
+    trio.nodes[1..].iter_mut().for_each(Process::kill);
+    assert!(eventually(|| status_of(trio.ports[0])["role"] != "leader"));
+    for place in [1, 2] {
+        trio.nodes[place] = Process::start(&trio.arguments(place, &["-i", "4"]));
+    }
     become_one_of(&trio, 0, &["halted"]);
     trio
 }
