@@ -64,6 +64,16 @@ impl Keyring {
         self.0.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Replaces the keys for all members and sessions that share this keyring.
+    ///
+    /// # Errors
+    /// If the keys cannot be used together. The old ones stay in use.
+    pub fn replace(&self, keys: &[Key]) -> io::Result<()> {
+        Key::check_all(keys, false).map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
+        self.0.set(keys.to_vec());
+        Ok(())
+    }
+
     pub(crate) fn version(&self) -> u32 {
         self.0.version.load(Ordering::Acquire)
     }
@@ -91,6 +101,11 @@ impl Keyring {
 }
 
 impl Shared {
+    fn set(&self, keys: Vec<Key>) {
+        *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys;
+        self.version.fetch_add(1, Ordering::Release);
+    }
+
     /// Reads the file again if it has changed. A bad one leaves the keys as they are.
     fn update(&self) {
         let Some((path, watch)) = &self.file else { return };
@@ -101,8 +116,7 @@ impl Shared {
             Ok(keys) => {
                 let names: Vec<String> = keys.iter().map(|key| key.name().to_string()).collect();
                 info!("{}: the keys are {} now", path.display(), names.join(", "));
-                *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys;
-                self.version.fetch_add(1, Ordering::Release);
+                self.set(keys);
             }
             Err(error) => warn!("the keys stay as they were: {error}"),
         }

@@ -61,9 +61,19 @@ pub fn patient_client(
     retry_min: Ticks,
     retry_max: Ticks,
 ) -> io::Result<Box<HostClient>> {
+    seeded_client(servers, retry_min, retry_max, random()?)
+}
+
+/// Like [`patient_client`], but with the caller's random generator.
+pub fn seeded_client(
+    servers: &[Server<SocketAddr>],
+    retry_min: Ticks,
+    retry_max: Ticks,
+    random: ChaCha8Rng,
+) -> io::Result<Box<HostClient>> {
     let options =
         ClientOptions { cluster: CLUSTER, retry_min, retry_max, datagram: DATAGRAM_BYTES };
-    let client = Client::new(options, servers, random()?, FastChecksum);
+    let client = Client::new(options, servers, random, FastChecksum);
     client.map(Box::new).map_err(|error| io::Error::other(format!("no client: {error:?}")))
 }
 

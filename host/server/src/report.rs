@@ -6,7 +6,6 @@ mod storing;
 mod text;
 pub(crate) mod warnings;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use crate::session::Session;
 use copies::Copies;
 pub(crate) use members::Known;
 pub use members::Listing;
-pub(crate) use storing::status_of_all;
+pub(crate) use storing::{ask as ask_members, status_of_all};
 pub use warnings::Warning;
 
 /// The state of a node, as `coracle status` shows it: [`Display`](fmt::Display) has it in lines, and serde in the
@@ -60,8 +59,8 @@ impl Session {
         // The addresses that members use among themselves may be unreachable from here.
         let members = list.members.iter().filter_map(|member| place(&member.address));
         let servers = self.servers().iter().map(|server| server.address);
-        let addresses: BTreeSet<_> = members.chain(servers).collect();
-        let told = storing::status_at_all(self, addresses.into_iter().map(|at| (None, at)), limit);
+        let told = self.statuses_at(members.chain(servers), limit).into_iter();
+        let told: storing::Told = told.map(|(_, status)| (status.member.id, status)).collect();
         Ok(told.into_values().collect())
     }
 

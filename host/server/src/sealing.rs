@@ -73,6 +73,16 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
     pub fn new(keyring: &Keyring, id: Option<NodeId>, heartbeat: Ticks) -> io::Result<Self> {
         let mut salt = [0; 16];
         getrandom::fill(&mut salt).map_err(|error| io::Error::other(error.to_string()))?;
+        Self::with_salt(keyring, id, heartbeat, salt)
+    }
+
+    /// Like [`new`](Self::new), but with a salt that the caller has drawn and never uses again.
+    pub(crate) fn with_salt(
+        keyring: &Keyring,
+        id: Option<NodeId>,
+        heartbeat: Ticks,
+        salt: [u8; 16],
+    ) -> io::Result<Self> {
         let (version, beat) = (keyring.version(), heartbeat.max(SHORTEST_BEAT));
         let envelope = Envelope::new(&keyring.keys(), salt, id, beat);
         let envelope = Box::new(envelope.map_err(|error| io::Error::other(error.to_string()))?);

@@ -1,48 +1,52 @@
-//! A blocking client: the client of the core with a socket and a clock.
+//! A blocking client: the core's client on a [`Transport`].
 
 mod admin;
 mod epochs;
+mod link;
 mod reading;
 mod refusals;
+mod survey;
 mod token;
+mod transport;
+mod udp;
 mod witnesses;
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::time::{Duration, Instant};
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use coracle::message::{self, Message};
 use coracle::{
-    ClientCounters, ClientEvent, ENVELOPE_BYTES, EntryId, Epoch, Fate, NodeId, Outcome, PeerStatus,
-    Server, Status, Term, Ticket, Ticks, wire,
+    ClientCounters, ClientEvent, EntryId, Epoch, Fate, NodeId, Outcome, PeerStatus, Server, Status,
+    Term, Ticket, Ticks, wire,
 };
 use log::debug;
+use rand_core::Rng;
 use serde::de::DeserializeOwned;
 
 use crate::failure::{Failure, applied, by_fate, ended, is_not_understood, not_started};
 use crate::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES};
-use crate::platform::{self, HostClient};
+use crate::platform::HostClient;
 use crate::seal::FastChecksum;
-use crate::sealing::{Addressee, ClientSealing};
-use crate::socket::{Endpoint, allow_fragments};
+use link::{Link, PACE, Received};
+use udp::Udp;
 
 pub use admin::{MemberList, found_error};
 pub use epochs::InEpoch;
+pub(crate) use survey::Question;
 pub use token::decode as decode_token;
+pub use transport::Transport;
 
 /// A session with a cluster: one operation after the other, each within a bounded time.
 pub struct Session {
     client: Box<HostClient>,
     /// Asks the queries, if they have a pace of their own.
     reader: Option<Box<HostClient>>,
-    socket: UdpSocket,
-    sealing: Option<Sealed>,
-    started: Instant,
+    link: Link,
     /// The time that the client knows of.
     clock: Ticks,
     outgoing: Box<[u8]>,
-    incoming: Box<[u8]>,
     limits: Limits,
     /// The node that answered last.
     answered_by: Option<NodeId>,
@@ -50,7 +54,7 @@ pub struct Session {
     asks: Option<SocketAddr>,
     refusing: Vec<SocketAddr>,
     /// Since when all servers refuse, and how long that may last before an operation is given up.
-    refused_since: Option<Instant>,
+    refused_since: Option<Duration>,
     refusal_limit: Duration,
     /// Whether any server said anything about the last operation.
     has_heard: bool,
@@ -71,12 +75,6 @@ pub struct Session {
     bound_to: Option<Epoch>,
 }
 
-/// What seals the datagrams of a session, and the keys that it has them from.
-struct Sealed {
-    sealing: ClientSealing,
-    keys: Keyring,
-}
-
 /// How long operations may take.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
@@ -91,20 +89,25 @@ impl Session {
     /// # Errors
     /// When there is no socket, or no server is named.
     pub fn new(servers: &[Server<SocketAddr>]) -> io::Result<Self> {
-        let client = platform::client(servers)?;
-        let socket = UdpSocket::bind(source(servers))?;
-        refusals::heed(&socket);
-        allow_fragments(&socket)?;
-        let buffer = |more| vec![0; usize::from(DATAGRAM_BYTES) + more].into_boxed_slice();
+        Self::open(servers, None)
+    }
+
+    /// Like [`new`](Self::new) or [`sealed`](Self::sealed), but on another transport than UDP.
+    ///
+    /// # Errors
+    /// If no server is named, the keys cannot be used together, or the transport has no seed.
+    pub fn with_transport(
+        servers: &[Server<SocketAddr>],
+        keys: Option<&Keyring>,
+        transport: Box<dyn Transport>,
+    ) -> io::Result<Self> {
+        let mut link = Link::new(transport, keys)?;
         Ok(Self {
-            client,
+            client: link.client(servers, PACE)?,
             reader: None,
-            socket,
-            sealing: None,
-            started: Instant::now(),
+            link,
             clock: Ticks(0),
-            outgoing: buffer(0),
-            incoming: buffer(ENVELOPE_BYTES),
+            outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into(),
             limits: Limits { read: READ_LIMIT, write: WRITE_LIMIT, status: STATUS_LIMIT },
             answered_by: None,
             asks: None,
@@ -128,14 +131,13 @@ impl Session {
     /// # Errors
     /// As [`Session::new`], and when the keys cannot be used together.
     pub fn sealed(servers: &[Server<SocketAddr>], keys: &Keyring) -> io::Result<Self> {
-        let sealing = ClientSealing::new(keys, None, Ticks(0))?;
-        let sealing = Some(Sealed { sealing, keys: keys.clone() });
-        Ok(Self { sealing, ..Self::new(servers)? })
+        Self::open(servers, Some(keys))
     }
 
     /// A session with servers that have these keys, or none.
     pub(crate) fn open(servers: &[Server<SocketAddr>], keys: Option<&Keyring>) -> io::Result<Self> {
-        keys.map_or_else(|| Self::new(servers), |keys| Self::sealed(servers, keys))
+        let udp = Udp::reaching(servers.iter().map(|server| server.address.ip()))?;
+        Self::with_transport(servers, keys, Box::new(udp))
     }
 
     /// A session with other servers, which can ask again for a command whose outcome is unknown.
@@ -149,8 +151,23 @@ impl Session {
         let inherited = ticket.or_else(|| self.inherited.clone());
         let world = self.world;
         let (limits, refusal_limit) = (self.limits, self.refusal_limit);
-        let keys = self.sealing.as_ref().map(|sealed| &sealed.keys);
-        Ok(Self { limits, refusal_limit, inherited, world, ..Self::open(servers, keys)? })
+        let new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
+        Ok(Self { limits, refusal_limit, inherited, world, ..new })
+    }
+
+    /// Reads the transport's [clock](Transport::now).
+    pub fn now(&self) -> Duration {
+        self.link.transport.now()
+    }
+
+    /// Sleeps by the transport's clock.
+    pub fn sleep(&mut self, duration: Duration) {
+        self.link.transport.sleep(duration);
+    }
+
+    /// Draws a random number from the transport's seed.
+    pub fn random(&mut self) -> u64 {
+        self.link.random.next_u64()
     }
 
     /// Limits the time of every operation.
@@ -335,7 +352,7 @@ impl Session {
         limit: Duration,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let deadline = Instant::now() + limit;
+        let deadline = self.now().saturating_add(limit);
         self.has_heard = false;
         self.is_leaderless = false;
         self.refused_since = None;
@@ -349,13 +366,7 @@ impl Session {
             match self.client.poll(&mut self.outgoing) {
                 Some(ClientEvent::Send { to, datagram }) => {
                     self.asks = Some(to);
-                    let to = Addressee { id: None, at: to.into() };
-                    let transmit =
-                        &mut |to: Endpoint, datagram: &[u8]| send(&self.socket, to, datagram);
-                    match &mut self.sealing {
-                        Some(sealed) => sealed.sealing.send(to, datagram, self.clock, transmit),
-                        None => transmit(to.at, datagram),
-                    }
+                    self.link.send(to, datagram);
                 }
                 Some(ClientEvent::Finished { from, epoch, outcome }) => {
                     self.answered_by = Some(from);
@@ -366,7 +377,7 @@ impl Session {
                     return take(outcome);
                 }
                 None => {
-                    let left = deadline.saturating_duration_since(Instant::now());
+                    let left = deadline.saturating_sub(self.now());
                     if left.is_zero() || self.is_refused() {
                         let now = self.client.counters();
                         self.asked = (now.sent.saturating_sub(sent), now.busy.saturating_sub(busy));
@@ -387,7 +398,8 @@ impl Session {
 
     /// Whether no server has had anything listening for too long.
     fn is_refused(&self) -> bool {
-        self.refused_since.is_some_and(|since| since.elapsed() >= self.refusal_limit)
+        self.refused_since
+            .is_some_and(|since| self.now().saturating_sub(since) >= self.refusal_limit)
     }
 
     /// Whether each request of the last operation was answered, and with that there is no room for
@@ -398,8 +410,7 @@ impl Session {
     }
 
     fn pass_time(&mut self) {
-        let micros = self.started.elapsed().as_micros();
-        let now = Ticks(u64::try_from(micros).unwrap_or(u64::MAX));
+        let now = self.link.ticks();
         self.client.tick(now.since(self.clock));
         self.clock = now;
     }
@@ -432,21 +443,16 @@ impl Session {
         format!("no server answered within {seconds} s ({})", servers.join(", "))
     }
 
-    /// Waits for a datagram, but not past the client's next deadline nor longer than `longest`.
-    /// Whether one came that was of use.
+    /// Waits for a datagram until the client's next deadline, or for `longest`. Returns whether a
+    /// useful one arrived.
     fn receive(&mut self, longest: Duration) -> bool {
         if self.passes_over() {
             return false;
         }
         let next = self.client.next_timeout().map(|ticks| Duration::from_micros(ticks.0));
-        let wait = next.map_or(longest, |next| next.min(longest)).max(SHORTEST_WAIT);
-        let received = (self.socket.set_read_timeout(Some(wait)))
-            .and_then(|()| self.socket.recv_from(&mut self.incoming));
-        match received {
-            Ok((length, from)) => {
+        match self.link.receive(next.map_or(longest, |next| next.min(longest))) {
+            Received::Datagram(from, datagram) => {
                 self.refused_since = None;
-                let Some(length) = self.unseal(length, from) else { return false };
-                let datagram = self.incoming.get(..length).unwrap_or_default();
                 let redirects = self.client.counters().redirects;
                 let taken = self.client.receive(from, datagram);
                 if self.client.counters().redirects != redirects {
@@ -457,37 +463,24 @@ impl Session {
                 }
                 return taken.is_ok();
             }
-            Err(error) if is_timeout(&error) => {
+            Received::Other => self.refused_since = None,
+            Received::Timeout => {
                 // Each server gets another chance.
                 if self.refusing.len() < self.client.servers().len() {
                     self.refused_since = None;
                 }
                 self.refusing.clear();
             }
-            Err(error) => debug!("receiving: {error}"),
+            Received::Error => {}
         }
         false
-    }
-
-    /// Takes what has arrived out of its envelope, if it has one. Gives the length of what is in it.
-    fn unseal(&mut self, length: usize, from: SocketAddr) -> Option<usize> {
-        let Some(sealed) = &mut self.sealing else { return Some(length) };
-        let datagram = self.incoming.get_mut(..length)?;
-        let transmit = &mut |to: Endpoint, datagram: &[u8]| send(&self.socket, to, datagram);
-        match sealed.sealing.open(from.into(), datagram, self.clock, transmit) {
-            Ok(length) => length,
-            Err(refused) => {
-                debug!("a datagram from {from} is dropped: {refused:?}");
-                None
-            }
-        }
     }
 
     /// Whether the server that was asked refuses, and the client has turned to the next one at once. When
     /// all refuse it waits, as for an answer, before it asks them again.
     fn passes_over(&mut self) -> bool {
         let mut turns = false;
-        while let Some(server) = refusals::next(&self.socket) {
+        while let Some(server) = self.link.transport.next_refusal() {
             if self.refusing.contains(&server) {
                 continue;
             }
@@ -495,37 +488,13 @@ impl Session {
             turns |= self.asks == Some(server);
         }
         if self.refusing.len() >= self.client.servers().len() {
-            self.refused_since.get_or_insert_with(Instant::now);
+            self.refused_since = self.refused_since.or(Some(self.now()));
             return false;
         }
         if turns && let Some(wait) = self.client.next_timeout() {
             self.client.tick(wait);
         }
         turns
-    }
-}
-
-/// Sends a datagram. Whatever keeps it from leaving is loss.
-fn send(socket: &UdpSocket, to: Endpoint, datagram: &[u8]) {
-    let mut sent = socket.send_to(datagram, to.remote);
-    if sent.as_ref().is_err_and(is_refusal) {
-        // That was about another datagram, and this one has not left.
-        sent = socket.send_to(datagram, to.remote);
-    }
-    if let Err(error) = sent {
-        debug!("a datagram to {to} is lost: {error}");
-    }
-}
-
-/// Where to send from: outside this machine only if a server is.
-fn source(servers: &[Server<SocketAddr>]) -> SocketAddr {
-    let is_local = servers.iter().all(|server| server.address.ip().is_loopback());
-    let is_old = servers.iter().all(|server| server.address.is_ipv4());
-    match (is_old, is_local) {
-        (true, true) => (Ipv4Addr::LOCALHOST, 0).into(),
-        (true, false) => (Ipv4Addr::UNSPECIFIED, 0).into(),
-        (false, true) => (Ipv6Addr::LOCALHOST, 0).into(),
-        (false, false) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     }
 }
 
@@ -536,18 +505,8 @@ fn names_no_leader(datagram: &[u8]) -> bool {
     matches!(decoded, Ok((_, Message::Reply(reply))) if reply.answer == no_leader)
 }
 
-fn is_refusal(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::ConnectionRefused
-}
-
-fn is_timeout(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
-}
-
 const READ_LIMIT: Duration = Duration::from_secs(3);
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
 const STATUS_LIMIT: Duration = Duration::from_millis(500);
-/// Zero would mean no limit.
-const SHORTEST_WAIT: Duration = Duration::from_micros(1);
 /// The largest command and what a ticket says beside it.
 const TICKET_BYTES: usize = 2 * DATAGRAM_BYTES as usize;

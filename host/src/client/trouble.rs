@@ -1,8 +1,8 @@
 //! Why a command of a client has not done what was asked, and with which status it ends.
 
+use std::fmt;
 use std::process::ExitCode;
 use std::time::Duration;
-use std::{fmt, slice, thread};
 
 use coracle_machines::Refusal;
 use coracle_server::{Failure, Report, Session};
@@ -107,14 +107,8 @@ impl From<StoreError> for Trouble {
 /// wrong with disks: a node that waits for a disk, its own or those of others, does not answer.
 pub fn explain(session: &Session, timeout: Option<Duration>) {
     let patience = timeout.map_or(PATIENCE, |timeout| PATIENCE.min(timeout / 4));
-    let ask = |server| {
-        let mut session = session.with_servers(slice::from_ref(server)).ok()?;
-        session.limit(patience);
-        session.limit_refusals(Duration::ZERO);
-        thread::Builder::new().spawn(move || session.status(0).ok()).ok()
-    };
-    let asked: Vec<_> = session.servers().iter().filter_map(ask).collect();
-    for status in asked.into_iter().filter_map(|thread| thread.join().ok().flatten()) {
+    let addresses = session.servers().iter().map(|server| server.address);
+    for (_, status) in session.statuses_at(addresses, patience) {
         for warning in Report::new(status, Vec::new()).warnings() {
             if session.was_busy() || warning.kind.starts_with("disk_") {
                 complain(format_args!("node {}: {warning}", status.member.id));

@@ -1,7 +1,7 @@
 //! Requests of operators: members, transfers of leadership, and recovery.
 
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::Duration;
 
 use coracle::message::{Admin, AdminAnswer};
 use coracle::{
@@ -11,6 +11,7 @@ use coracle::{
 
 use super::{Failure, STATUS_LIMIT, Session, ended, not_started};
 use crate::address::place;
+use crate::keyring::Keyring;
 
 /// The members as one node knows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +106,7 @@ impl Session {
         if matches!(change, Change::Remove(id) if self.is_stranger(id)) {
             return Err(Failure::Refused(change_error(ChangeError::UnknownMember)));
         }
-        let deadline = Instant::now() + self.limits.write;
+        let deadline = self.now().saturating_add(self.limits.write);
         match self.admin(Admin::Change(change)) {
             Ok(Done::Changed(version)) => Ok(version),
             Ok(Done::Transferring(_) | Done::Members(_) | Done::Founded(..)) => {
@@ -142,17 +143,17 @@ impl Session {
 
     /// The version in which the members are as this change makes them, if they are before the
     /// deadline.
-    fn await_change(&mut self, change: Change, deadline: Instant) -> Option<Index> {
+    fn await_change(&mut self, change: Change, deadline: Duration) -> Option<Index> {
         let limits = self.limits;
         let mut version = None;
         while version.is_none() {
-            self.limits.write = deadline.saturating_duration_since(Instant::now());
+            self.limits.write = deadline.saturating_sub(self.now());
             if self.limits.write.is_zero() {
                 break;
             }
             match self.members() {
                 Ok(list) if list.is_after(change) => version = Some(list.version),
-                Ok(_) | Err(_) => std::thread::sleep(STATUS_LIMIT / 10),
+                Ok(_) | Err(_) => self.sleep(STATUS_LIMIT / 10),
             }
         }
         self.limits = limits;
@@ -170,13 +171,13 @@ impl Session {
         let Done::Transferring(successor) = self.admin_in_term(Admin::Transfer(to), term)? else {
             return Err(beside_the_point());
         };
-        let deadline = Instant::now() + self.limits.write;
+        let deadline = self.now().saturating_add(self.limits.write);
         loop {
             let leader = self.leader();
             if leader == Some(successor) {
                 return Ok(successor);
             }
-            if Instant::now() >= deadline {
+            if self.now() >= deadline {
                 let now = leader.map_or_else(
                     || "no leader is known".to_owned(),
                     |leader| format!("node {leader} leads"),
@@ -185,7 +186,7 @@ impl Session {
                     "node {successor} was told to lead, but {now}"
                 )));
             }
-            std::thread::sleep(STATUS_LIMIT / 10);
+            self.sleep(STATUS_LIMIT / 10);
         }
     }
 
@@ -196,7 +197,7 @@ impl Session {
     /// When none answers.
     pub fn members(&mut self) -> Result<MemberList, Failure> {
         let limits = self.limits;
-        let deadline = Instant::now() + limits.write;
+        let deadline = self.now().saturating_add(limits.write);
         let list = match self.admin(Admin::Members).map_err(Failure::without_effect)? {
             Done::Members(list) => list,
             Done::Changed(_) | Done::Transferring(_) | Done::Founded(..) => {
@@ -208,7 +209,7 @@ impl Session {
         }
         let mut places = 0..self.client.servers().len();
         let named = places.find_map(|place| {
-            let left = deadline.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_sub(self.now());
             self.limits.status = left.min(STATUS_LIMIT);
             self.members_at(place).ok().filter(|list| !list.members.is_empty())
         });
@@ -239,14 +240,14 @@ impl Session {
         let wish = Admin::FoundAlone(given_up);
         self.check_key(wish)?;
         let limits = self.limits;
-        let started = Instant::now();
-        let deadline = started + limits.write;
+        let started = self.now();
+        let deadline = started.saturating_add(limits.write);
         let unanswered = self.client.counters().timeouts;
         loop {
             // So a copy that is held up on its way cannot do it later, when others lead.
             let term = self.status(0)?.term;
             self.client.admin_in_term(Some(0), wish, term).map_err(not_started)?;
-            self.limits.write = deadline.saturating_duration_since(Instant::now());
+            self.limits.write = deadline.saturating_sub(self.now());
             let answer = self.finish(self.limits.write, settled);
             self.limits = limits;
             if let Err(Failure::Unknown(_)) = &answer {
@@ -262,14 +263,15 @@ impl Session {
                 }
                 // A leader whose followers are gone only now may not have noticed.
                 Err(Refused::Founding(FoundAloneError::HasLeader(_)))
-                    if started.elapsed() < LEADER_LIMIT && Instant::now() < deadline =>
+                    if self.now().saturating_sub(started) < LEADER_LIMIT
+                        && self.now() < deadline =>
                 {
-                    std::thread::sleep(STATUS_LIMIT / 10);
+                    self.sleep(STATUS_LIMIT / 10);
                 }
                 Err(Refused::Founding(
                     FoundAloneError::TooEarly | FoundAloneError::OtherTerm(_),
-                )) if Instant::now() < deadline => {
-                    std::thread::sleep(STATUS_LIMIT / 10);
+                )) if self.now() < deadline => {
+                    self.sleep(STATUS_LIMIT / 10);
                 }
                 // An earlier copy of the request may have been the one that did it.
                 Err(Refused::Founding(FoundAloneError::OtherEpoch(_)))
@@ -290,7 +292,7 @@ impl Session {
 
     /// Nodes do not answer what a key does not allow.
     fn check_key(&self, admin: Admin) -> Result<(), Failure> {
-        let keys = self.sealing.as_ref().map(|sealed| sealed.keys.keys());
+        let keys = self.link.keys().map(Keyring::keys);
         let first = keys.and_then(|keys| keys.first().copied());
         if matches!(first, Some(Key::Client(_))) && admin != Admin::Members {
             return Err(Failure::Refused(
@@ -363,17 +365,22 @@ fn settled(outcome: Outcome<'_>) -> Result<Result<Done, Refused>, Failure> {
         Outcome::Admin(AdminAnswer::NotTransferred(error)) => Ok(Err(Refused::Transfer(error))),
         Outcome::Admin(AdminAnswer::Founded { epoch, last }) => Ok(Ok(Done::Founded(epoch, last))),
         Outcome::Admin(AdminAnswer::NotFounded(error)) => Ok(Err(Refused::Founding(error))),
-        Outcome::Admin(AdminAnswer::Members { version, is_committed, members }) => {
-            // A node without a configuration knows no members.
-            let members = if members.is_empty() {
-                Vec::new()
-            } else {
-                Members::parse(members).ok_or_else(beside_the_point)?.iter().collect()
-            };
-            Ok(Ok(Done::Members(MemberList { version, is_committed, members })))
+        Outcome::Admin(AdminAnswer::Members { .. }) => {
+            Ok(Ok(Done::Members(member_list(&outcome).ok_or_else(beside_the_point)?)))
         }
         other => Err(ended(&other)),
     }
+}
+
+/// The list in an outcome, if it has one.
+pub fn member_list(outcome: &Outcome<'_>) -> Option<MemberList> {
+    let Outcome::Admin(AdminAnswer::Members { version, is_committed, members }) = *outcome else {
+        return None;
+    };
+    // A node without a configuration knows no members.
+    let members =
+        if members.is_empty() { Vec::new() } else { Members::parse(members)?.iter().collect() };
+    Some(MemberList { version, is_committed, members })
 }
 
 fn beside_the_point() -> Failure {
@@ -488,7 +495,7 @@ fn transfer_error(error: TransferError) -> String {
 }
 
 /// How long a leader without followers may take to step down; a few times the usual timeouts.
-const LEADER_LIMIT: std::time::Duration = std::time::Duration::from_secs(1);
+const LEADER_LIMIT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -7,9 +7,9 @@ use log::warn;
 use serde::Serialize;
 
 use super::Session;
+use super::link::ticks;
 use crate::failure::{FORMED_ANEW, Failure, ended, is_not_understood, not_started, not_understood};
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform;
 
 impl Session {
     /// Reads the newest state, and takes what is needed from the answer, which is given as its postcard
@@ -48,10 +48,9 @@ impl Session {
     /// spans are for those that a member [keeps](crate::Server::waiting) until there is something to tell.
     /// Commands stay as quick as they are.
     pub fn pace(&mut self, shortest: Duration, longest: Duration) {
-        let ticks = |span: Duration| u64::try_from(span.as_micros()).map_or(Ticks::NEVER, Ticks);
         let shortest = ticks(shortest).max(Ticks(1));
         let longest = ticks(longest).max(shortest);
-        match platform::patient_client(self.client.servers(), shortest, longest) {
+        match self.link.client(self.client.servers(), (shortest, longest)) {
             Ok(reader) => self.reader = Some(reader),
             Err(error) => warn!("queries keep their pace: {error}"),
         }

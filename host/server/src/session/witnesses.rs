@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Failure, MemberList, Session};
-use crate::address::{place, server};
+use crate::report::ask_members;
 
 impl Session {
     /// Asks all of these members whether their program knows witnesses. None is asked where there is a witness
@@ -16,16 +16,10 @@ impl Session {
         if list.members.iter().any(coracle::Member::is_witness) {
             return Ok(());
         }
+        let told = ask_members(self, list, self.limits.status.min(PATIENCE));
         for member in list.members.iter().filter(|it| it.member.has_incarnation()) {
             let id = member.member.id;
-            let answer = place(&member.address).and_then(|address| {
-                let mut session = self.with_servers(&[server(address)]).ok()?;
-                session.limit(self.limits.status.min(PATIENCE));
-                session.limit_refusals(Duration::ZERO);
-                // Another node may listen there by now.
-                session.status(0).ok().filter(|status| status.member.id == id)
-            });
-            let why = match answer {
+            let why = match told.get(&id) {
                 Some(status) if status.witness.is_some() => continue,
                 Some(_) => {
                     "runs an earlier version, which does not know witnesses: upgrade it first"

@@ -7,3 +7,4 @@ mod long;
 mod members;
 mod readme;
 mod safety;
+mod session;

@@ -1,0 +1,121 @@
+//! A transport with sealing and a random generator, shared by all clients of one session.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::{ENVELOPE_BYTES, Server, Ticks};
+use log::debug;
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+
+use super::Transport;
+use crate::keyring::Keyring;
+use crate::limits::DATAGRAM_BYTES;
+use crate::platform::{self, HostClient};
+use crate::sealing::{Addressee, ClientSealing};
+use crate::socket::Endpoint;
+
+/// Sends and receives datagrams, sealed if there are keys.
+pub struct Link {
+    pub transport: Box<dyn Transport>,
+    pub random: ChaCha8Rng,
+    sealing: Option<(ClientSealing, Keyring)>,
+    started: Duration,
+    incoming: Box<[u8]>,
+}
+
+/// The result of a wait.
+pub enum Received<'a> {
+    Datagram(SocketAddr, &'a [u8]),
+    /// Part of a handshake, or a datagram that cannot be opened.
+    Other,
+    Timeout,
+    /// The wait ended early, usually for a refusal.
+    Error,
+}
+
+impl Link {
+    pub fn new(mut transport: Box<dyn Transport>, keys: Option<&Keyring>) -> io::Result<Self> {
+        let mut random = ChaCha8Rng::from_seed(transport.seed()?);
+        let mut salt = [0; 16];
+        random.fill_bytes(&mut salt);
+        let sealing = keys.map(|keys| {
+            ClientSealing::with_salt(keys, None, Ticks(0), salt).map(|it| (it, keys.clone()))
+        });
+        let incoming = vec![0; usize::from(DATAGRAM_BYTES) + ENVELOPE_BYTES].into();
+        let started = transport.now();
+        Ok(Self { transport, random, sealing: sealing.transpose()?, started, incoming })
+    }
+
+    /// Opens another link with the same keys.
+    pub fn another(&self) -> io::Result<Self> {
+        Self::new(self.transport.open()?, self.keys())
+    }
+
+    pub fn keys(&self) -> Option<&Keyring> {
+        self.sealing.as_ref().map(|(_, keys)| keys)
+    }
+
+    /// The time since the link was opened.
+    pub fn ticks(&self) -> Ticks {
+        ticks(self.transport.now().saturating_sub(self.started))
+    }
+
+    /// Creates a client that retries within this range of delays.
+    pub fn client(
+        &mut self,
+        servers: &[Server<SocketAddr>],
+        (shortest, longest): (Ticks, Ticks),
+    ) -> io::Result<Box<HostClient>> {
+        platform::seeded_client(servers, shortest, longest, ChaCha8Rng::from_rng(&mut self.random))
+    }
+
+    pub fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
+        if self.sealing.is_none() {
+            return self.transport.send(to, datagram);
+        }
+        let (now, to) = (self.ticks(), Addressee { id: None, at: to.into() });
+        let transmit = &mut |to: Endpoint, bytes: &[u8]| self.transport.send(to.remote, bytes);
+        if let Some((sealing, _)) = &mut self.sealing {
+            sealing.send(to, datagram, now, transmit);
+        }
+    }
+
+    pub fn receive(&mut self, timeout: Duration) -> Received<'_> {
+        let received = self.transport.receive(&mut self.incoming, timeout.max(SHORTEST_WAIT));
+        match received {
+            Ok((length, from)) => {
+                let datagram = self.unseal(length, from).and_then(|it| self.incoming.get(..it));
+                datagram.map_or(Received::Other, |datagram| Received::Datagram(from, datagram))
+            }
+            Err(error) if is_timeout(&error) => Received::Timeout,
+            Err(error) => {
+                debug!("receiving: {error}");
+                Received::Error
+            }
+        }
+    }
+
+    /// Opens the received datagram in place, and returns the length of its content.
+    fn unseal(&mut self, length: usize, from: SocketAddr) -> Option<usize> {
+        let Some((sealing, _)) = &mut self.sealing else { return Some(length) };
+        let now = ticks(self.transport.now().saturating_sub(self.started));
+        let transmit = &mut |to: Endpoint, bytes: &[u8]| self.transport.send(to.remote, bytes);
+        let opened = sealing.open(from.into(), self.incoming.get_mut(..length)?, now, transmit);
+        opened.inspect_err(|why| debug!("a datagram from {from} is dropped: {why:?}")).ok()?
+    }
+}
+
+pub fn ticks(duration: Duration) -> Ticks {
+    u64::try_from(duration.as_micros()).map_or(Ticks::NEVER, Ticks)
+}
+
+fn is_timeout(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
+}
+
+/// The usual delays before a request is sent again.
+pub const PACE: (Ticks, Ticks) = (Ticks(20_000), Ticks(200_000));
+/// A socket takes zero to mean no timeout.
+const SHORTEST_WAIT: Duration = Duration::from_micros(1);

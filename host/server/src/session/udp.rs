@@ -1,0 +1,144 @@
+//! The default transport: a blocking UDP socket and the system's clock.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use log::debug;
+
+use super::{Transport, refusals};
+use crate::socket::allow_fragments;
+
+/// A socket that stays on loopback, and on IPv4, until a destination needs more.
+pub struct Udp {
+    socket: UdpSocket,
+    source: IpAddr,
+    /// IPv4 destinations of an IPv6 socket, which reports them in mapped form.
+    mapped: Vec<SocketAddr>,
+}
+
+impl Udp {
+    /// Binds a socket that reaches all of these addresses.
+    pub fn reaching(addresses: impl Iterator<Item = IpAddr>) -> io::Result<Self> {
+        Self::bind(addresses.map(source_for).reduce(widen).unwrap_or(Ipv4Addr::LOCALHOST.into()))
+    }
+
+    fn bind(source: IpAddr) -> io::Result<Self> {
+        let socket = UdpSocket::bind((source, 0))?;
+        refusals::heed(&socket);
+        allow_fragments(&socket)?;
+        Ok(Self { socket, source, mapped: Vec::new() })
+    }
+
+    fn try_send(&mut self, mut to: SocketAddr, datagram: &[u8]) -> io::Result<usize> {
+        let source = widen(self.source, source_for(to.ip()));
+        if source != self.source {
+            *self = Self::bind(source)?;
+        }
+        if let (IpAddr::V6(_), IpAddr::V4(ip)) = (source, to.ip()) {
+            if !self.mapped.contains(&to) {
+                self.mapped.push(to);
+            }
+            to.set_ip(ip.to_ipv6_mapped().into());
+        }
+        match self.socket.send_to(datagram, to) {
+            // The error is about an earlier datagram, and this one was not sent.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                self.socket.send_to(datagram, to)
+            }
+            sent => sent,
+        }
+    }
+
+    /// Restores the form in which the session knows an address.
+    fn unmap(&self, address: SocketAddr) -> SocketAddr {
+        let plain = SocketAddr::new(address.ip().to_canonical(), address.port());
+        if self.mapped.contains(&plain) { plain } else { address }
+    }
+}
+
+impl Transport for Udp {
+    #[cfg(target_os = "linux")]
+    fn now(&self) -> Duration {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        Duration::try_from(time).unwrap_or_default()
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn now(&self) -> Duration {
+        static STARTED: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+        STARTED.get_or_init(std::time::Instant::now).elapsed()
+    }
+
+    fn sleep(&mut self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+
+    fn seed(&mut self) -> io::Result<[u8; 32]> {
+        let mut seed = [0; 32];
+        getrandom::fill(&mut seed)
+            .map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;
+        Ok(seed)
+    }
+
+    fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
+        if let Err(error) = self.try_send(to, datagram) {
+            debug!("a datagram to {to} is lost: {error}");
+        }
+    }
+
+    fn receive(&mut self, buffer: &mut [u8], timeout: Duration) -> io::Result<(usize, SocketAddr)> {
+        self.socket.set_read_timeout(Some(timeout))?;
+        let (length, from) = self.socket.recv_from(buffer)?;
+        Ok((length, self.unmap(from)))
+    }
+
+    fn next_refusal(&mut self) -> Option<SocketAddr> {
+        refusals::next(&self.socket).map(|to| self.unmap(to))
+    }
+
+    fn open(&self) -> io::Result<Box<dyn Transport>> {
+        Ok(Box::new(Self::bind(self.source)?))
+    }
+}
+
+/// The narrowest local address that reaches `to`.
+fn source_for(to: IpAddr) -> IpAddr {
+    match (to.is_ipv4(), to.is_loopback()) {
+        (true, true) => Ipv4Addr::LOCALHOST.into(),
+        (true, false) => Ipv4Addr::UNSPECIFIED.into(),
+        (false, true) => Ipv6Addr::LOCALHOST.into(),
+        (false, false) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The narrowest local address that reaches whatever either of these does.
+fn widen(one: IpAddr, other: IpAddr) -> IpAddr {
+    match (one, other) {
+        _ if one == other => one,
+        (IpAddr::V4(_), IpAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
+        _ => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_socket_reaches_both_families_and_reports_addresses_as_they_were_given() {
+        let old = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let mut udp = Udp::reaching([old.local_addr().unwrap().ip()].into_iter()).unwrap();
+        assert!(udp.source.is_loopback());
+        // Some containers have no IPv6.
+        let new = UdpSocket::bind("[::1]:0").ok();
+        for server in [Some(&old), new.as_ref(), Some(&old)].into_iter().flatten() {
+            let (address, mut buffer) = (server.local_addr().unwrap(), [0; 8]);
+            server.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+            udp.send(address, b"ping");
+            let (_, from) = server.recv_from(&mut buffer).unwrap();
+            server.send_to(b"pong!", from).unwrap();
+            assert_eq!(udp.receive(&mut buffer, Duration::from_secs(30)).unwrap(), (5, address));
+        }
+    }
+}
