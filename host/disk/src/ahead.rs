@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::files::File;
 use crate::snapshot::CONTENTS_AT;
+use crate::stepper::Mode;
 use crate::sums::{BLOCK_BYTES, Sums};
 
 /// A file that is read ahead. No thread is begun before the first read.
@@ -22,6 +23,7 @@ pub(crate) struct ReadAhead<T> {
     /// The numbers of those that are being read.
     asked: Vec<u64>,
     reader: Option<Reader>,
+    mode: Mode,
 }
 
 struct Reader {
@@ -31,9 +33,9 @@ struct Reader {
 
 impl<T: File> ReadAhead<T> {
     /// A file whose contents have these checksums.
-    pub(crate) fn new((file, sums): (T, Sums)) -> Self {
+    pub(crate) fn new((file, sums): (T, Sums), mode: Mode) -> Self {
         let (blocks, asked) = (VecDeque::new(), Vec::new());
-        Self { file: Arc::new(file), sums: Arc::new(sums), blocks, asked, reader: None }
+        Self { file: Arc::new(file), sums: Arc::new(sums), blocks, asked, reader: None, mode }
     }
 
     /// The file, which may take a while to close.
@@ -112,7 +114,7 @@ impl<T: File> ReadAhead<T> {
         if is_there || number * BLOCK_BYTES >= self.sums.length() || self.asked.len() == ASKED_MAX {
             return;
         }
-        if self.reader.is_none() {
+        if self.reader.is_none() && self.mode == Mode::Threaded {
             self.reader = Reader::begin(&self.file, &self.sums);
         }
         if self.reader.as_ref().is_some_and(|reader| reader.asks.send(number).is_ok()) {

@@ -18,6 +18,7 @@ pub(crate) struct Aside<F: Files> {
 
 enum Writing<F: Files> {
     Elsewhere(JoinHandle<Outcome<F>>),
+    Deferred(Blocks),
     Done(Outcome<F>),
 }
 
@@ -40,10 +41,26 @@ impl<F: Files> Aside<F> {
         Self { plan, writing }
     }
 
+    /// Like `begin`, but without a thread: nothing is written before `write_deferred` or `end`.
+    pub(crate) const fn defer(plan: Plan<F>, blocks: Blocks) -> Self {
+        Self { plan, writing: Writing::Deferred(blocks) }
+    }
+
+    pub(crate) const fn is_deferred(&self) -> bool {
+        matches!(self.writing, Writing::Deferred(_))
+    }
+
+    pub(crate) fn write_deferred(&mut self) {
+        if let Writing::Deferred(blocks) = &self.writing {
+            self.writing = Writing::Done(write(&self.plan, blocks));
+        }
+    }
+
     /// What was planned and what came of it, as soon as nothing is written any more.
     pub(crate) fn end(self) -> (Plan<F>, Outcome<F>) {
         let outcome = match self.writing {
             Writing::Done(outcome) => outcome,
+            Writing::Deferred(blocks) => write(&self.plan, &blocks),
             Writing::Elsewhere(thread) => thread.join().unwrap_or_else(|_| {
                 let panicked = io::Error::other("the thread that wrote it has panicked");
                 Err(self.plan.fail("written", panicked))

@@ -19,8 +19,9 @@ use crate::gathered::{Gathered, Removal, Room};
 use crate::medium::{Batch, Medium, Options};
 use crate::recovered::{Kept, Recovered};
 use crate::snapshot::{self, Blocks, Described, Reading, SNAPSHOT, STAGED, SnapshotReader};
+use crate::stepper::{Mode, Stepper};
 use crate::sums::Sums;
-use crate::writer::{self, Complete, Shared};
+use crate::writer::{self, Complete, Shared, Stepped};
 
 /// Storage on a directory.
 ///
@@ -37,6 +38,8 @@ pub struct Disk<F: Files> {
     files: F,
     shared: Arc<Shared<F, Receipt>>,
     thread: Option<JoinHandle<()>>,
+    /// Present instead of the thread.
+    stepper: Option<Stepper>,
     /// The snapshot that the node counts on.
     kept: Option<Sendable<F>>,
     /// One that is being gathered.
@@ -82,15 +85,10 @@ impl<F: Files> Disk<F> {
         options: Options,
         wake: impl Fn() + Send + 'static,
     ) -> Result<(Self, Recovered), DiskError> {
-        let (medium, recovered) = Medium::open(files.clone(), identity, options)?;
-        let kept = match &recovered.snapshot {
-            None => None,
-            Some(_) => Some(Sendable::File(ReadAhead::new(snapshot::read(&files)?.1))),
-        };
-        let shared = Shared::new(medium);
-        let writer = Arc::clone(&shared);
+        let (mut disk, recovered) = Self::recover(files, identity, options, Mode::Threaded)?;
+        let writer = Arc::clone(&disk.shared);
         let thread = thread::Builder::new().name("disk".to_owned());
-        let path = files.path("");
+        let path = disk.files.path("");
         let thread = thread.spawn(move || {
             if catch_unwind(AssertUnwindSafe(|| writer.run(&wake))).is_err() {
                 let panicked = io::Error::other("the thread that writes has panicked");
@@ -98,11 +96,42 @@ impl<F: Files> Disk<F> {
                 wake();
             }
         });
-        let thread = thread.map_err(|error| DiskError::io(files.path(""), "written", error))?;
-        Ok((
-            Self { files, shared, thread: Some(thread), kept, staged: None, removal: None },
-            recovered,
-        ))
+        let thread =
+            thread.map_err(|error| DiskError::io(disk.files.path(""), "written", error))?;
+        disk.thread = Some(thread);
+        Ok((disk, recovered))
+    }
+
+    /// Like [`open`](Self::open), but starts no thread: the [`Stepper`] writes.
+    ///
+    /// # Errors
+    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    pub fn open_stepped(
+        files: F,
+        identity: Identity,
+        options: Options,
+    ) -> Result<(Self, Stepper, Recovered), DiskError> {
+        let (mut disk, recovered) = Self::recover(files, identity, options, Mode::Stepped)?;
+        let stepper = Stepper::new(Stepped::new(Arc::clone(&disk.shared)));
+        disk.stepper = Some(stepper.clone());
+        Ok((disk, stepper, recovered))
+    }
+
+    fn recover(
+        files: F,
+        identity: Identity,
+        options: Options,
+        mode: Mode,
+    ) -> Result<(Self, Recovered), DiskError> {
+        let (medium, recovered) = Medium::open(files.clone(), identity, options)?;
+        let kept = match &recovered.snapshot {
+            None => None,
+            Some(_) => Some(Sendable::File(ReadAhead::new(snapshot::read(&files)?.1, mode))),
+        };
+        let shared = Shared::new(medium, mode);
+        let disk =
+            Self { files, shared, thread: None, stepper: None, kept, staged: None, removal: None };
+        Ok((disk, recovered))
     }
 
     /// What has been done since the last call.
@@ -114,7 +143,7 @@ impl<F: Files> Disk<F> {
         let saved = saved.map(|saved| self.on_saved(saved));
         let is_installed = installed.is_some();
         if let Some(installed) = installed {
-            self.replace_kept(Sendable::File(ReadAhead::new(installed)));
+            self.replace_kept(Sendable::File(ReadAhead::new(installed, self.shared.mode)));
         }
         Ok(News { durable, saved, is_installed })
     }
@@ -123,7 +152,7 @@ impl<F: Files> Disk<F> {
     fn on_saved(&mut self, saved: Option<(F::File, Sums)>) -> SaveOutcome {
         let Some((file, sums)) = saved else { return SaveOutcome::NoRoom };
         let summary = sums.summary();
-        self.replace_kept(Sendable::File(ReadAhead::new((file, sums))));
+        self.replace_kept(Sendable::File(ReadAhead::new((file, sums), self.shared.mode)));
         SaveOutcome::Kept(summary)
     }
 
@@ -188,7 +217,7 @@ impl<F: Files> Disk<F> {
         self.staged.get_or_insert_with(|| Staged {
             name,
             gathered: Gathered::new(name.length),
-            room: Room::take(&self.files, name.length, self.removal.take()),
+            room: Room::take(&self.files, name.length, self.removal.take(), self.shared.mode),
         })
     }
 
@@ -198,7 +227,8 @@ impl<F: Files> Disk<F> {
     pub fn discard_staged(&mut self) {
         if let Some(Staged { gathered, room, .. }) = self.staged.take() {
             let shared = Arc::clone(&self.shared);
-            self.removal = Some(Removal::begin(gathered, room, move |error| shared.fail(error)));
+            self.removal =
+                Some(Removal::begin(gathered, room, shared.mode, move |error| shared.fail(error)));
         }
     }
 
@@ -264,6 +294,7 @@ impl<F: Files> Storage for Disk<F> {
         // Nothing else is written to the directory any more when this begins.
         self.discard_staged();
         self.removal = None;
+        self.stepper.iter().for_each(Stepper::flush);
         let saved =
             self.shared.after_all(|medium| medium.found_summed(hard, snapshot, contents))?;
         Ok(self.on_saved(saved))

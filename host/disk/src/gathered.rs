@@ -11,6 +11,7 @@ use crate::error::DiskError;
 use crate::files::{File, Files};
 use crate::log::remove;
 use crate::snapshot::{CONTENTS_AT, STAGED};
+use crate::stepper::Mode;
 use crate::sums::Sums;
 
 /// The bytes of a snapshot, as far as they have come.
@@ -109,7 +110,15 @@ type Made<F> = Result<<F as Files>::File, DiskError>;
 
 impl<F: Files> Room<F> {
     /// Has another thread make a file for contents of this length, once the one before is removed.
-    pub(crate) fn take(files: &F, length: u64, before: Option<Removal>) -> Self {
+    pub(crate) fn take(files: &F, length: u64, before: Option<Removal>, mode: Mode) -> Self {
+        if mode == Mode::Stepped {
+            return Self {
+                files: files.clone(),
+                length,
+                thread: None,
+                made: Some(make(files, length)),
+            };
+        }
         let there = files.clone();
         let (open, done) = channel();
         let thread = thread::Builder::new().name("staging".to_owned()).spawn(move || {
@@ -173,12 +182,17 @@ impl Removal {
     pub(crate) fn begin<F: Files>(
         gathered: Gathered,
         room: Room<F>,
+        mode: Mode,
         fail: impl FnOnce(DiskError) + Send + 'static,
     ) -> Self {
         let work = move || {
             drop(gathered);
             room.remove().unwrap_or_else(fail);
         };
+        if mode == Mode::Stepped {
+            work();
+            return Self(None);
+        }
         let (hand_over, handed) = channel::<Box<dyn FnOnce() + Send>>();
         let thread = thread::Builder::new().name("staging".to_owned());
         let thread = thread.spawn(move || handed.into_iter().for_each(|work| work()));

@@ -12,6 +12,7 @@ use crate::ballot::{Ballot, Ballots};
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::Identity;
+use crate::stepper::{Stepper, Steps};
 
 /// A witness's directory, with a thread that writes.
 ///
@@ -30,10 +31,20 @@ struct Shared {
 /// A later change takes the place of one that waits.
 #[derive(Default)]
 struct Queue {
-    next: Option<(Option<HardState>, EntryId, Receipt)>,
+    next: Option<Change>,
     durable: Option<Receipt>,
     failure: Option<DiskError>,
     is_closed: bool,
+}
+
+type Change = (Option<HardState>, EntryId, Receipt);
+
+/// The writing thread's work, run one step at a time by the caller.
+struct Stepped<F: Files> {
+    shared: Arc<Shared>,
+    ballots: Ballots<F>,
+    begun: Option<Change>,
+    written: Option<Result<Receipt, DiskError>>,
 }
 
 impl WitnessDisk {
@@ -61,6 +72,20 @@ impl WitnessDisk {
             }
         });
         Ok((Self { shared, thread: Some(thread.map_err(fail)?) }, ballot))
+    }
+
+    /// Like [`open`](Self::open), but starts no thread: the [`Stepper`] writes.
+    ///
+    /// # Errors
+    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    pub fn open_stepped<F: Files>(
+        files: F,
+        identity: Identity,
+    ) -> Result<(Self, Stepper, Option<Ballot>), DiskError> {
+        let (ballots, ballot) = Ballots::open(files, identity)?;
+        let shared = Arc::new(Shared::default());
+        let stepped = Stepped { shared: Arc::clone(&shared), ballots, begun: None, written: None };
+        Ok((Self { shared, thread: None }, Stepper::new(stepped), ballot))
     }
 
     /// Has a change written. Of several that wait only the last one is, and its receipt stands for all.
@@ -127,6 +152,46 @@ impl Shared {
                 None if is_closed => return ballots.settle(),
                 None => ballots.settle()?,
             }
+        }
+    }
+}
+
+impl<F: Files> Stepped<F> {
+    fn is_ready(&self) -> bool {
+        self.begun.is_none() && self.written.is_none() && self.shared.queue().failure.is_none()
+    }
+}
+
+impl<F: Files> Steps for Stepped<F> {
+    fn begin(&mut self) -> bool {
+        if !self.is_ready() {
+            return false;
+        }
+        self.begun = self.shared.queue().next.take();
+        self.begun.is_some()
+    }
+
+    fn write(&mut self) {
+        if let Some((hard, seen, receipt)) = self.begun.take() {
+            self.written = Some(self.ballots.write(hard, seen).map(|()| receipt));
+        }
+    }
+
+    fn complete(&mut self) {
+        match self.written.take() {
+            Some(Ok(receipt)) => self.shared.queue().durable = Some(receipt),
+            Some(Err(error)) => self.shared.queue().failure = Some(error),
+            None => {}
+        }
+    }
+
+    fn is_tidy(&self) -> bool {
+        self.ballots.is_settled()
+    }
+
+    fn tidy(&mut self) {
+        if self.is_ready() {
+            self.shared.queue().failure = self.ballots.settle().err();
         }
     }
 }

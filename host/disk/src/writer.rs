@@ -3,6 +3,7 @@
 //! written on another thread, and then put in place by this one.
 
 mod queue;
+mod stepped;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -14,8 +15,10 @@ use crate::error::DiskError;
 use crate::files::Files;
 use crate::medium::{Batch, Medium};
 use crate::snapshot::{Blocks, Described};
+use crate::stepper::Mode;
 pub(crate) use queue::{Complete, News};
 use queue::{Job, Queue, taken_by};
+pub(crate) use stepped::Stepped;
 
 /// What the node's thread and the writing thread share.
 pub(crate) struct Shared<F: Files, T> {
@@ -24,10 +27,11 @@ pub(crate) struct Shared<F: Files, T> {
     changed: Condvar,
     /// Locked while something is written.
     medium: Mutex<Medium<F>>,
+    pub(crate) mode: Mode,
 }
 
 impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
-    pub(crate) fn new(medium: Medium<F>) -> Arc<Self> {
+    pub(crate) fn new(medium: Medium<F>, mode: Mode) -> Arc<Self> {
         let queue = Queue {
             jobs: VecDeque::with_capacity(4),
             news: News::none(),
@@ -42,7 +46,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             is_untold: false,
         };
         let changed = Condvar::new();
-        Arc::new(Self { queue: Mutex::new(queue), changed, medium: Mutex::new(medium) })
+        Arc::new(Self { queue: Mutex::new(queue), changed, medium: Mutex::new(medium), mode })
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue<F, T>> {
@@ -222,6 +226,9 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 news.durable = Some(receipt);
             }
             Job::Save(described, blocks) => match medium.begin_save(&described.snapshot()?)? {
+                Some(plan) if self.mode == Mode::Stepped => {
+                    *aside = Some(Aside::defer(plan, blocks));
+                }
                 Some(plan) => {
                     *aside = Some(Aside::begin(plan, blocks, OnWritten(Arc::clone(self))));
                 }
@@ -251,9 +258,10 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     /// Writes a leader's snapshot into its file. Where the disk is full this waits for room: the node
     /// has acknowledged nothing of the snapshot, and goes on from it.
     fn fill(&self, complete: &mut Complete<F>) -> Result<F::File, DiskError> {
+        let can_wait = self.mode == Mode::Threaded;
         loop {
             match complete.room.fill(&complete.gathered) {
-                Err(error) if error.is_full() && !self.queue().is_closed => {
+                Err(error) if error.is_full() && can_wait && !self.queue().is_closed => {
                     thread::sleep(RESERVE_INTERVAL);
                 }
                 filled => return filled,
@@ -278,11 +286,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         let mut news = News::none();
         let done = act(&mut medium, &mut news);
         let mut queue = self.queue();
-        queue.is_writing = false;
-        queue.failure = queue.failure.take().or(done.err());
-        queue.is_untold |= news.is_any() || queue.failure.is_some();
-        queue.news.add(news);
-        queue.measure(&medium);
+        queue.finish_job(done, news, &medium);
         queue
     }
 

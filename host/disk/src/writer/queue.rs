@@ -95,6 +95,20 @@ impl<F: Files, T> Queue<F, T> {
         !self.can_go_on() && !self.is_at_end()
     }
 
+    /// Records the outcome of the job that was being written.
+    pub(super) fn finish_job(
+        &mut self,
+        done: Result<(), DiskError>,
+        news: News<F, T>,
+        medium: &Medium<F>,
+    ) {
+        self.is_writing = false;
+        self.failure = self.failure.take().or(done.err());
+        self.is_untold |= news.is_any() || self.failure.is_some();
+        self.news.add(news);
+        self.measure(medium);
+    }
+
     /// Takes the room that the medium has, less what has come meanwhile and is not written yet.
     pub(super) fn measure(&mut self, medium: &Medium<F>) {
         self.room_behind_install = medium.room_behind_install();

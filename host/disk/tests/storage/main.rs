@@ -20,4 +20,5 @@ mod sending;
 mod simulated;
 mod slow;
 mod start;
+mod stepped;
 mod waiting;
