@@ -1,6 +1,7 @@
 //! Where a node keeps itself: in a directory, or nowhere.
 
 mod area;
+mod clock;
 mod memory;
 mod metered;
 mod stored;
@@ -17,7 +18,8 @@ use coracle::{
     Source, Staging, Storage, Ticks, VolatileSnapshots, Write,
 };
 use coracle_disk::{
-    Ballot, Directory, Disk, DiskError, Identity, Kept, News, Options, Recovered, WitnessDisk,
+    Ballot, Directory, Disk, DiskError, Files, Identity, Kept, News, Options, Recovered, Stepper,
+    WitnessDisk,
 };
 use log::{info, warn};
 use rand_core::Rng;
@@ -25,6 +27,7 @@ use rand_core::Rng;
 use crate::limits::DATAGRAM_BYTES;
 use crate::traffic::Traffic;
 
+use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
 pub use stored::{log_needed, members, restore, stated_log};
@@ -47,27 +50,30 @@ pub enum HostStorage {
 /// Snapshots in memory, and since when one is written.
 pub struct Background {
     snapshots: Snapshots,
-    saving: Option<Held>,
+    clock: Clock,
+    saving: Stopwatch,
 }
 
-/// When a snapshot of the node's own state was begun, and for how long the node did nothing else.
-#[derive(Clone, Copy)]
-struct Held {
-    began: Instant,
-    span: Duration,
+/// Times a snapshot of the node's own state, for the log.
+struct Stopwatch {
+    /// Whether the node takes real time. In a simulation it takes none.
+    is_real: bool,
+    /// When the snapshot started, and how long it blocked the node.
+    started: Option<(Ticks, Ticks)>,
 }
 
-/// A disk, and since when it is about a snapshot.
+/// A disk, and when its current snapshot started.
 pub struct Timed {
-    disk: Disk<Metered<Directory>>,
-    saving: Option<Held>,
+    disk: Disk<Metered>,
+    clock: Clock,
+    saving: Stopwatch,
     /// When one of a leader was handed over.
-    installing: Option<Instant>,
+    installing: Option<Ticks>,
     unwritten: Unwritten,
     /// Whether the node was told bytes of the kept snapshot that the disk has not given yet.
     is_missing: bool,
     /// Since when it has no room for every command, or for a snapshot.
-    full_since: Option<Instant>,
+    full_since: Option<Ticks>,
     lacks_snapshot: bool,
 }
 
@@ -83,7 +89,22 @@ impl HostStorage {
     /// called from there when there is news. They take memory from the system only as they are written.
     pub fn background(bytes: usize, wake: impl Fn() + Send + Sync + 'static) -> Self {
         let snapshots = Snapshots::new(bytes, wake);
-        Self::Background(Box::new(Background { snapshots, saving: None }))
+        let saving = Stopwatch { is_real: true, started: None };
+        Self::Background(Box::new(Background { snapshots, clock: Clock::default(), saving }))
+    }
+
+    /// Like [`background`](Self::background), but starts no thread: `spawn` receives each task that
+    /// writes a snapshot, and the caller runs it when it likes.
+    pub fn background_with(
+        bytes: usize,
+        spawn: impl Fn(Box<dyn FnOnce() + Send>) + Send + Sync + 'static,
+    ) -> Self {
+        let snapshots = Snapshots::with_spawner(bytes, move |task| {
+            spawn(task);
+            Ok(())
+        });
+        let saving = Stopwatch { is_real: false, started: None };
+        Self::Background(Box::new(Background { snapshots, clock: Clock::Member(Ticks(0)), saving }))
     }
 
     /// A directory, and what was found in it. `wake` is called from another thread whenever there is
@@ -101,6 +122,27 @@ impl HostStorage {
         let options = Options::new(DATAGRAM_BYTES, random.next_u64());
         let files = Metered::new(take(path)?, traffic);
         let (disk, recovered) = Disk::open(files, identity, options, wake)?;
+        Ok((Self::on_disk(disk, &recovered, path, true), recovered))
+    }
+
+    /// Like [`open`](Self::open), but on any files and without threads: the [`Stepper`] writes.
+    ///
+    /// # Errors
+    /// When the files cannot be used. Nothing that they hold is lost.
+    pub fn stepped(
+        files: impl Files + Sync,
+        identity: Identity,
+        options: Options,
+    ) -> Result<(Self, Stepper, Recovered), DiskError> {
+        let path = files.path("");
+        let files = Metered::new(files, Traffic::default());
+        let (disk, stepper, recovered) = Disk::open_stepped(files, identity, options)?;
+        let mut storage = Self::on_disk(disk, &recovered, Path::new(&path), false);
+        storage.tick(Ticks(0));
+        Ok((storage, stepper, recovered))
+    }
+
+    fn on_disk(disk: Disk<Metered>, recovered: &Recovered, path: &Path, is_real: bool) -> Self {
         if recovered.summary.is_state_repaired {
             warn_of_repair(path);
         }
@@ -115,14 +157,15 @@ impl HostStorage {
         }
         let timed = Timed {
             disk,
-            saving: None,
+            clock: Clock::default(),
+            saving: Stopwatch { is_real, started: None },
             installing: None,
             unwritten: Unwritten::default(),
             is_missing: false,
             full_since: None,
             lacks_snapshot: false,
         };
-        Ok((Self::Disk(Box::new(timed)), recovered))
+        Self::Disk(Box::new(timed))
     }
 
     /// What a witness keeps, in a directory if one is given, and what was found there. The rest is as in
@@ -139,10 +182,41 @@ impl HostStorage {
         let Some(path) = path else { return Ok((Self::Witness(Box::default()), None)) };
         let files = Metered::new(take(path)?, traffic);
         let (disk, ballot) = WitnessDisk::open(files, identity, wake)?;
+        Ok((Self::on_witness_disk(disk, ballot, path), ballot))
+    }
+
+    /// Like [`witness`](Self::witness), but on any files and without a thread: the [`Stepper`] writes.
+    ///
+    /// # Errors
+    /// When the files cannot be used. Nothing that they hold is lost.
+    pub fn stepped_witness(
+        files: impl Files,
+        identity: Identity,
+    ) -> Result<(Self, Stepper, Option<Ballot>), DiskError> {
+        let path = files.path("");
+        let (disk, stepper, ballot) = WitnessDisk::open_stepped(files, identity)?;
+        let mut storage = Self::on_witness_disk(disk, ballot, Path::new(&path));
+        storage.tick(Ticks(0));
+        Ok((storage, stepper, ballot))
+    }
+
+    fn on_witness_disk(disk: WitnessDisk, ballot: Option<Ballot>, path: &Path) -> Self {
         if ballot.is_some_and(|ballot| ballot.is_repaired) {
             warn_of_repair(path);
         }
-        Ok((Self::Witness(Box::new(Ballots::on(disk))), ballot))
+        Self::Witness(Box::new(Ballots::on(disk)))
+    }
+
+    /// Sets the member's time in microseconds, by which slow and full disks are measured. Until the
+    /// first call the storage reads the system's clock.
+    #[inline]
+    pub fn tick(&mut self, now: Ticks) {
+        match self {
+            Self::Memory(_) => {}
+            Self::Background(background) => background.clock = Clock::Member(now),
+            Self::Disk(timed) => timed.clock = Clock::Member(now),
+            Self::Witness(ballots) => ballots.clock = Clock::Member(now),
+        }
     }
 
     /// What is done since this was called last.
@@ -183,34 +257,34 @@ impl HostStorage {
 impl Background {
     fn take_news(&mut self) -> io::Result<News> {
         let saved = self.snapshots.take_saved()?;
-        if let Some(held) = self.saving.take_if(|_| saved.is_some()) {
-            held.tell(saved, "in memory");
+        if let Some(saved) = saved {
+            self.saving.stop(saved, self.clock, "in memory");
         }
         Ok(News { saved, ..News::default() })
     }
 
     fn save(&mut self, contents: Contents<'_>) -> Saving {
-        let began = Instant::now();
-        let saving = self.snapshots.save(contents);
-        self.saving = matches!(saving, Saving::Submitted).then(|| Held::since(began));
-        saving
+        self.saving.start(self.clock, || self.snapshots.save(contents))
     }
 }
 
-impl Held {
-    /// It was held until now.
-    fn since(began: Instant) -> Self {
-        Self { began, span: began.elapsed() }
+impl Stopwatch {
+    /// Times the part of a snapshot that blocks the node.
+    fn start<T>(&mut self, clock: Clock, save: impl FnOnce() -> T) -> T {
+        let (began, real) = (clock.now(), self.is_real.then(Instant::now));
+        let saving = save();
+        self.started = Some((began, real.map_or(Ticks(0), elapsed)));
+        saving
     }
 
     /// Logs how long the node was held: it was silent for that time.
-    fn tell(self, saved: Option<SaveOutcome>, place: &str) {
-        if let Some(SaveOutcome::Kept(summary)) = saved {
+    fn stop(&mut self, saved: SaveOutcome, clock: Clock, place: &str) {
+        if let (Some((began, held)), SaveOutcome::Kept(summary)) = (self.started.take(), saved) {
             info!(
                 "a snapshot of {} bytes is {place} after {}; the node was held for {}",
                 summary.length,
-                milliseconds(self.began.elapsed()),
-                milliseconds(self.span)
+                milliseconds(clock.now().since(began)),
+                milliseconds(held)
             );
         }
     }
@@ -252,19 +326,17 @@ impl Timed {
         let news = self.disk.take_news()?;
         if let Some(saved) = news.saved {
             self.lacks_snapshot = saved == SaveOutcome::NoRoom;
+            self.saving.stop(saved, self.clock, "on the disk");
         }
         let is_full = self.lacks_snapshot || self.disk.room() < usize::from(DATAGRAM_BYTES);
-        self.full_since = is_full.then(|| self.full_since.unwrap_or_else(Instant::now));
-        if let Some(held) = self.saving.take_if(|_| news.saved.is_some()) {
-            held.tell(news.saved, "on the disk");
-        }
+        self.full_since = is_full.then(|| self.full_since.unwrap_or_else(|| self.clock.now()));
         if let Some(durable) = news.durable {
-            self.unwritten.on_durable(durable);
+            self.unwritten.on_durable(durable, self.clock);
         }
         if news.is_installed
             && let Some(began) = self.installing.take()
         {
-            let span = milliseconds(began.elapsed());
+            let span = milliseconds(self.clock.now().since(began));
             info!("a snapshot of the leader is on the disk after {span}");
         }
         Ok(news)
@@ -275,10 +347,7 @@ impl Timed {
         snapshot: &Snapshot<'_>,
         contents: Contents<'_>,
     ) -> Result<Saving, DiskError> {
-        let began = Instant::now();
-        let saving = self.disk.save_snapshot(snapshot, contents)?;
-        self.saving = Some(Held::since(began));
-        Ok(saving)
+        self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))
     }
 }
 
@@ -305,7 +374,7 @@ impl Storage for HostStorage {
     fn unwritten_for(&self) -> Ticks {
         match self {
             Self::Memory(_) | Self::Background(_) => Ticks(0),
-            Self::Disk(timed) => timed.unwritten.span(),
+            Self::Disk(timed) => timed.unwritten.span(timed.clock),
             Self::Witness(ballots) => ballots.unwritten_for(),
         }
     }
@@ -313,7 +382,7 @@ impl Storage for HostStorage {
     fn full_for(&self) -> Ticks {
         match self {
             Self::Memory(_) | Self::Background(_) | Self::Witness(_) => Ticks(0),
-            Self::Disk(timed) => ticks_since(timed.full_since),
+            Self::Disk(timed) => timed.clock.since(timed.full_since),
         }
     }
 
@@ -322,7 +391,7 @@ impl Storage for HostStorage {
             Self::Memory(memory) => memory.persist(write, receipt).map_err(|never| match never {}),
             Self::Background(_) => Ok(Persisted::Done),
             Self::Disk(timed) => {
-                timed.unwritten.hand_over(receipt);
+                timed.unwritten.hand_over(receipt, timed.clock);
                 timed.disk.persist(write, receipt)
             }
             Self::Witness(ballots) => ballots.persist(write, receipt),
@@ -415,8 +484,8 @@ impl Storage for HostStorage {
                 Ok(Persisted::Done)
             }
             Self::Disk(timed) => {
-                timed.installing = Some(Instant::now());
-                timed.unwritten.hand_over(receipt);
+                timed.installing = Some(timed.clock.now());
+                timed.unwritten.hand_over(receipt, timed.clock);
                 timed.disk.install(snapshot, receipt)
             }
             Self::Witness(_) => Ok(Persisted::Done),
@@ -432,14 +501,8 @@ fn warn_of_repair(path: &Path) {
     );
 }
 
-/// Zero where nothing has begun.
-fn ticks_since(began: Option<Instant>) -> Ticks {
-    let span = began.map_or(Duration::ZERO, |began| began.elapsed());
-    Ticks(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
-}
-
-fn milliseconds(span: Duration) -> String {
-    format!("{:.1} ms", span.as_secs_f64() * 1000.0)
+fn milliseconds(span: Ticks) -> String {
+    format!("{:.1} ms", Duration::from_micros(span.0).as_secs_f64() * 1000.0)
 }
 
 /// Takes a directory, and waits a while for one that is still in use: a node that was just ended may

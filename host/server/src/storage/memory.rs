@@ -19,16 +19,35 @@ pub struct Snapshots {
     staged: Option<(SnapshotName, Area)>,
     /// The next one, while another thread writes it.
     next: Option<Receiver<Option<Written>>>,
-    wake: Arc<dyn Fn() + Send + Sync>,
+    spawn: Box<dyn Fn(Task) -> io::Result<()> + Send + Sync>,
 }
+
+/// Writes a snapshot into memory.
+pub type Task = Box<dyn FnOnce() + Send>;
 
 type Written = (Area, Summary);
 
 impl Snapshots {
     /// None yet. `wake` is called from another thread when there is news.
     pub fn new(most: usize, wake: impl Fn() + Send + Sync + 'static) -> Self {
-        let kept = Area::new(0);
-        Self { most, kept, staged: None, next: None, wake: Arc::new(wake) }
+        let wake: Arc<dyn Fn() + Send + Sync> = Arc::new(wake);
+        Self::with_spawner(most, move |task| {
+            let woken = Woken(Arc::clone(&wake));
+            let thread = thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
+                // Dropped last, also if writing panics.
+                let _woken = woken;
+                task();
+            });
+            thread.map(drop)
+        })
+    }
+
+    /// Like `new`, but `spawn` runs the tasks.
+    pub fn with_spawner(
+        most: usize,
+        spawn: impl Fn(Task) -> io::Result<()> + Send + Sync + 'static,
+    ) -> Self {
+        Self { most, kept: Area::new(0), staged: None, next: None, spawn: Box::new(spawn) }
     }
 
     /// What became of the snapshot that was written, if that is known since this was called last.
@@ -64,15 +83,11 @@ impl Snapshots {
             return Saving::Done(self.keep(draft.finish()));
         }
         let (tell, told) = channel();
-        let woken = Woken(Arc::clone(&self.wake));
-        let thread = thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
-            // The last thing that happens, also where writing panics.
-            let _woken = woken;
-            let tell = tell;
+        let spawned = (self.spawn)(Box::new(move || {
             // Nobody wants it any more if the storage is gone.
             let _told = tell.send(draft.finish());
-        });
-        if thread.is_err() {
+        }));
+        if spawned.is_err() {
             // The node tries again after a while.
             return Saving::Done(SaveOutcome::NoRoom);
         }

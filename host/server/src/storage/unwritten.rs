@@ -1,29 +1,26 @@
-//! How long writes have been on their way.
-
-use std::time::Instant;
+//! How long writes have been pending.
 
 use coracle::{Receipt, Ticks};
 
-use super::ticks_since;
+use super::clock::Clock;
 
-/// The last write that was handed over, and since when there was no progress with any.
+/// The last write that was submitted, and when the disk last made progress.
 #[derive(Default)]
-pub struct Unwritten(Option<(Receipt, Instant)>);
+pub struct Unwritten(Option<(Receipt, Ticks)>);
 
 impl Unwritten {
-    /// From now on this is the last write that is waited for.
-    pub fn hand_over(&mut self, receipt: Receipt) {
-        let since = self.0.map_or_else(Instant::now, |(_, since)| since);
+    /// Records a submitted write.
+    pub fn hand_over(&mut self, receipt: Receipt, clock: Clock) {
+        let since = self.0.map_or_else(|| clock.now(), |(_, since)| since);
         self.0 = Some((receipt, since));
     }
 
-    /// This one and all before it are durable.
-    pub fn on_durable(&mut self, durable: Receipt) {
-        self.0 =
-            self.0.filter(|(last, _)| *last != durable).map(|(last, _)| (last, Instant::now()));
+    /// Records that this write and all before it are durable.
+    pub fn on_durable(&mut self, durable: Receipt, clock: Clock) {
+        self.0 = self.0.filter(|(last, _)| *last != durable).map(|(last, _)| (last, clock.now()));
     }
 
-    pub fn span(&self) -> Ticks {
-        ticks_since(self.0.map(|(_, since)| since))
+    pub fn span(&self, clock: Clock) -> Ticks {
+        clock.since(self.0.map(|(_, since)| since))
     }
 }

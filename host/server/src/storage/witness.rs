@@ -3,6 +3,7 @@
 use coracle::{Persisted, Receipt, Ticks, Write};
 use coracle_disk::{DiskError, News, WitnessDisk};
 
+use super::clock::Clock;
 use super::unwritten::Unwritten;
 
 /// A witness's directory, if it has one.
@@ -10,12 +11,13 @@ use super::unwritten::Unwritten;
 pub struct Ballots {
     disk: Option<WitnessDisk>,
     unwritten: Unwritten,
+    pub(super) clock: Clock,
 }
 
 impl Ballots {
     /// In this directory.
     pub fn on(disk: WitnessDisk) -> Self {
-        Self { disk: Some(disk), unwritten: Unwritten::default() }
+        Self { disk: Some(disk), ..Self::default() }
     }
 
     pub const fn is_durable(&self) -> bool {
@@ -23,21 +25,21 @@ impl Ballots {
     }
 
     pub fn unwritten_for(&self) -> Ticks {
-        self.unwritten.span()
+        self.unwritten.span(self.clock)
     }
 
     pub fn take_news(&mut self) -> Result<News, DiskError> {
         let Some(disk) = &self.disk else { return Ok(News::default()) };
         let durable = disk.take_durable()?;
         if let Some(durable) = durable {
-            self.unwritten.on_durable(durable);
+            self.unwritten.on_durable(durable, self.clock);
         }
         Ok(News { durable, ..News::default() })
     }
 
     pub fn persist(&mut self, write: &Write<'_>, receipt: Receipt) -> Result<Persisted, DiskError> {
         let Some(disk) = &self.disk else { return Ok(Persisted::Done) };
-        self.unwritten.hand_over(receipt);
+        self.unwritten.hand_over(receipt, self.clock);
         disk.submit(write, receipt)?;
         Ok(Persisted::Submitted)
     }
