@@ -130,7 +130,9 @@ pub use seal::FastChecksum;
 pub use sealing::{Addressee, ClientSealing, Sealing, Transmit};
 pub use seen::Seen;
 pub use server::Server;
-pub use session::{InEpoch, MemberList, Session, Transport, decode_token, found_error};
+pub use session::{
+    InEpoch, MemberList, Session, Transport, decode_token, found_error, system_clock,
+};
 #[doc(hidden)] // For the clients of `coracle bench`.
 pub use socket::Socket;
 pub use socket::{Endpoint, enlarge_buffers};

@@ -37,6 +37,7 @@ pub use epochs::InEpoch;
 pub(crate) use survey::Question;
 pub use token::decode as decode_token;
 pub use transport::Transport;
+pub use udp::system_clock;
 
 /// A session with a cluster: one operation after the other, each within a bounded time.
 pub struct Session {

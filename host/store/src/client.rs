@@ -23,8 +23,8 @@ pub(crate) use change::milliseconds;
 pub use change::{Change, Do, Is};
 pub use clock::Until;
 pub use error::StoreError;
-pub use lease::Lease;
 pub(crate) use lease::counted_on;
+pub use lease::{Lease, LeaseKeeper};
 pub use list::{Content, Item, Listing, Page};
 pub use value::Found;
 pub use watch::{Event, Watch, What};
@@ -137,7 +137,7 @@ impl Client {
         };
         let mut attempts = 1;
         loop {
-            let prepared = change.prepare(epoch, random)?;
+            let prepared = change.prepare(epoch, || self.session.random())?;
             match self.send(&prepared, epoch) {
                 Err(StoreError::FormedAnew) if named.is_some_and(|it| Some(it) != self.epoch()) => {
                     return Err(StoreError::OtherEpoch);
@@ -346,12 +346,6 @@ fn applied((entry, response): (EntryId, Response)) -> Result<Applied, StoreError
 pub(crate) fn encode(command: &Command<'_>) -> Vec<u8> {
     // A vector takes whatever is written to it.
     postcard::to_stdvec(command).unwrap_or_default()
-}
-
-/// The number of an upload, which no other client may draw.
-pub(crate) fn random() -> Result<u64, StoreError> {
-    let failure = |error| Failure::Refused(format!("no random numbers: {error}"));
-    getrandom::u64().map_err(failure).map_err(StoreError::from)
 }
 
 /// How often a value is handed over before its change is given up.

@@ -13,8 +13,8 @@ mod shared;
 mod watches;
 
 pub use client::{
-    Applied, Change, Client, Content, Do, Event, Found, Is, Item, Lease, Listing, Page, StoreError,
-    Until, Watch, What,
+    Applied, Change, Client, Content, Do, Event, Found, Is, Item, Lease, LeaseKeeper, Listing,
+    Page, StoreError, Until, Watch, What,
 };
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};

@@ -13,8 +13,10 @@ mod in_line;
 mod keys;
 mod lines;
 mod question;
+mod state;
 #[cfg(test)]
 mod tests;
+mod watcher;
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -22,16 +24,19 @@ use std::time::Duration;
 
 use coracle_server::Failure;
 
-use crate::client::{clock, random};
+use crate::client::clock;
 use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
 pub use contender::{Contender, Held, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, Stand, Why};
 pub use date::agreed_date;
+pub use driver::Driver;
 pub use lines::{Line, Standing};
 pub use question::{Ask, Question, Reply, Trouble};
+pub use watcher::Watcher;
 
-use driver::State;
+use state::State;
+use watcher::PACE;
 
 /// How to stand in line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,26 +95,42 @@ impl Client {
     /// # Errors
     /// When no lock can have the name, and when the cluster cannot be reached or has members that are too old.
     pub fn stand_in_line(&mut self, name: &str, wish: &Wish) -> Result<Place, StoreError> {
-        let contender = Contender::new(name, &wish.who, random()?, wish.span)
+        let (driver, watcher) = self.lock_driver(name, wish)?;
+        let shared = Arc::clone(&driver.shared);
+        let failure = |error| Failure::Refused(format!("no thread for the lock: {error}"));
+        let builder = |part: &str| thread::Builder::new().name(format!("{part} {name}"));
+        if let Some(watcher) = watcher {
+            // It exits on its own soon after the driver.
+            let _detached = builder("watch").spawn(move || watcher.run()).map_err(failure)?;
+        }
+        let thread = builder("lock").spawn(move || driver.run()).map_err(failure)?;
+        Ok(Place { shared, thread })
+    }
+
+    /// Like [`stand_in_line`](Self::stand_in_line), but starts no threads: the caller steps the
+    /// driver and, for a faster handover, the watcher. Spans above [`MAX_HOLD`] have no watcher.
+    ///
+    /// # Errors
+    /// As for [`stand_in_line`](Self::stand_in_line).
+    pub fn lock_driver(
+        &mut self,
+        name: &str,
+        wish: &Wish,
+    ) -> Result<(Driver, Option<Watcher>), StoreError> {
+        let contender = Contender::new(name, &wish.who, self.session().random(), wish.span)
             .map(|contender| contender.with_long_span(wish.span));
         let invalid = "the name of a lock has 1 to 128 bytes, and none of them is zero";
         let contender = contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))?;
         self.need_versions()?;
-        let shared = Arc::new(Shared::new(State::default()));
-        let (mut session, watching) = (self.another()?, self.another()?);
-        let (driver, watcher) = (Arc::clone(&shared), Arc::clone(&shared));
-        let failure = |error| Failure::Refused(format!("no thread for the lock: {error}"));
-        let begin = |part: &str| thread::Builder::new().name(format!("{part} {name}"));
+        let mut session = self.another()?;
         if wish.span > MAX_HOLD {
-            // Traffic counts more there than time: what is asked is seldom repeated, and nothing is watched.
-            session.pace(driver::PACE, driver::PACE);
-        } else {
-            // It ends by itself soon after the other one.
-            let watch = begin("watch").spawn(move || driver::watch(&watcher, watching));
-            let _watcher = watch.map_err(failure)?;
+            // Traffic matters more than latency here, so retry rarely and watch nothing.
+            session.pace(PACE, PACE);
+            return Ok((Driver::new(session, contender), None));
         }
-        let thread = begin("lock").spawn(move || driver::drive(&driver, session, contender));
-        Ok(Place { shared, thread: thread.map_err(failure)? })
+        let driver = Driver::new(session, contender);
+        let watcher = Watcher::new(self.another()?, Arc::clone(&driver.shared));
+        Ok((driver, Some(watcher)))
     }
 }
 
@@ -152,8 +173,7 @@ impl Place {
     /// A place that waits keeps its [`Stand`] meanwhile, but cannot take the lock.
     #[must_use]
     pub fn silence(&self) -> Duration {
-        let since = self.shared.lock().unanswered_since;
-        since.map_or(Duration::ZERO, |since| now().saturating_sub(since))
+        self.shared.lock().silence(now())
     }
 
     /// Gives the place up, and waits until the cluster has confirmed that, or its span is over.

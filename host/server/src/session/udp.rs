@@ -57,17 +57,25 @@ impl Udp {
     }
 }
 
-impl Transport for Udp {
-    #[cfg(target_os = "linux")]
-    fn now(&self) -> Duration {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-        Duration::try_from(time).unwrap_or_default()
-    }
+/// Reads the monotonic clock of sessions over UDP: `CLOCK_BOOTTIME`, which runs during a suspend.
+#[cfg(target_os = "linux")]
+#[must_use]
+pub fn system_clock() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    Duration::try_from(time).unwrap_or_default()
+}
 
-    #[cfg(not(target_os = "linux"))]
+/// Reads the monotonic clock of sessions over UDP: the time since the first call.
+#[cfg(not(target_os = "linux"))]
+#[must_use]
+pub fn system_clock() -> Duration {
+    static STARTED: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+    STARTED.get_or_init(std::time::Instant::now).elapsed()
+}
+
+impl Transport for Udp {
     fn now(&self) -> Duration {
-        static STARTED: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
-        STARTED.get_or_init(std::time::Instant::now).elapsed()
+        system_clock()
     }
 
     fn sleep(&mut self, duration: Duration) {

@@ -189,7 +189,7 @@ impl Change {
     pub(super) fn prepare(
         &self,
         epoch: Option<Epoch>,
-        draw: impl Fn() -> Result<u64, StoreError>,
+        mut draw: impl FnMut() -> u64,
     ) -> Result<Prepared<'_>, StoreError> {
         self.check()?;
         if let Some(command) = self.plain() {
@@ -204,7 +204,7 @@ impl Change {
             let Some((value, longest)) = longest_value(&mut operations) else {
                 return Err(too_long(&conditions, &operations, bytes));
             };
-            let upload = Upload { number: draw()?, value: longest };
+            let upload = Upload { number: draw(), value: longest };
             let length = u32::try_from(longest.len()).unwrap_or(u32::MAX);
             bytes -= size(value);
             *value = Value::Pieces { upload: upload.number, length };

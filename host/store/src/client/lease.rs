@@ -9,6 +9,7 @@ use coracle_machines::store::{Answer, Command, LeaseId, Query};
 use coracle_server::Failure;
 
 use super::change::milliseconds;
+use super::clock::now;
 use super::{Client, StoreError, Until, encode, no_epoch};
 use crate::numbers::{has_offset, lease_id, lease_index};
 use crate::shared::Shared;
@@ -25,8 +26,22 @@ use crate::shared::Shared;
 #[must_use = "a lease is released when it is dropped"]
 pub struct Lease {
     id: LeaseId,
-    keeper: Arc<Shared<State>>,
+    shared: Arc<Shared<State>>,
     thread: Option<JoinHandle<()>>,
+}
+
+/// Renews a lease on the caller's thread, using only its session's socket and clock.
+///
+/// A [`Lease`] runs one on a background thread. Dropping a keeper leaves the lease to expire.
+#[derive(Debug)]
+pub struct LeaseKeeper {
+    id: LeaseId,
+    client: Client,
+    shared: Arc<Shared<State>>,
+    interval: Duration,
+    renew_at: Duration,
+    /// Whether the cluster reported the lease, or its epoch, as gone.
+    has_ended: bool,
 }
 
 /// What the program and the thread tell each other.
@@ -57,19 +72,28 @@ impl Client {
     /// # Errors
     /// When no leader answers.
     pub fn keep(&mut self, id: LeaseId) -> Result<Option<Lease>, StoreError> {
-        let mut client = Self::new(self.another()?);
-        let Some((until, span)) = renew(&mut client, id)? else { return Ok(None) };
-        let step = span / RENEWALS;
-        client.session.limit(step.clamp(SHORTEST_LIMIT, LONGEST_LIMIT));
-        let state = State { until, is_lost: false, is_dropped: false };
-        let keeper = Arc::new(Shared::new(state));
-        let shared = Arc::clone(&keeper);
+        let Some(keeper) = self.lease_keeper(id)? else { return Ok(None) };
+        let shared = Arc::clone(&keeper.shared);
         let failure = |error| Failure::Refused(format!("no thread for the lease: {error}"));
         let thread = thread::Builder::new()
             .name(format!("lease {}", id.0))
-            .spawn(move || keep(&shared, &mut client, id, step))
+            .spawn(move || keeper.run())
             .map_err(failure)?;
-        Ok(Some(Lease { id, keeper, thread: Some(thread) }))
+        Ok(Some(Lease { id, shared, thread: Some(thread) }))
+    }
+
+    /// Like [`keep`](Self::keep), but starts no thread: the caller drives the renewals.
+    ///
+    /// # Errors
+    /// If no leader answers.
+    pub fn lease_keeper(&mut self, id: LeaseId) -> Result<Option<LeaseKeeper>, StoreError> {
+        let mut client = Self::new(self.another()?);
+        let Some((until, span)) = renew(&mut client, id)? else { return Ok(None) };
+        let interval = span / RENEWALS;
+        client.session.limit(interval.clamp(SHORTEST_LIMIT, LONGEST_LIMIT));
+        let shared = Arc::new(Shared::new(State { until, is_lost: false, is_dropped: false }));
+        let renew_at = client.session.now().saturating_add(interval);
+        Ok(Some(LeaseKeeper { id, client, shared, interval, renew_at, has_ended: false }))
     }
 
     /// Begins a lease, which ends when it is not renewed for its span. [`hold`](Self::hold) renews it by itself.
@@ -124,20 +148,20 @@ impl Lease {
     /// For how long it can be counted on without another renewal; zero once it is lost.
     #[must_use]
     pub fn left(&self) -> Duration {
-        self.keeper.lock().left()
+        self.shared.lock().left(now())
     }
 
     /// Waits until the lease can be counted on for no longer than `margin`, for instance the time that the program
     /// needs to stop its work. That is not before renewals have failed, unless the margin is more than half of
     /// the span.
     pub fn lost(&self, margin: Duration) {
-        let mut state = self.keeper.lock();
+        let mut state = self.shared.lock();
         loop {
-            let more = state.left().saturating_sub(margin);
+            let more = state.left(now()).saturating_sub(margin);
             if more.is_zero() {
                 return;
             }
-            state = self.keeper.wait(state, more);
+            state = self.shared.wait(state, more);
         }
     }
 
@@ -150,7 +174,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.keeper.change(|state| state.is_dropped = true);
+        self.shared.change(|state| state.is_dropped = true);
         if let Some(thread) = self.thread.take() {
             // A thread that has panicked renews nothing, so that the lease ends.
             let _ended = thread.join();
@@ -164,56 +188,77 @@ impl fmt::Debug for Lease {
     }
 }
 
-/// Renews the lease until it is lost, and releases it when it is dropped.
-fn keep(keeper: &Shared<State>, client: &mut Client, id: LeaseId, step: Duration) {
-    let mut pause = step;
-    while is_wanted_after(keeper, pause) {
-        match renew(client, id) {
-            Ok(Some((until, _))) => {
-                keeper.change(|state| state.until = until);
-                pause = step;
-            }
-            // The leader is asked again soon, for there may be another one.
-            Err(StoreError::Failure(_)) => pause = AGAIN.min(step),
-            // What has its number now is somebody else's.
-            Ok(None) | Err(_) => {
-                keeper.change(|state| state.is_lost = true);
-                return;
-            }
+impl LeaseKeeper {
+    /// Renews the lease if that is due, and returns the delay before the next call. Returns `None`
+    /// once the lease is lost.
+    pub fn step(&mut self) -> Option<Duration> {
+        if !self.left().is_zero() && self.renew_at <= self.client.session.now() {
+            self.renew();
         }
+        let left = self.left();
+        let delay = self.renew_at.saturating_sub(self.client.session.now());
+        (!left.is_zero()).then(|| delay.min(left))
     }
-    // The program may still be busy with stopping, and nobody else must begin before.
-    let mut state = keeper.lock();
-    while !state.is_dropped {
-        state = keeper.wait(state, Duration::MAX);
-    }
-    drop(state);
-    // The client is bound to the lease's epoch. If the release fails, the lease expires.
-    if let Err(error) = client.release(id) {
-        log::debug!("lease {} is left to expire: {error}", id.0);
-    }
-}
 
-/// Waits for so long. False if the lease is lost or dropped.
-fn is_wanted_after(keeper: &Shared<State>, pause: Duration) -> bool {
-    let end = Until::now().plus(pause);
-    let mut state = keeper.lock();
-    loop {
-        if state.is_dropped || state.left().is_zero() {
-            return false;
+    /// How long the lease stays valid without another renewal; zero once it is lost.
+    #[must_use]
+    pub fn left(&self) -> Duration {
+        let now = self.client.session.now();
+        self.shared.lock().left(now)
+    }
+
+    /// Revokes the lease and deletes its keys. Returns whether it still existed.
+    ///
+    /// # Errors
+    /// As for [`Client::release`].
+    pub fn release(mut self) -> Result<bool, StoreError> {
+        // If the lease has ended, its number may belong to someone else in another epoch.
+        if self.has_ended { Ok(false) } else { self.client.release(self.id) }
+    }
+
+    fn renew(&mut self) {
+        let renewed = renew(&mut self.client, self.id);
+        let now = self.client.session.now();
+        match renewed {
+            Ok(Some((until, _))) => {
+                self.shared.change(|state| state.until = until);
+                self.renew_at = now.saturating_add(self.interval);
+            }
+            // Retry soon, since there may be a new leader.
+            Err(StoreError::Failure(_)) => {
+                self.renew_at = now.saturating_add(AGAIN.min(self.interval));
+            }
+            Ok(None) | Err(_) => {
+                self.has_ended = true;
+                self.shared.change(|state| state.is_lost = true);
+            }
         }
-        let more = end.left();
-        if more.is_zero() {
-            return true;
+    }
+
+    /// Renews the lease until it is lost, and revokes it once the [`Lease`] is dropped.
+    fn run(mut self) {
+        // After a loss the program may still be stopping, so the revocation waits for the drop.
+        loop {
+            let delay = self.step().unwrap_or(Duration::MAX);
+            let mut state = self.shared.lock();
+            if !state.is_dropped {
+                state = self.shared.wait(state, delay);
+            }
+            if state.is_dropped {
+                break;
+            }
         }
-        state = keeper.wait(state, more);
+        let id = self.id;
+        if let Err(error) = self.release() {
+            log::debug!("lease {} is left to expire: {error}", id.0);
+        }
     }
 }
 
 impl State {
     /// How long it can be counted on. Once that was no time, no renewal changes it.
-    fn left(&mut self) -> Duration {
-        let left = if self.is_lost { Duration::ZERO } else { self.until.left() };
+    fn left(&mut self, now: Duration) -> Duration {
+        let left = if self.is_lost { Duration::ZERO } else { self.until.left_at(now) };
         self.is_lost = left.is_zero();
         left
     }
@@ -223,7 +268,7 @@ impl State {
 /// sent.
 fn renew(client: &mut Client, id: LeaseId) -> Result<Option<(Until, Duration)>, StoreError> {
     let epoch = client.working_epoch()?;
-    let sent = Until::now();
+    let sent = client.session.now();
     let span = client.ask(&Query::Renew(lease_index(id, epoch)), |answer| match answer {
         Answer::Lease(span) => Some(span),
         _ => None,
@@ -231,7 +276,7 @@ fn renew(client: &mut Client, id: LeaseId) -> Result<Option<(Until, Duration)>, 
     if client.epoch() != Some(epoch) {
         return Err(StoreError::FormedAnew);
     }
-    let until = |span: Duration| (sent.plus(counted_on(span)), span);
+    let until = |span: Duration| (Until(sent.saturating_add(counted_on(span))), span);
     Ok(span.map(Duration::from_millis).map(until))
 }
 

@@ -1,8 +1,7 @@
 //! Watching keys: each change once, in order, across servers that die.
 
 use std::collections::VecDeque;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Cursor, Query};
@@ -169,7 +168,7 @@ impl Watch {
     /// # Errors
     /// See [`Watch`].
     pub fn next_within(&mut self, longest: Duration) -> Result<Option<Event>, StoreError> {
-        let started = Instant::now();
+        let started = self.session.now();
         loop {
             self.complete_next()?;
             if let Some(event) = self.at_hand.pop_front() {
@@ -178,15 +177,15 @@ impl Watch {
             if let Some(error) = &self.ended {
                 return Err(error.clone());
             }
-            let left = longest.saturating_sub(started.elapsed());
+            let left = longest.saturating_sub(self.since(started));
             if left.is_zero() {
                 return Ok(None);
             }
-            let asked = Instant::now();
+            let asked = self.session.now();
             self.ask(left.min(PATIENCE))?;
             // Where too many wait, a server answers at once that there is nothing.
             if self.at_hand.is_empty() {
-                sleep(PAUSE.saturating_sub(asked.elapsed()).min(left));
+                self.session.sleep(PAUSE.saturating_sub(self.since(asked)).min(left));
             }
         }
     }
@@ -203,15 +202,21 @@ impl Watch {
 
     /// Asks once, and takes what comes.
     fn ask(&mut self, longest: Duration) -> Result<(), StoreError> {
-        let asked = Instant::now();
+        let asked = self.session.now();
         self.session.limit(longest);
         match changes(&mut self.session, &self.key, self.is_prefix, self.next) {
             Ok(Told::Changes { next, events, .. }) => self.take(next, events),
             Ok(Told::Forgotten(from)) => return self.ask_others(from),
-            Err(StoreError::Failure(failure)) => return self.on_silence(failure, asked.elapsed()),
+            Err(StoreError::Failure(failure)) => {
+                return self.on_silence(failure, self.since(asked));
+            }
             Err(error) => return Err(self.end(error)),
         }
         Ok(())
+    }
+
+    fn since(&self, earlier: Duration) -> Duration {
+        self.session.now().saturating_sub(earlier)
     }
 
     fn take(&mut self, next: Cursor, events: Vec<Event>) {

@@ -1,255 +1,176 @@
-//! The threads that keep a place in line: one asks what its contender wants to know, and one watches the place
-//! before.
+//! Connects a contender to a session.
 
-use std::mem;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, mem};
 
 use coracle::Status;
-use coracle_machines::store::{Cursor, Response};
+use coracle_machines::store::Response;
 use coracle_server::{Failure, Session};
 
-use super::{Ask, Contender, Next, Question, Reply, Stand, Trouble, Why, agreed_date};
+use super::state::State;
+use super::{Ask, Contender, Next, Question, Reply, Stand, Trouble, agreed_date};
 use crate::StoreError;
-use crate::client::clock::now;
 use crate::client::read_bytes;
-use crate::client::watch::{Told, changes};
 use crate::shared::Shared;
 
-/// What the program and the threads tell each other.
-#[derive(Debug)]
-pub(super) struct State {
-    stand: Stand,
-    /// What the program was told last.
-    told: Option<Stand>,
-    /// The key of the place and its version.
-    place: Option<(Vec<u8>, u64)>,
-    /// The same of the one before, which is to be watched.
-    before: Option<(Vec<u8>, u64)>,
-    /// Whether that may be gone.
-    is_woken: bool,
-    /// Whether the program gives the place up.
-    pub(super) is_leaving: bool,
-    /// Whether it leaves the place to end by itself.
-    pub(super) is_abandoned: bool,
-    /// Whether nothing is asked any more.
-    pub(super) has_left: bool,
-    /// When the first question was sent since the last one that was answered.
-    pub(super) unanswered_since: Option<Duration>,
+/// Queues for a lock and renews it on the caller's thread, using only its session's socket and
+/// clock.
+///
+/// A [`Place`](super::Place) runs one on a background thread. Dropping a driver leaves its place to
+/// expire.
+pub struct Driver {
+    pub(super) shared: Arc<Shared<State>>,
+    session: Session,
+    contender: Contender,
+    /// Replaces the system's wall clock: the date at which the session's clock read zero.
+    date_origin: Option<Duration>,
+    /// Whether the contender knows that the program is leaving.
+    is_leaving: bool,
 }
 
-impl Default for State {
-    fn default() -> Self {
-        let stand = Stand::Coming;
-        Self {
-            stand,
-            told: Some(stand),
-            place: None,
-            before: None,
-            is_woken: false,
-            is_leaving: false,
-            is_abandoned: false,
-            has_left: false,
-            unanswered_since: None,
-        }
-    }
-}
-
-impl State {
-    /// What was not told yet.
-    pub(super) fn news(&mut self, now: Duration) -> Option<Stand> {
-        let stand = self.stand(now);
-        // Time goes on, which is no news.
-        let is_old = match (stand, self.told) {
-            (Stand::Closed { .. }, Some(Stand::Closed { .. })) => true,
-            (stand, told) => told == Some(stand),
-        };
-        self.told = Some(stand);
-        (!is_old).then_some(stand)
+impl Driver {
+    pub(super) fn new(session: Session, contender: Contender) -> Self {
+        let shared = Arc::new(Shared::new(State::default()));
+        Self { shared, session, contender, date_origin: None, is_leaving: false }
     }
 
-    /// How it stands. Once the lock is lost, it stays so.
-    pub(super) fn stand(&mut self, now: Duration) -> Stand {
-        if self.is_over() {
-            return Stand::Left;
-        }
-        if self.expires() <= now {
-            self.stand = Stand::Lost(Why::Silence);
-        }
-        self.stand
-    }
-
-    const fn is_over(&self) -> bool {
-        self.is_leaving || self.is_abandoned
-    }
-
-    /// When the lock is lost without another renewal.
-    pub(super) const fn expires(&self) -> Duration {
-        match &self.stand {
-            Stand::Held(held) if !self.is_over() => held.until,
-            _ => Duration::MAX,
-        }
-    }
-
-    /// The key of the place and its version, while it holds the lock.
-    pub(super) fn held_place(&mut self, now: Duration) -> Option<(Vec<u8>, u64)> {
-        if let Stand::Held(_) = self.stand(now) { self.place.clone() } else { None }
-    }
-
-    fn publish(&mut self, contender: &Contender) {
-        let owned = |(key, version): (&[u8], u64)| (key.to_vec(), version);
-        self.place = contender.place().map(owned);
-        self.before = contender.before().map(owned);
-        if !matches!(self.stand(now()), Stand::Lost(_)) {
-            self.stand = contender.stand(now());
-        }
-    }
-}
-
-/// Asks what the contender wants to know, until it has left.
-pub(super) fn drive(shared: &Shared<State>, mut session: Session, mut contender: Contender) {
-    loop {
-        let (is_leaving, is_abandoned) = shared.change(|state| {
+    /// Sends at most one request and waits for its outcome. Returns the delay before the next call,
+    /// or `None` once the place has been given up. Call it earlier if it [is woken](Self::is_woken).
+    pub fn step(&mut self) -> Option<Duration> {
+        let is_abandoned = self.shared.change(|state| {
             if mem::take(&mut state.is_woken) {
                 state.before = None;
-                contender.look();
+                self.contender.look();
             }
-            (state.is_leaving, state.is_abandoned)
+            self.is_leaving = state.is_leaving;
+            state.is_abandoned
         });
-        if is_abandoned {
-            break;
+        if self.is_leaving {
+            self.contender.leave();
         }
-        if is_leaving {
-            contender.leave();
-        }
-        match contender.next(now()) {
+        let now = self.session.now();
+        match if is_abandoned { Next::Nothing } else { self.contender.next(now) } {
             Next::Ask(question) => {
-                shared.lock().unanswered_since.get_or_insert_with(now);
-                if ask(&mut session, &mut contender, question) {
-                    shared.lock().unanswered_since = None;
+                self.shared.lock().unanswered_since.get_or_insert(now);
+                if self.ask(question) {
+                    self.shared.lock().unanswered_since = None;
                 }
+                Some(Duration::ZERO)
             }
-            Next::Wait(longest) => {
-                shared.change(|state| state.publish(&contender));
-                let until = now().saturating_add(longest);
-                let mut state = shared.lock();
-                while !state.is_woken
-                    && !state.is_abandoned
-                    && state.is_leaving == is_leaving
-                    && now() < until
-                {
-                    state = shared.wait(state, until.saturating_sub(now()));
-                }
+            Next::Wait(delay) => {
+                let now = self.session.now();
+                self.shared.change(|state| state.publish(&self.contender, now));
+                Some(delay)
             }
-            Next::Nothing => break,
+            Next::Nothing => {
+                self.shared.change(|state| state.has_left = true);
+                None
+            }
         }
     }
-    shared.change(|state| state.has_left = true);
-}
 
-/// Asks one question, and tells the contender how it has ended. Returns whether it was answered.
-fn ask(session: &mut Session, contender: &mut Contender, question: Question) -> bool {
-    session.limit(question.longest);
-    let sent = now();
-    match question.ask {
-        Ask::Command(command) => {
-            let end = match session.try_change::<Response>(command) {
+    /// Whether [`step`](Self::step) has work before its delay is over: the watcher saw the previous
+    /// place change, or [`leave`](Self::leave) was called.
+    #[must_use]
+    pub fn is_woken(&self) -> bool {
+        self.has_work(&self.shared.lock())
+    }
+
+    /// The current status. Its times are readings of the session's clock.
+    #[must_use]
+    pub fn stand(&self) -> Stand {
+        let now = self.session.now();
+        self.shared.lock().stand(now)
+    }
+
+    /// How long the cluster has left requests unanswered; zero if none is outstanding.
+    #[must_use]
+    pub fn silence(&self) -> Duration {
+        let now = self.session.now();
+        self.shared.lock().silence(now)
+    }
+
+    /// Starts giving up the place. Keep calling [`step`](Self::step) until it returns `None`.
+    pub fn leave(&mut self) {
+        self.shared.change(|state| state.is_leaving = true);
+    }
+
+    /// Uses `date`, the current time since 1970, instead of the system's wall clock. From then on
+    /// the date advances with the session's clock.
+    pub fn set_date(&mut self, date: Duration) {
+        self.date_origin = Some(date.saturating_sub(self.session.now()));
+    }
+
+    /// Steps until the place has been given up.
+    pub(super) fn run(mut self) {
+        while let Some(delay) = self.step() {
+            let state = self.shared.lock();
+            if !delay.is_zero() && !self.has_work(&state) {
+                drop(self.shared.wait(state, delay));
+            }
+        }
+    }
+
+    const fn has_work(&self, state: &State) -> bool {
+        state.is_woken || state.is_abandoned || state.is_leaving != self.is_leaving
+    }
+
+    /// Sends a request and passes its outcome to the contender. Returns whether it was answered.
+    fn ask(&mut self, question: Question) -> bool {
+        self.session.limit(question.longest);
+        let sent = self.session.now();
+        let answer;
+        let outcome = match question.ask {
+            Ask::Command(command) => match self.session.try_change::<Response>(command) {
                 Ok(Some((entry, response))) => Ok(Reply::Applied(entry.index.0, response)),
                 Ok(None) | Err(_) => Err(Trouble::Unanswered),
-            };
-            let is_answered = end.is_ok();
-            contender.take(end, sent, now());
-            is_answered
-        }
-        Ask::Query(query) => {
-            let answer = read_bytes(session, &query, |bytes| Some(bytes.to_vec()));
-            let end = match &answer {
-                Ok(bytes) => match (session.world(), postcard::from_bytes(bytes)) {
-                    (Some(epoch), Ok(answer)) => Ok(Reply::Answered(epoch, answer)),
-                    _ => Err(Trouble::Unanswered),
-                },
-                Err(StoreError::FormedAnew) => Err(Trouble::FormedAnew),
-                Err(_) => Err(Trouble::Unanswered),
-            };
-            let is_answered = end.is_ok();
-            contender.take(end, sent, now());
-            is_answered
-        }
-        Ask::Status => {
-            let reply = session.status_of_any().and_then(|status| {
-                let date = if contender.needs_date(&status) {
-                    members_date(session, &status, question.longest / 2)?
-                } else {
-                    Duration::ZERO
-                };
-                Ok(Reply::Status(status, date))
-            });
-            let is_answered = reply.is_ok();
-            contender.take(reply.map_err(|_| Trouble::Unanswered), sent, now());
-            is_answered
-        }
-    }
-}
-
-/// Reads the clocks of the members that answer within `limit`. One of them has just sent `known`.
-fn members_date(
-    session: &mut Session,
-    known: &Status,
-    limit: Duration,
-) -> Result<Duration, Failure> {
-    let mut all = session.statuses(limit)?;
-    all.retain(|status| status.epoch == known.epoch && status.member.id != known.member.id);
-    let dates = all.iter().chain([known]).filter_map(|status| status.health?.date);
-    let dates: Vec<_> = dates.map(Duration::from_secs).collect();
-    // A clock before 1970 is merely the earliest one.
-    let own = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Ok(agreed_date(&dates, own))
-}
-
-/// Wakes the other thread when the place before is gone, until the program leaves.
-///
-/// This is for speed alone: without it the contender looks now and then. So what fails is asked again later.
-pub(super) fn watch(shared: &Shared<State>, mut session: Session) {
-    session.pace(PACE, PACE);
-    session.limit(PATIENCE);
-    let mut watched = None;
-    let mut from = Cursor::default();
-    while let Some(before) = next_to_watch(shared) {
-        if watched.as_ref() != Some(&before) {
-            from = Cursor { version: before.1.saturating_add(1), skip: 0 };
-        }
-        let asked = now();
-        let told = changes(&mut session, &before.0, false, from);
-        watched = Some(before);
-        match told {
-            Ok(Told::Changes { next, events, .. }) => {
-                from = next;
-                if !events.is_empty() {
-                    shared.change(|state| state.is_woken = true);
-                    continue;
+            },
+            Ask::Query(query) => {
+                answer = read_bytes(&mut self.session, &query, |bytes| Some(bytes.to_vec()));
+                match &answer {
+                    Ok(bytes) => match (self.session.world(), postcard::from_bytes(bytes)) {
+                        (Some(epoch), Ok(answer)) => Ok(Reply::Answered(epoch, answer)),
+                        _ => Err(Trouble::Unanswered),
+                    },
+                    Err(StoreError::FormedAnew) => Err(Trouble::FormedAnew),
+                    Err(_) => Err(Trouble::Unanswered),
                 }
             }
-            Ok(Told::Forgotten(version)) => from = Cursor { version, skip: 0 },
-            Err(_) => {}
-        }
-        // Some nodes answer at once that there is nothing.
-        let again = asked.saturating_add(PACE);
-        let mut state = shared.lock();
-        while now() < again && !state.is_over() && state.before == watched {
-            state = shared.wait(state, again.saturating_sub(now()));
-        }
+            Ask::Status => self.status(question.longest / 2).map_err(|_| Trouble::Unanswered),
+        };
+        let is_answered = outcome.is_ok();
+        self.contender.take(outcome, sent, self.session.now());
+        is_answered
+    }
+
+    /// Fetches any node's status, and the members' date if the contender needs it.
+    fn status(&mut self, limit: Duration) -> Result<Reply<'static>, Failure> {
+        let status = self.session.status_of_any()?;
+        let needs_date = self.contender.needs_date(&status);
+        let date = if needs_date { self.members_date(&status, limit)? } else { Duration::ZERO };
+        Ok(Reply::Status(status, date))
+    }
+
+    /// Reads the clocks of the members that answer within `limit`. One has just sent `known`.
+    fn members_date(&mut self, known: &Status, limit: Duration) -> Result<Duration, Failure> {
+        let mut all = self.session.statuses(limit)?;
+        all.retain(|status| status.epoch == known.epoch && status.member.id != known.member.id);
+        let dates = all.iter().chain([known]).filter_map(|status| status.health?.date);
+        let dates: Vec<_> = dates.map(Duration::from_secs).collect();
+        let own = match self.date_origin {
+            Some(origin) => origin.saturating_add(self.session.now()),
+            // A clock before 1970 simply sorts first.
+            None => SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(),
+        };
+        Ok(agreed_date(&dates, own))
     }
 }
 
-/// Waits until there is a place to be watched. `None` if the program leaves.
-fn next_to_watch(shared: &Shared<State>) -> Option<(Vec<u8>, u64)> {
-    let mut state = shared.lock();
-    while !state.is_over() {
-        if state.before.is_some() && !state.is_woken {
-            return state.before.clone();
-        }
-        state = shared.wait(state, Duration::MAX);
+impl fmt::Debug for Driver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Driver").field("contender", &self.contender).finish_non_exhaustive()
     }
-    None
 }
 
 /// What others are told of this process.
@@ -260,9 +181,3 @@ pub(super) fn this_process() -> String {
     #[cfg(not(unix))]
     return format!("process {process}");
 }
-
-/// After this time without an answer another server is asked as well, for the first one may have died with the
-/// question.
-pub(super) const PACE: Duration = Duration::from_secs(1);
-/// How long a question for changes may take. A node keeps it for 2 seconds at most.
-const PATIENCE: Duration = Duration::from_secs(3);

@@ -4,8 +4,8 @@ use proptest::prelude::*;
 use super::*;
 
 /// Numbers that are as long as numbers get.
-fn draw() -> Result<u64, StoreError> {
-    Ok(u64::MAX)
+fn draw() -> u64 {
+    u64::MAX
 }
 
 fn prepared(change: &Change) -> Prepared<'_> {
