@@ -338,6 +338,8 @@ pub enum Query<K = crate::Key> {
     /// Keeps a lease alive; answered by `Lease`. Its client may count on the lease for 98 % of its span, from
     /// when it first sent this.
     Renew(LeaseId),
+    /// How full the store is; answered by `Usage`. Nodes that know only level 2 refuse it.
+    Usage,
 }
 
 /// The answer to a query, borrowed from the state or from the datagram.
@@ -389,6 +391,15 @@ pub enum Answer<'a> {
     },
     /// Whether the lease goes on, and its span in milliseconds; `None` if it has ended.
     Lease(Option<u64>),
+    /// How full the store is.
+    Usage {
+        /// The keys and bytes in use, including those of locks.
+        used: Capacity,
+        /// The agreed capacity.
+        capacity: Capacity,
+        /// The number of leases.
+        leases: u64,
+    },
 }
 
 /// A place among all changes: the first one of a version, or one behind it.

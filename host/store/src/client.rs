@@ -5,6 +5,7 @@ pub(crate) mod clock;
 mod error;
 mod lease;
 mod list;
+mod usage;
 mod value;
 pub(crate) mod watch;
 
@@ -26,6 +27,7 @@ pub use error::StoreError;
 pub(crate) use lease::counted_on;
 pub use lease::{Lease, LeaseKeeper};
 pub use list::{Content, Item, Listing, Page};
+pub use usage::Usage;
 pub use value::Found;
 pub use watch::{Event, Watch, What};
 

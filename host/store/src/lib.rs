@@ -14,7 +14,7 @@ mod watches;
 
 pub use client::{
     Applied, Change, Client, Content, Do, Event, Found, Is, Item, Lease, LeaseKeeper, Listing,
-    Page, StoreError, Until, Watch, What,
+    Page, StoreError, Until, Usage, Watch, What,
 };
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};

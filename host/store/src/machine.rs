@@ -202,6 +202,11 @@ impl StateMachine for Store {
                 let found = found.filter(|_| !self.renewals.is_ending(*lease));
                 Answer::Lease(found.map(|lease| lease.span))
             }
+            Query::Usage => Answer::Usage {
+                used: Capacity { keys: self.len() as u64, bytes: self.used_bytes() },
+                capacity: self.capacity,
+                leases: self.records.leases().len() as u64,
+            },
             // A later version's, which no datagram of this one has.
             _ => Answer::Value(None),
         }

@@ -287,6 +287,7 @@ impl Both {
         assert_eq!(snapshot(&*self.small), snapshot(&self.host));
         assert_eq!(self.small.query(&Query::Integer), self.host.query(&Query::Integer));
         assert_eq!(self.listed(&[]) + self.listed(&[0]), self.host.len());
+        assert_eq!(self.small.query(&Query::Usage), self.host.query(&Query::Usage));
         self.listed(b"k");
         for lease in &self.leases {
             let renewed = self.host.query(&Query::Renew(*lease));

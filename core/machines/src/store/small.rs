@@ -231,6 +231,11 @@ where
             }
             Query::Changes { from, .. } => self.changes(*from),
             Query::Renew(lease) => Answer::Lease(self.span(*lease)),
+            Query::Usage => {
+                let size = self.records.size();
+                let used = Capacity { keys: wide(size.keys), bytes: wide(size.bytes) };
+                Answer::Usage { used, capacity: self.capacity, leases: wide(self.leases.len()) }
+            }
         }
     }
 
