@@ -15,12 +15,12 @@ use crate::event_loop::{EventLoop, bind};
 use crate::filter::Filter;
 use crate::handle::Handle;
 use crate::keyring::Keyring;
+use crate::member::{Machinery, Questions, Renewal, Steps};
 use crate::platform::{HostNode, ThreadMachine};
 use crate::roster::Roster;
 use crate::sealing::MemberSealing;
 use crate::seen::{Observer, Seen};
 use crate::settings::{Joining, Settings};
-use crate::steps::{Machinery, Questions, Renewal, Steps};
 use crate::witness::Witness;
 
 /// A member that is about to start: its state machine, its id, addresses and options.

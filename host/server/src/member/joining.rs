@@ -15,10 +15,10 @@ use mio::Waker;
 use crate::address::{encode, look_up_servers, place};
 use crate::event_loop::wake;
 use crate::failure::Failure;
+use crate::member::moving::Moving;
 use crate::platform::HostNode;
 use crate::session::Session;
 use crate::settings::{Joining, Settings};
-use crate::steps::moving::Moving;
 
 /// A node that asks to join a cluster.
 pub struct Asking {
