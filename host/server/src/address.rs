@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use coracle::{Address, Server};
 use log::warn;
 
+use crate::environment::Network;
 use crate::limits::MAX_NODES;
 pub(crate) use lookup::Lookup;
-pub(crate) use own::{Own, is_here};
+pub(crate) use own::Own;
 
 /// Where a node with this port is on this machine.
 pub fn loopback(port: u16) -> SocketAddr {
@@ -60,20 +61,24 @@ pub fn any_address(name: &str) -> io::Result<SocketAddr> {
 /// # Errors
 /// When none is found. The error says what was looked up.
 pub fn address_like(name: &str, own: SocketAddr) -> io::Result<SocketAddr> {
-    address_again(name, own, None)
+    reached_from(name, &look_up_other(name)?, own)
 }
 
-/// The same for a name that was looked up before: of several addresses it keeps the present one.
-pub(crate) fn address_again(
+/// Like [`reached_from`], but keeps the `present` address if the name still has it.
+pub(crate) fn address_among(
     name: &str,
+    found: &[SocketAddr],
     own: SocketAddr,
     present: Option<SocketAddr>,
 ) -> io::Result<SocketAddr> {
-    let found = look_up_other(name)?;
-    match present.filter(|present| found.contains(present)) {
-        Some(present) => Ok(present),
-        None => reached_from(name, &found, own),
-    }
+    present
+        .filter(|present| found.contains(present))
+        .map_or_else(|| reached_from(name, found, own), Ok)
+}
+
+/// Resolves an address that is written in numbers, which needs no name server.
+pub(crate) fn numeric(name: &str) -> Option<io::Result<Vec<SocketAddr>>> {
+    bare(name).parse::<SocketAddr>().is_ok().then(|| look_up_other(name))
 }
 
 /// The one of the addresses of this name that a socket at `own` reaches.
@@ -93,7 +98,7 @@ fn of_family(addresses: &[SocketAddr], is_ipv4: bool) -> Option<SocketAddr> {
     addresses.iter().find(|address| address.is_ipv4() == is_ipv4).copied()
 }
 
-fn preferred(name: &str, addresses: &[SocketAddr]) -> io::Result<SocketAddr> {
+pub(crate) fn preferred(name: &str, addresses: &[SocketAddr]) -> io::Result<SocketAddr> {
     let older = of_family(addresses, true);
     older.or_else(|| addresses.first().copied()).ok_or_else(|| none_found(name))
 }
@@ -167,12 +172,10 @@ fn answers(found: &[(&str, Vec<SocketAddr>)]) -> bool {
     family::is_newer_only(&[], &addresses)
 }
 
-/// The servers of a list that are found within this time, and that a socket at `own` reaches.
-pub(crate) fn known_servers(list: &str, own: SocketAddr, patience: Duration) -> Vec<SocketAddr> {
+/// The servers of a list that are found at once, and that a socket at `own` reaches.
+pub(crate) fn known_servers(list: &str, own: SocketAddr, network: &dyn Network) -> Vec<SocketAddr> {
     let names: Vec<&str> = names_of(list).take(MAX_NODES).collect();
-    let mut lookup = Lookup::begin(&names);
-    lookup.wait(patience);
-    let found = lookup.found.into_iter().flatten();
+    let found = network.resolve_others(&names).into_iter().flatten();
     found.filter_map(|addresses| of_family(&addresses, own.is_ipv4())).collect()
 }
 
@@ -182,7 +185,7 @@ fn one_of(older: Vec<SocketAddr>, newer: Vec<SocketAddr>) -> Vec<SocketAddr> {
 
 /// Looks up an address of another node. `localhost` is this machine in both families, whatever the
 /// system knows of it.
-fn look_up_other(name: &str) -> io::Result<Vec<SocketAddr>> {
+pub(crate) fn look_up_other(name: &str) -> io::Result<Vec<SocketAddr>> {
     let mut addresses = look_up(name)?;
     if let Some((host, port)) = bare(name).rsplit_once(':')
         && host.eq_ignore_ascii_case("localhost")
@@ -246,7 +249,8 @@ pub fn look_up_servers(origin: &str, names: &str) -> io::Result<Vec<Server<Socke
     parse_servers(names).map_err(|error| Error::new(error.kind(), format!("{origin}: {error}")))
 }
 
-fn parse_servers(list: &str) -> io::Result<Vec<Server<SocketAddr>>> {
+/// Splits a list of servers, and refuses empty or repeated entries.
+pub(crate) fn server_names(list: &str) -> io::Result<Vec<&str>> {
     let names: Vec<&str> = names_of(list).collect();
     if let Some(at) = names.iter().position(|name| name.is_empty()) {
         let entry = at + 1;
@@ -261,6 +265,11 @@ fn parse_servers(list: &str) -> io::Result<Vec<Server<SocketAddr>>> {
     if let Some((_, twice)) = names.iter().enumerate().find(|&name| is_repeated(name)) {
         return Err(Error::other(format!("the server {twice} is given twice")));
     }
+    Ok(names)
+}
+
+fn parse_servers(list: &str) -> io::Result<Vec<Server<SocketAddr>>> {
+    let names = server_names(list)?;
     let mut servers: Vec<Server<SocketAddr>> = Vec::with_capacity(names.len());
     for address in in_one_family(&names)? {
         // Two names of one server: one may be out of date.

@@ -8,15 +8,12 @@ use std::time::{Duration, Instant};
 
 use coracle::Ticks;
 use log::{debug, warn};
-use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 
 use crate::clock::Clock;
+use crate::environment::Outbox;
 use crate::filter::{Filter, Way};
-use crate::sealing::{Addressee, MemberSealing};
-use crate::seen::{Observer, Seen};
 use crate::socket::{Endpoint, Socket, enlarge_buffers};
-use crate::strangers::{Strangers, is_sealed};
 use crate::timer::Timer;
 use crate::traffic::Traffic;
 use crate::unsent::Unsent;
@@ -30,19 +27,10 @@ pub struct EventLoop {
     timer: Timer,
     waker: Arc<Waker>,
     clock: Clock,
-    /// When the last wait ended, or the last datagram was taken: one reading serves all that needs it.
-    looked: Ticks,
     /// Whether the socket may hold datagrams: its events come only when that begins.
     readable: bool,
-    /// Whether the last wait has ended for more than datagrams.
-    was_called: bool,
-    /// What seals datagrams, if they are sealed.
-    pub sealing: Option<Box<MemberSealing>>,
-    strangers: Strangers,
     /// What stands between this loop and its socket, if anything does.
     pub filter: Option<Box<dyn Filter>>,
-    /// What is told of each datagram, if anything is.
-    pub observer: Option<Observer>,
     /// What has passed here.
     pub traffic: Traffic,
 }
@@ -61,23 +49,7 @@ impl EventLoop {
         let (clock, readable, filter) = (Clock::start(), true, None);
         let traffic = Traffic::default();
         let unsent = Unsent::default();
-        Ok(Self {
-            poll,
-            events,
-            socket,
-            unsent,
-            timer,
-            waker,
-            clock,
-            looked: Ticks(0),
-            readable,
-            was_called: true,
-            sealing: None,
-            strangers: Strangers::default(),
-            filter,
-            observer: None,
-            traffic,
-        })
+        Ok(Self { poll, events, socket, unsent, timer, waker, clock, readable, filter, traffic })
     }
 
     /// Ends a wait from another thread.
@@ -85,71 +57,16 @@ impl EventLoop {
         Arc::clone(&self.waker)
     }
 
-    /// The name of the key that seals what is sent; zero if nothing does.
-    pub fn key_name(&self) -> u8 {
-        self.sealing.as_ref().map_or(0, |sealing| sealing.key_name())
-    }
-
     /// The time.
     pub fn now(&self) -> Ticks {
         self.clock.now()
     }
 
-    /// When the last datagram was taken.
-    pub fn received_at(&self) -> Ticks {
-        self.looked
-    }
-
-    /// Whether the last wait has ended for more than datagrams: a deadline, or another thread.
-    pub const fn was_called(&self) -> bool {
-        self.was_called
-    }
-
-    /// Takes the next datagram that has arrived, out of its envelope; none when the socket is empty.
-    pub fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, Endpoint)> {
-        let (length, from) = self.open(buffer)?;
-        self.observe(Way::In, from, buffer.get(..length).unwrap_or_default());
-        Some((length, from))
-    }
-
-    fn open(&mut self, buffer: &mut [u8]) -> Option<(usize, Endpoint)> {
-        for _ in 0..MOST_DROPPED {
-            let (length, from) = self.take(buffer)?;
-            let now = self.clock.now();
-            self.looked = now;
-            let datagram = buffer.get_mut(..length).unwrap_or_default();
-            if self.sealing.is_none() {
-                if is_sealed(datagram) {
-                    self.strangers.on_sealed(from.remote, now);
-                }
-                return Some((length, from));
-            }
-            if let Some(length) = self.unseal(from, datagram) {
-                return Some((length, from));
-            }
-        }
-        None
-    }
-
-    /// Takes a datagram out of its envelope, and gives the length of what is for the member, if anything is.
-    #[inline(never)]
-    fn unseal(&mut self, from: Endpoint, datagram: &mut [u8]) -> Option<usize> {
-        let mut sealing = self.sealing.take()?;
-        let now = self.looked;
-        let opened = sealing.open(from, datagram, now, &mut |to, bytes| self.pass(to, bytes));
-        let own = sealing.key_name();
-        self.sealing = Some(sealing);
-        opened.unwrap_or_else(|refused| {
-            self.strangers.on_refused(from.remote, refused, own, now);
-            None
-        })
-    }
-
-    /// Takes the next datagram as it has arrived.
+    /// Receives the next datagram, if there is one.
     ///
     /// On a UDP socket an error is news about a datagram sent earlier (nobody listened there), so
     /// it ends nothing.
-    fn take(&mut self, buffer: &mut [u8]) -> Option<(usize, Endpoint)> {
+    pub fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, Endpoint)> {
         if self.filter.is_some()
             && let Some((from, datagram)) = self.next_due(Way::In)
         {
@@ -178,37 +95,10 @@ impl EventLoop {
         None
     }
 
-    /// Sends a datagram, which leaves before the next wait; the first one to a member after a start waits
-    /// until that is met, where datagrams are sealed. Whatever keeps it from leaving is loss, and loss is
-    /// normal.
-    pub fn send(&mut self, to: Addressee, datagram: &[u8]) {
-        self.observe(Way::Out, to.at, datagram);
-        let Some(mut sealing) = self.sealing.take() else { return self.pass(to.at, datagram) };
-        let now = self.looked;
-        sealing.send(to, datagram, now, &mut |to, bytes| self.pass(to, bytes));
-        self.sealing = Some(sealing);
-    }
-
-    fn pass(&mut self, to: Endpoint, datagram: &[u8]) {
-        self.traffic.sent(datagram.len());
-        if self.admits(Way::Out, to.remote, datagram) {
-            self.transmit(to, datagram);
-        }
-    }
-
     fn transmit(&mut self, to: Endpoint, datagram: &[u8]) {
         let Self { socket, unsent, clock, .. } = self;
         let mut lost = |to: Endpoint, error| unsent.on_refused(to.remote, &error, clock.now());
         socket.send(to, datagram, &mut lost);
-    }
-
-    /// Has everything leave that was sent.
-    pub fn flush(&mut self) {
-        if self.filter.is_some() {
-            self.transmit_held();
-        }
-        let Self { socket, unsent, clock, .. } = self;
-        socket.flush(&mut |to, error| unsent.on_refused(to.remote, &error, clock.now()));
     }
 
     /// Sends what the filter has held back until now.
@@ -234,24 +124,13 @@ impl EventLoop {
         }
         self.traffic.waited();
         self.traffic.called(1 + self.socket.take_calls() + self.timer.take_calls());
-        self.was_called = true;
-        let waited = self.poll.poll(&mut self.events, timeout);
-        self.looked = self.clock.now();
-        match waited {
+        match self.poll.poll(&mut self.events, timeout) {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             Err(error) => return Err(error),
         }
-        let is_socket = |event: &Event| event.token() == SOCKET;
-        self.readable |= self.events.iter().any(is_socket);
-        self.was_called = self.events.is_empty() || !self.events.iter().all(is_socket);
+        self.readable |= self.events.iter().any(|event| event.token() == SOCKET);
         Ok(())
-    }
-
-    fn observe(&mut self, way: Way, other: Endpoint, datagram: &[u8]) {
-        if let Some(observer) = &mut self.observer {
-            observer(&Seen { way, other: other.remote, datagram });
-        }
     }
 
     fn admits(&mut self, way: Way, other: SocketAddr, datagram: &[u8]) -> bool {
@@ -262,6 +141,23 @@ impl EventLoop {
     #[inline(never)]
     fn next_due(&mut self, way: Way) -> Option<(SocketAddr, Vec<u8>)> {
         self.filter.as_mut()?.next_due(way, self.clock.now())
+    }
+}
+
+impl Outbox for EventLoop {
+    fn send(&mut self, to: Endpoint, datagram: &[u8]) {
+        self.traffic.sent(datagram.len());
+        if self.admits(Way::Out, to.remote, datagram) {
+            self.transmit(to, datagram);
+        }
+    }
+
+    fn flush(&mut self) {
+        if self.filter.is_some() {
+            self.transmit_held();
+        }
+        let Self { socket, unsent, clock, .. } = self;
+        socket.flush(&mut |to, error| unsent.on_refused(to.remote, &error, clock.now()));
     }
 }
 
@@ -315,15 +211,11 @@ mod tests {
         (EventLoop::new(socket).unwrap(), address)
     }
 
-    fn client(at: SocketAddr) -> Addressee {
-        Addressee { id: None, at: at.into() }
-    }
-
     #[test]
     fn every_datagram_that_arrived_is_received_before_the_next_wait() {
         let (mut event_loop, own) = event_loop();
         for number in 0..5u8 {
-            event_loop.send(client(own), &[number]);
+            event_loop.send(own.into(), &[number]);
         }
         event_loop.wait(None).unwrap();
         let mut buffer = [0; 16];
@@ -360,9 +252,9 @@ mod tests {
     fn a_datagram_to_nobody_is_only_lost() {
         let (mut event_loop, own) = event_loop();
         let nobody = bind(loopback(0), Duration::ZERO).unwrap().local_addr().unwrap();
-        event_loop.send(client(nobody), b"lost");
-        event_loop.send(client(nobody), b"lost too");
-        event_loop.send(client(own), b"kept");
+        event_loop.send(nobody.into(), b"lost");
+        event_loop.send(nobody.into(), b"lost too");
+        event_loop.send(own.into(), b"kept");
         event_loop.wait(None).unwrap();
         let mut buffer = [0; 16];
         assert_eq!(event_loop.receive(&mut buffer), Some((4, own.into())));

@@ -39,10 +39,8 @@
 //! | `member ID` | everything: the protocol, the state machine, the socket |
 //! | `disk` | writes and syncs, where there is a [`data_dir`](Server::data_dir) |
 //! | `snapshot` | writes a snapshot, to the disk or into memory, and ends |
-//! | `joining` | asks a running cluster to add the member, and ends |
-//! | `names` | looks up the names of members that are silent, from the first such one on |
+//! | `names` | resolves one name, and ends |
 //! | `keys` | looks whether the file of keys has changed, where there is one |
-//! | `moving` | tells the cluster that the member has another address, and ends |
 //!
 //! The state machine runs on the member's thread, and so do the functions that are given to
 //! [`Handle::read`], [`Handle::watch`] and [`Pending::then`]. None of them may block: a leader that sends
@@ -71,16 +69,17 @@
 //! When a majority is permanently lost, [`recover`] starts a new cluster from the directory of one stopped
 //! member. Offer it in your own program: `coracle recover` knows only the state machine of `coracle node`.
 //!
-//! # The loop in hand
+//! # Your own event loop
 //!
-//! [`Server::open`] gives the member as [`Steps`], for a program that has a loop of its own. The program
-//! `coracle` is made of it.
+//! [`Server::open`] returns the member as [`Steps`], which a program drives from its own loop.
+//! [`Server::member`] returns it as a [`Member`] without any I/O, for a simulator.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
 pub mod address;
 mod clock;
 mod entries;
+mod environment;
 mod event_loop;
 mod failure;
 mod filter;
@@ -103,9 +102,11 @@ mod settings;
 pub mod snapshot;
 mod socket;
 mod span;
+mod steps;
 mod storage;
 mod strangers;
 mod survivor;
+mod system;
 mod timer;
 mod traffic;
 mod unsent;
@@ -114,12 +115,13 @@ mod witness;
 pub mod words;
 
 pub use entries::{Describe, content};
+pub use environment::{Environment, Network, Outbox};
 pub use event_loop::bind;
 pub use failure::Failure;
 pub use filter::{Filter, Way};
 pub use handle::{End, Handle};
 pub use keyring::Keyring;
-pub use member::{Questions, Steps};
+pub use member::{Member, Questions};
 pub use pending::Pending;
 pub use platform::{CLUSTER, Host, HostClient, HostNode, ThreadMachine, client, patient_client};
 #[doc(hidden)] // For the files of `coracle-http`.
@@ -138,6 +140,7 @@ pub use session::{
 pub use socket::Socket;
 pub use socket::{Endpoint, enlarge_buffers};
 pub use span::Span;
+pub use steps::Steps;
 pub use storage::{HostStorage, members};
 pub use survivor::{Recovery, recover, survivor};
 pub use traffic::{Counted, Traffic};

@@ -49,7 +49,7 @@ impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}
 /// # Errors
 /// When there is no server, or one is named twice.
 pub fn client(servers: &[Server<SocketAddr>]) -> io::Result<Box<HostClient>> {
-    patient_client(servers, Ticks(20_000), Ticks(200_000))
+    forked_client(servers, &mut random()?)
 }
 
 /// The same, with the waits before it asks again, in microseconds.
@@ -75,6 +75,14 @@ pub fn seeded_client(
         ClientOptions { cluster: CLUSTER, retry_min, retry_max, datagram: DATAGRAM_BYTES };
     let client = Client::new(options, servers, random, FastChecksum);
     client.map(Box::new).map_err(|error| io::Error::other(format!("no client: {error:?}")))
+}
+
+/// Like [`client`], but with a generator that is seeded from `random`.
+pub fn forked_client(
+    servers: &[Server<SocketAddr>],
+    random: &mut ChaCha8Rng,
+) -> io::Result<Box<HostClient>> {
+    seeded_client(servers, Ticks(20_000), Ticks(200_000), ChaCha8Rng::from_rng(random))
 }
 
 /// Random numbers that differ from member to member.

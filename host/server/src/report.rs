@@ -16,9 +16,8 @@ use crate::address::place;
 use crate::failure::Failure;
 use crate::session::Session;
 use copies::Copies;
-pub(crate) use members::Known;
 pub use members::Listing;
-pub(crate) use storing::{ask as ask_members, status_of_all};
+pub(crate) use storing::{Told, ask as ask_members};
 pub use warnings::Warning;
 
 /// The state of a node, as `coracle status` shows it: [`Display`](fmt::Display) has it in lines, and serde in the
@@ -60,7 +59,7 @@ impl Session {
         let members = list.members.iter().filter_map(|member| place(&member.address));
         let servers = self.servers().iter().map(|server| server.address);
         let told = self.statuses_at(members.chain(servers), limit).into_iter();
-        let told: storing::Told = told.map(|(_, status)| (status.member.id, status)).collect();
+        let told: Told = told.map(|(_, status)| (status.member.id, status)).collect();
         Ok(told.into_values().collect())
     }
 

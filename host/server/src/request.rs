@@ -1,5 +1,8 @@
 //! What the handles of a member ask of its loop.
 
+use std::io;
+use std::net::SocketAddr;
+
 use crate::failure::Failure;
 use crate::pending::Promise;
 use crate::platform::{HostNode, ThreadMachine};
@@ -15,6 +18,8 @@ pub enum Request<M: ThreadMachine> {
     Look(Look<M>),
     /// Tell of each change.
     Watch(Watcher),
+    /// Take the result of a lookup.
+    Resolved(String, io::Result<Vec<SocketAddr>>),
     /// End for this reason, once another member leads.
     Leave(String),
     /// End at once.

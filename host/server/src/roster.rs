@@ -2,13 +2,13 @@
 
 use std::io::{self, Error, ErrorKind};
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use coracle::{NodeId, Server};
 use log::warn;
 
-use crate::address::{Lookup, listen_address, loopback, reached_from};
+use crate::address::{loopback, preferred, reached_from};
+use crate::environment::Network;
+use crate::system::SystemNetwork;
 
 /// The nodes of a cluster as one of them was told of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,11 +71,19 @@ impl Roster {
     /// When the own name is not found, or a name is not an address, or has no address that can be reached
     /// from this node's.
     pub fn look_up(id: NodeId, listen: &str, others: &[(NodeId, String)]) -> io::Result<Self> {
-        let own = listen;
-        let listen = patiently(|| listen_address(own))?;
+        Self::resolve(id, listen, others, &SystemNetwork)
+    }
+
+    /// Like [`look_up`](Self::look_up), on any network.
+    pub(crate) fn resolve(
+        id: NodeId,
+        own: &str,
+        others: &[(NodeId, String)],
+        network: &dyn Network,
+    ) -> io::Result<Self> {
+        let listen = preferred(own, &network.resolve_own(own)?)?;
         let names: Vec<&str> = others.iter().map(|(_, name)| name.as_str()).collect();
-        let mut lookup = Lookup::begin(&names);
-        lookup.wait(PEERS_PATIENCE);
+        let found = network.resolve_others(&names);
         let peer = |((id, name), found): (&(NodeId, String), io::Result<Vec<SocketAddr>>)| {
             let address = match found.and_then(|found| reached_from(name, &found, listen)) {
                 Ok(address) => Some(address),
@@ -89,7 +97,7 @@ impl Roster {
             };
             Ok(Peer { id: *id, name: Some(name.clone()), address })
         };
-        let others = others.iter().zip(lookup.found).map(peer).collect::<io::Result<_>>()?;
+        let others = others.iter().zip(found).map(peer).collect::<io::Result<_>>()?;
         let mut roster = Self { id, listen, others, naming: Naming::Id };
         roster.check(own).map_err(Error::other)?;
         Ok(roster)
@@ -145,29 +153,6 @@ fn is_lasting(name: &str) -> bool {
     let is_local = |(host, _): (&str, &str)| host.eq_ignore_ascii_case("localhost");
     name.parse::<SocketAddr>().is_ok() || name.rsplit_once(':').is_some_and(is_local)
 }
-
-/// Looks an own name up, and waits for one that is not there yet: a machine may have started before the
-/// service that knows it.
-pub fn patiently(look_up: impl Fn() -> io::Result<SocketAddr>) -> io::Result<SocketAddr> {
-    let deadline = Instant::now() + PATIENCE;
-    let mut is_told = false;
-    loop {
-        match look_up() {
-            Err(error) if error.kind() != ErrorKind::InvalidInput && Instant::now() < deadline => {
-                if !std::mem::replace(&mut is_told, true) {
-                    warn!("{error}; trying for {} s", PATIENCE.as_secs());
-                }
-                thread::sleep(PAUSE);
-            }
-            found => return found,
-        }
-    }
-}
-
-const PATIENCE: Duration = Duration::from_secs(5);
-/// How long the start waits for the names of others, which are looked up again later.
-const PEERS_PATIENCE: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(200);
 
 fn id_of_port(port: u16) -> NodeId {
     NodeId(u32::from(port))

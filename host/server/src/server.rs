@@ -9,18 +9,22 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{Lease, NodeId, TableLimits, Ticks, Timing};
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
 
 use crate::entries::{self, Describe};
+use crate::environment::{Environment, Network};
 use crate::event_loop::{EventLoop, bind};
 use crate::filter::Filter;
 use crate::handle::Handle;
 use crate::keyring::Keyring;
-use crate::member::{Machinery, Questions, Renewal, Steps};
-use crate::platform::{HostNode, ThreadMachine};
+use crate::member::{Application, Member, Questions};
+use crate::platform::{HostNode, ThreadMachine, random};
 use crate::roster::Roster;
-use crate::sealing::MemberSealing;
-use crate::seen::{Observer, Seen};
+use crate::seen::Seen;
 use crate::settings::{Joining, Settings};
+use crate::steps::Steps;
+use crate::system::SystemNetwork;
 use crate::witness::Witness;
 
 /// A member that is about to start: its state machine, its id, addresses and options.
@@ -30,18 +34,14 @@ use crate::witness::Witness;
 /// defaults, and its help says more about them.
 #[must_use = "a member runs once it is started"]
 pub struct Server<M: ThreadMachine> {
-    machine: M,
-    renewal: Option<Renewal<M>>,
-    questions: Option<Box<dyn Questions<M>>>,
+    application: Application<M>,
     id: Option<NodeId>,
     listen: String,
     peers: Vec<(NodeId, String)>,
     roster: Option<Roster>,
     socket: Option<UdpSocket>,
     filter: Option<Box<dyn Filter + Send>>,
-    observer: Option<Observer>,
     settings: Settings,
-    describe: Describe,
 }
 
 impl Server<Witness> {
@@ -63,18 +63,20 @@ impl<M: ThreadMachine> Server<M> {
     /// would stay different.
     pub fn new(machine: M) -> Self {
         Self {
-            machine,
-            renewal: None,
-            questions: None,
+            application: Application {
+                machine,
+                constructor: None,
+                questions: None,
+                describe: entries::length,
+                observer: None,
+            },
             id: None,
             listen: String::new(),
             peers: Vec::new(),
             roster: None,
             socket: None,
             filter: None,
-            observer: None,
             settings: Settings::default(),
-            describe: entries::length,
         }
     }
 
@@ -245,20 +247,20 @@ impl<M: ThreadMachine> Server<M> {
     /// A member that finds that it was restored from an earlier copy, or cloned, must join again as a blank one.
     /// With a constructor it does so at once. Without, it ends with an error and does so at its next start.
     pub fn constructor(mut self, machine: impl Fn() -> M + Send + 'static) -> Self {
-        self.renewal = Some(Box::new(machine));
+        self.application.constructor = Some(Box::new(machine));
         self
     }
 
     /// Has queries of clients wait here until there is an answer worth telling, for 2 seconds at most. Without
     /// this all are answered at once, and a client that waits for something to happen asks all the time.
     pub fn waiting(mut self, questions: impl Questions<M> + 'static) -> Self {
-        self.questions = Some(Box::new(questions));
+        self.application.questions = Some(Box::new(questions));
         self
     }
 
     /// Puts commands in words for the log of this program.
     pub fn describe(mut self, describe: Describe) -> Self {
-        self.describe = describe;
+        self.application.describe = describe;
         self
     }
 
@@ -271,7 +273,7 @@ impl<M: ThreadMachine> Server<M> {
     /// Has a function told of each datagram that the member sends and receives. It runs on the member's own
     /// thread, so it must not block.
     pub fn observe(mut self, observer: impl FnMut(&Seen<'_>) + Send + 'static) -> Self {
-        self.observer = Some(Box::new(observer));
+        self.application.observer = Some(Box::new(observer));
         self
     }
 
@@ -308,28 +310,46 @@ impl<M: ThreadMachine> Server<M> {
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub fn open(self) -> io::Result<Steps<M>> {
-        let roster = match (self.roster, self.id) {
-            (Some(roster), _) => roster,
-            (None, Some(id)) => Roster::look_up(id, &self.listen, &self.peers)?,
-            (None, None) => return Err(io::Error::other("the member has no id")),
-        };
-        let socket = match self.socket {
+    pub fn open(mut self) -> io::Result<Steps<M>> {
+        let roster = self.take_roster(&SystemNetwork)?;
+        let socket = match self.socket.take() {
             Some(socket) => socket,
             None => bind(roster.listen, BIND_PATIENCE)?,
         };
         let mut event_loop = EventLoop::new(socket)?;
-        if let Some(keys) = &self.settings.keys {
-            let heartbeat = self.settings.timing.heartbeat;
-            event_loop.sealing =
-                Some(Box::new(MemberSealing::new(keys, Some(roster.id), heartbeat)?));
-            keys.watch()?;
+        event_loop.filter = self.filter.take().map(|filter| filter as Box<dyn Filter>);
+        self.settings.keys.as_ref().map_or(Ok(()), Keyring::watch)?;
+        Steps::new(event_loop, |system| {
+            Member::new(roster, self.settings, self.application, Box::new(system), random()?)
+        })
+    }
+
+    /// Creates the member without I/O, for a simulator. It ignores [`socket`](Self::socket) and
+    /// [`filter`](Self::filter). All its random numbers come from `seed`, which must never be used again.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start), except that [`Member::poll`] reports a failure to join.
+    pub fn member(
+        mut self,
+        environment: Box<dyn Environment>,
+        seed: [u8; 32],
+    ) -> io::Result<Member<M>> {
+        let roster = self.take_roster(environment.network())?;
+        Member::new(
+            roster,
+            self.settings,
+            self.application,
+            environment,
+            ChaCha8Rng::from_seed(seed),
+        )
+    }
+
+    fn take_roster(&mut self, network: &dyn Network) -> io::Result<Roster> {
+        match (self.roster.take(), self.id) {
+            (Some(roster), _) => Ok(roster),
+            (None, Some(id)) => Roster::resolve(id, &self.listen, &self.peers, network),
+            (None, None) => Err(io::Error::other("the member has no id")),
         }
-        event_loop.filter = self.filter.map(|filter| filter as Box<dyn Filter>);
-        event_loop.observer = self.observer;
-        let Self { machine, renewal, questions, settings, describe, .. } = self;
-        let machinery = Machinery { machine, renewal, questions };
-        Steps::new(event_loop, (roster, settings), machinery, describe)
     }
 }
 

@@ -32,12 +32,13 @@ use crate::seal::FastChecksum;
 use link::{Link, PACE, Received};
 use udp::Udp;
 
-pub use admin::{MemberList, found_error};
+pub use admin::{MemberList, change_error, found_error};
 pub use epochs::InEpoch;
 pub(crate) use survey::Question;
 pub use token::decode as decode_token;
 pub use transport::Transport;
 pub use udp::system_clock;
+pub use witnesses::check_knows_witnesses;
 
 /// A session with a cluster: one operation after the other, each within a bounded time.
 pub struct Session {

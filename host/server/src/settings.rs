@@ -2,28 +2,26 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle::{
     Address, Buffers, EntryId, Epoch, HardState, Lease, MIN_LOG_SLOTS, Memory as _, Node, NodeId,
     Options, Raft, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
 };
-use coracle_disk::{Identity, RaftError, Recovered};
+use coracle_disk::{Ballot, Identity, RaftError, Recovered};
 use log::{info, warn};
-use mio::Waker;
 use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
 
 use crate::address::{Own, encode, known_servers};
-use crate::event_loop::wake;
+use crate::environment::{Environment, Network};
 use crate::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES, MAX_PENDING};
-use crate::platform::{CLUSTER, HostNode, Memory, random};
+use crate::platform::{CLUSTER, HostNode, Memory};
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
 use crate::storage::{self, HostStorage};
-use crate::traffic::Traffic;
 
 type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
 
@@ -111,42 +109,43 @@ impl Settings {
         self.tables = TableLimits { sessions: 1, pending: 64 };
     }
 
-    /// A member that is reached at this address, new or continued from its directory. The waker ends a
-    /// wait of its loop when a write has become durable; syncs are counted.
+    /// The servers that it is to join, as the operator wrote them.
+    pub fn joined(&self) -> Option<String> {
+        match &self.joining {
+            Joining::Asks { members, .. } => Some(members.clone()),
+            Joining::Forms | Joining::Waits => None,
+        }
+    }
+
+    /// Creates the node, blank or from its directory. Others reach it at `own`.
     ///
     /// # Errors
     /// When the nodes cannot form a cluster, or the directory cannot be used.
     pub fn node<M: StateMachine>(
         &self,
-        (roster, own): (&Roster, Option<SocketAddr>),
+        roster: &Roster,
+        own: Option<SocketAddr>,
         machine: M,
-        (waker, traffic): (Arc<Waker>, Traffic),
+        environment: &mut dyn Environment,
+        random: &mut ChaCha8Rng,
     ) -> io::Result<Box<HostNode<M>>> {
         let options = self.options(roster, own);
+        let (identity, mut random) =
+            (Identity::new(CLUSTER, roster.id), ChaCha8Rng::from_rng(random));
         if self.is_witness {
-            return self.witness((roster, &options), machine, (waker, traffic));
+            let (storage, ballot) = environment.open_witness(self.data_dir.as_deref(), identity)?;
+            let raft = self.witness(roster, &options, ballot, random)?;
+            return Ok(self.assemble(raft, storage, machine));
         }
-        let mut random = random()?;
         let (storage, recovered) = match &self.data_dir {
-            None => {
-                let storage = HostStorage::background(self.snapshot_bytes, move || wake(&waker));
-                (storage, Recovered::default())
-            }
-            Some(path) => {
-                check_is_directory(path)?;
-                let identity = Identity::new(CLUSTER, roster.id);
-                let opened =
-                    HostStorage::open(path, identity, &mut random, move || wake(&waker), traffic);
-                opened.map_err(io::Error::other)?
-            }
+            None => (environment.open_memory(self.snapshot_bytes), Recovered::default()),
+            Some(path) => environment.open_disk(path, identity, &mut random)?,
         };
         let others: Vec<NodeId> = roster.others.iter().map(|peer| peer.id).collect();
         let memory = memory(self.log_bytes, self.log_entries);
         self.tell(roster.id, recovered.hard.as_ref());
         let raft = raft(&options, &others, memory, random, &recovered)?;
-        let mut node = Box::new(Node::new(raft, storage, machine));
-        node.set_millisecond(MILLISECOND);
-        node.limit(self.tables);
+        let mut node = self.assemble(raft, storage, machine);
         // Only a cluster that stores its state can outgrow its founders.
         if self.data_dir.is_some() {
             node.listen_before_forming(listening_time(self.timing));
@@ -160,20 +159,26 @@ impl Settings {
         Ok(node)
     }
 
-    /// The same for a witness, which continues with a vote and the id of an entry.
-    fn witness<M: StateMachine>(
+    fn assemble<M: StateMachine>(
         &self,
-        (roster, options): (&Roster, &Options),
+        raft: HostRaft,
+        storage: HostStorage,
         machine: M,
-        (waker, traffic): (Arc<Waker>, Traffic),
-    ) -> io::Result<Box<HostNode<M>>> {
-        if let Some(path) = &self.data_dir {
-            check_is_directory(path)?;
-        }
-        let identity = Identity::new(CLUSTER, roster.id);
-        let path = self.data_dir.as_deref();
-        let opened = HostStorage::witness(path, identity, move || wake(&waker), traffic);
-        let (storage, ballot) = opened.map_err(io::Error::other)?;
+    ) -> Box<HostNode<M>> {
+        let mut node = Box::new(Node::new(raft, storage, machine));
+        node.set_millisecond(MILLISECOND);
+        node.limit(self.tables);
+        node
+    }
+
+    /// Creates a witness, which continues with a vote and the id of an entry.
+    fn witness(
+        &self,
+        roster: &Roster,
+        options: &Options,
+        ballot: Option<Ballot>,
+        random: ChaCha8Rng,
+    ) -> io::Result<HostRaft> {
         self.tell(roster.id, ballot.as_ref().map(|ballot| &ballot.hard));
         match &ballot {
             Some(ballot) => info!(
@@ -185,12 +190,9 @@ impl Settings {
         let others: Vec<NodeId> = roster.others.iter().map(|peer| peer.id).collect();
         let memory = memory(self.log_bytes, self.log_entries);
         let stored = Recovered { hard: ballot.map(|ballot| ballot.hard), ..Recovered::default() };
-        let mut raft = raft(options, &others, memory, random()?, &stored)?;
+        let mut raft = raft(options, &others, memory, random, &stored)?;
         raft.be_witness(ballot.map_or_else(EntryId::default, |ballot| ballot.seen));
-        let mut node = Box::new(Node::new(raft, storage, machine));
-        node.set_millisecond(MILLISECOND);
-        node.limit(self.tables);
-        Ok(node)
+        Ok(raft)
     }
 
     fn options(&self, roster: &Roster, own: Option<SocketAddr>) -> Options {
@@ -211,17 +213,21 @@ impl Settings {
     ///
     /// # Errors
     /// When the address that it is to advertise is not found.
-    pub fn own_address(&self, roster: &Roster) -> io::Result<(Own, Option<SocketAddr>)> {
-        let mut own = Own::new(roster.id, roster.listen, self.advertised.as_deref())?;
+    pub fn own_address(
+        &self,
+        roster: &Roster,
+        network: &dyn Network,
+    ) -> io::Result<(Own, Option<SocketAddr>)> {
+        let mut own = Own::new(roster.id, roster.listen, self.advertised.as_deref(), network)?;
         let joined = match &self.joining {
-            Joining::Asks { members, .. } => known_servers(members, roster.listen, PATIENCE),
+            Joining::Asks { members, .. } => known_servers(members, roster.listen, network),
             Joining::Forms | Joining::Waits => Vec::new(),
         };
         let asks = matches!(self.joining, Joining::Asks { .. });
         let is_missing = roster.others.iter().any(|peer| peer.address.is_none());
         let others = roster.others.iter().filter_map(|peer| peer.address);
         let others = others.chain(joined.iter().copied());
-        let address = own.toward(others, is_missing || (asks && joined.is_empty()));
+        let address = own.toward(others, is_missing || (asks && joined.is_empty()), network);
         Ok((own, address))
     }
 
@@ -250,18 +256,6 @@ impl Settings {
 fn listening_time(Timing { heartbeat, election_min, election_max, .. }: Timing) -> Ticks {
     let longest = MILLISECOND.times(2000).max(heartbeat.plus(Ticks(heartbeat.0 / 6)));
     election_max.plus(election_min).plus(heartbeat).min(longest)
-}
-
-/// Refuses a file. The system would only say that what should be made exists.
-fn check_is_directory(path: &Path) -> io::Result<()> {
-    match path.metadata() {
-        Ok(found) if !found.is_dir() => {
-            let path = path.display();
-            Err(io::Error::other(format!("{path} is a file, not a directory")))
-        }
-        // One that is missing is made.
-        Ok(_) | Err(_) => Ok(()),
-    }
 }
 
 pub fn memory(bytes: usize, entries: usize) -> Memory {
@@ -317,18 +311,3 @@ fn why(error: &SetupError, members: usize) -> String {
 }
 
 const MILLISECOND: Ticks = Ticks(1000);
-/// How long the start may take for the names of members that tell where this one is.
-const PATIENCE: Duration = Duration::from_secs(1);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_is_not_taken_for_a_directory() {
-        let error = check_is_directory(Path::new("/dev/null")).unwrap_err().to_string();
-        assert_eq!(error, "/dev/null is a file, not a directory");
-        assert!(check_is_directory(Path::new("/nowhere")).is_ok());
-        assert!(check_is_directory(Path::new("/")).is_ok());
-    }
-}

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{bare, look_up_other};
+use super::{look_up_other, numeric};
 
 /// What some names mean, as far as it is known.
 pub struct Lookup {
@@ -24,8 +24,8 @@ impl Lookup {
         let (tell, answers) = channel();
         let look_up = |(place, name): (usize, &&str)| {
             let name = (*name).to_owned();
-            if bare(&name).parse::<SocketAddr>().is_ok() {
-                return look_up_other(&name);
+            if let Some(found) = numeric(&name) {
+                return found;
             }
             let waits = format!("{name}: the name server has not answered yet");
             let tell = tell.clone();

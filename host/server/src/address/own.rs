@@ -1,13 +1,13 @@
 //! The address at which the others reach this member.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 
 use coracle::NodeId;
 use log::warn;
 
-use super::address_again;
-use crate::roster::patiently;
+use super::reached_from;
+use crate::environment::Network;
 
 /// What this member was told of its own address. Whether that reaches it depends on where the others are.
 #[derive(Clone, Debug)]
@@ -25,9 +25,14 @@ impl Own {
     ///
     /// # Errors
     /// When that is not found.
-    pub fn new(id: NodeId, listen: SocketAddr, advertised: Option<&str>) -> io::Result<Self> {
+    pub fn new(
+        id: NodeId,
+        listen: SocketAddr,
+        advertised: Option<&str>,
+        network: &dyn Network,
+    ) -> io::Result<Self> {
         let find = |name: &str| {
-            let found = patiently(|| address_again(name, listen, None))?;
+            let found = reached_from(name, &network.resolve_own(name)?, listen)?;
             Ok::<_, io::Error>((name.to_owned(), found))
         };
         let advertised = advertised.map(find).transpose()?;
@@ -40,14 +45,16 @@ impl Own {
         &mut self,
         others: impl Iterator<Item = SocketAddr> + Clone,
         missing: bool,
+        network: &dyn Network,
     ) -> Option<SocketAddr> {
         let told = self.advertised.as_ref().map(|(_, address)| *address);
         let told = told.or_else(|| (!self.listen.ip().is_unspecified()).then_some(self.listen));
         if let Some(told) = told.filter(|told| !told.ip().is_loopback()) {
             return Some(told);
         }
+        let is_elsewhere = |ip: IpAddr| !ip.is_loopback() && !network.has_address(ip);
         let near = told.filter(|_| !others.clone().any(|other| is_elsewhere(other.ip())));
-        let found = near.or_else(|| self.find(told, others.clone()));
+        let found = near.or_else(|| self.find(told, others.clone(), network));
         if let Some(told) = told.filter(|_| near.is_none()) {
             self.warn(told, found);
         }
@@ -67,6 +74,7 @@ impl Own {
         &self,
         told: Option<SocketAddr>,
         others: impl Iterator<Item = SocketAddr> + Clone,
+        network: &dyn Network,
     ) -> Option<SocketAddr> {
         if !self.listen.ip().is_unspecified() {
             return Some(self.listen).filter(|own| !own.ip().is_loopback());
@@ -75,7 +83,7 @@ impl Own {
         let is_far = |other: &SocketAddr| !other.ip().is_loopback();
         let has_far = others.clone().any(|other| is_far(&other));
         let mut asked = others.filter(|other| !has_far || is_far(other));
-        asked.find_map(|other| route(self.listen, other, port))
+        asked.find_map(|other| Some(SocketAddr::new(network.route(self.listen.ip(), other)?, port)))
     }
 
     /// Says once that other machines cannot reach what this member was told.
@@ -100,11 +108,16 @@ impl Own {
 
     /// Whether an address that was stated for this member is as good as one that it would find: this machine
     /// still has it, maybe among others.
-    pub fn is_still(&self, stated: SocketAddr) -> bool {
+    pub fn is_still(&self, stated: SocketAddr, network: &dyn Network) -> bool {
         self.is_found_out()
             && stated.port() == self.listen.port()
             && !stated.ip().is_loopback()
-            && is_here(stated.ip())
+            && network.has_address(stated.ip())
+    }
+
+    /// Whether the member listens on the loopback interface only.
+    pub const fn is_on_loopback(&self) -> bool {
+        self.listen.ip().is_loopback()
     }
 
     /// Whether this member has to find its address out.
@@ -126,38 +139,21 @@ impl Own {
     }
 }
 
-/// Whether this is another machine's address.
-fn is_elsewhere(ip: IpAddr) -> bool {
-    !ip.is_loopback() && !is_here(ip)
-}
-
-/// Whether this is an address of this machine.
-pub fn is_here(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
-}
-
-/// The address at which another machine sees what is sent to it from here. Nothing is sent to find out.
-fn route(listen: SocketAddr, other: SocketAddr, port: u16) -> Option<SocketAddr> {
-    let socket = UdpSocket::bind(SocketAddr::new(listen.ip(), 0)).ok()?;
-    socket.connect(other).ok()?;
-    let ip = socket.local_addr().ok()?.ip();
-    (!ip.is_unspecified()).then(|| SocketAddr::new(ip, port))
-}
-
 /// What Debian writes into `/etc/hosts` for a machine's own name.
 const OWN_NAME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 1, 1));
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::system::SystemNetwork;
 
     fn own(listen: &str, advertised: Option<&str>) -> Own {
-        Own::new(NodeId(1), listen.parse().unwrap(), advertised).unwrap()
+        Own::new(NodeId(1), listen.parse().unwrap(), advertised, &SystemNetwork).unwrap()
     }
 
     fn found(own: &mut Own, others: &[&str], missing: bool) -> Option<String> {
         let others: Vec<SocketAddr> = others.iter().map(|other| other.parse().unwrap()).collect();
-        own.toward(others.iter().copied(), missing).map(|it| it.to_string())
+        own.toward(others.iter().copied(), missing, &SystemNetwork).map(|it| it.to_string())
     }
 
     #[test]
@@ -191,7 +187,9 @@ mod tests {
 
     #[test]
     fn an_address_that_was_stated_stays_while_it_belongs_to_this_machine() {
-        let is_still = |listen, stated: &str| own(listen, None).is_still(stated.parse().unwrap());
+        let is_still = |listen, stated: &str| {
+            own(listen, None).is_still(stated.parse().unwrap(), &SystemNetwork)
+        };
         assert!(!is_still("0.0.0.0:7", "192.0.2.1:7"), "it is gone");
         assert!(!is_still("0.0.0.0:7", "127.0.0.1:7"), "it may be meant for others");
         assert!(!is_still("127.0.0.1:7", "127.0.0.2:7"), "it was told another one");

@@ -9,22 +9,22 @@ mod names;
 mod twin;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 
 use coracle::message::Message;
 use coracle::wire::{Route, decode};
 use coracle::{Address, Configuration, MemberId, NodeId, RoleName, StateMachine, Ticks};
 use log::{debug, info, warn};
-use mio::Waker;
 
+use super::inquiry::Inquiries;
 use crate::address::place;
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 use crate::roster::{Peer, Roster};
 use crate::seal::FastChecksum;
-use crate::settings::{Joining, Settings};
+use crate::settings::Settings;
 use crate::socket::Endpoint;
-pub use names::{Found, Names};
+use names::Found;
+pub use names::Names;
 use twin::Twin;
 
 /// All other members that this one knows a way to.
@@ -74,22 +74,18 @@ impl Contact {
 }
 
 impl Contacts {
-    /// Those that this member was told, and the waker of its loop.
-    pub fn new(roster: &Roster, settings: &Settings, waker: Arc<Waker>) -> Self {
+    /// Starts with the peers of the roster.
+    pub fn new(roster: &Roster, settings: &Settings, inquiries: &Inquiries) -> Self {
         let contact = |peer: &Peer| Contact {
             name: peer.name.clone(),
             is_lost: peer.address.is_none(),
             ..Contact::new(peer.id, peer.address)
         };
-        let joined = match &settings.joining {
-            Joining::Asks { members, .. } => Some(members.clone()),
-            Joining::Forms | Joining::Waits => None,
-        };
         Self {
             id: roster.id,
             all: roster.others.iter().map(contact).collect(),
-            names: Names::new(roster.listen, waker, settings.keys.clone()),
-            joined,
+            names: Names::new(roster.listen, inquiries.clone()),
+            joined: settings.joined(),
             silence: SILENCE.max(settings.timing.heartbeat.times(3)),
             look_at: Ticks(0),
         }
@@ -131,21 +127,22 @@ impl Contacts {
     /// Takes note of where a datagram comes from. A member that was heard elsewhere lately stays there:
     /// one with several addresses may answer from any of them.
     ///
-    /// Returns the member's id if the sender may be a clone of it, and is to be challenged.
+    /// Returns whether the sender may be a clone of it, and is to be challenged.
     pub fn hear<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
-        (from, datagram): (Endpoint, &[u8]),
+        id: NodeId,
+        from: Endpoint,
+        datagram: &[u8],
         now: Ticks,
-    ) -> Option<NodeId> {
-        // Not by the address: another member may have had it before.
-        let id = node.raft().sender(datagram)?;
+    ) -> bool {
+        // By id, not by address: another member may have had the address before.
         let known = self.all.iter_mut().find(|known| known.id == id);
         if let Some(known) = known.filter(|known| known.address == Some(from.remote)) {
             (known.heard, known.own) = (now, from.local);
-            return None;
+            return false;
         }
-        self.hear_elsewhere(id, (from, datagram), node.raft().configuration(), now)
+        self.hear_elsewhere(id, from, datagram, node.raft().configuration(), now).is_some()
     }
 
     /// Takes note of a datagram that comes from where this member was not.
@@ -153,7 +150,8 @@ impl Contacts {
     fn hear_elsewhere(
         &mut self,
         id: NodeId,
-        (from, datagram): (Endpoint, &[u8]),
+        from: Endpoint,
+        datagram: &[u8],
         members: &Configuration<MAX_NODES>,
         now: Ticks,
     ) -> Option<NodeId> {
@@ -204,15 +202,16 @@ impl Contacts {
 
     /// Looks for silent members elsewhere: where the log states them, and by their names.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
+        if now >= self.look_at {
+            self.search(node, now);
+        }
+        for found in self.names.poll() {
+            self.on_found(found, node.raft().configuration(), now);
+        }
+    }
+
+    fn search<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
         let raft = node.raft();
-        while let Some(found) = self.names.found() {
-            for found in found {
-                self.on_found(found, raft.configuration(), now);
-            }
-        }
-        if now < self.look_at {
-            return;
-        }
         let is_first = std::mem::replace(&mut self.look_at, now.plus(self.silence)) == Ticks(0);
         for contact in &mut self.all {
             let stated = stated(raft.configuration(), contact.id);

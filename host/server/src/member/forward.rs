@@ -5,7 +5,6 @@
 //! back.
 
 use coracle::message::Want;
-use coracle::wire::client_of;
 use coracle::{ClientId, ClientRequest, Ticks};
 
 use crate::socket::Endpoint;
@@ -73,8 +72,7 @@ impl Forwarder {
     }
 
     /// Whose answer this is, if its request was passed on.
-    pub fn asker(&self, datagram: &[u8]) -> Option<Endpoint> {
-        let client = client_of(datagram)?;
+    pub fn asker(&self, client: ClientId) -> Option<Endpoint> {
         self.clients.iter().find(|known| known.client == client).map(|known| known.address)
     }
 
@@ -93,26 +91,16 @@ const WINDOW: Ticks = Ticks(1_000_000);
 
 #[cfg(test)]
 mod tests {
-    use coracle::message::{Answer, Message, Reply, Request};
-    use coracle::wire::{ClientRoute, Header, Route, encode};
-    use coracle::{ClusterId, Epoch, NodeId, SessionId};
+    use coracle::message::Request;
+    use coracle::wire::ClientRoute;
+    use coracle::{ClusterId, Epoch, SessionId};
 
     use crate::address::loopback;
-    use crate::seal::FastChecksum;
 
     use super::*;
 
     fn route(client: u64) -> ClientRoute {
         ClientRoute { cluster: ClusterId(1), epoch: Epoch(2), client: ClientId(client) }
-    }
-
-    fn answer(client: u64) -> Vec<u8> {
-        let reply = Reply { echo: 5, from: NodeId(1), answer: Answer::Busy };
-        let header = Header { number: 1, route: Route::Client(route(client)) };
-        let mut buffer = vec![0; 1200];
-        let length = encode(&header, &Message::Reply(reply), &FastChecksum, &mut buffer);
-        buffer.truncate(length.unwrap());
-        buffer
     }
 
     fn request(client: u64, number: u64, want: Want<'_>) -> ClientRequest<'_> {
@@ -130,10 +118,10 @@ mod tests {
             "it is told first"
         );
         assert!(forwarder.takes(here, &request(9, 2, Want::Open), false, Ticks(1)));
-        assert_eq!(forwarder.asker(&answer(9)), Some(here));
-        assert_eq!(forwarder.asker(&answer(8)), None);
+        assert_eq!(forwarder.asker(ClientId(9)), Some(here));
+        assert_eq!(forwarder.asker(ClientId(8)), None);
         assert!(forwarder.takes(there, &request(9, 3, command), false, Ticks(999_999)));
-        assert_eq!(forwarder.asker(&answer(9)), Some(there), "it has moved");
+        assert_eq!(forwarder.asker(ClientId(9)), Some(there), "it has moved");
         assert!(!forwarder.takes(here, &request(8, 1, command), false, Ticks(1)), "another client");
     }
 
@@ -173,7 +161,7 @@ mod tests {
                 assert!(!forwarder.takes(here, &request(9, number, want), false, Ticks(0)));
             }
         }
-        assert_eq!(forwarder.asker(&answer(9)), None);
+        assert_eq!(forwarder.asker(ClientId(9)), None);
     }
 
     #[test]
@@ -182,7 +170,7 @@ mod tests {
         let (here, query) = (loopback(1).into(), Want::Query { query: &[] });
         assert!(!forwarder.takes(here, &request(9, 1, query), true, Ticks(0)), "it is told first");
         assert!(forwarder.takes(here, &request(9, 2, query), true, Ticks(1)));
-        assert_eq!(forwarder.asker(&answer(9)), Some(here));
+        assert_eq!(forwarder.asker(ClientId(9)), Some(here));
     }
 
     #[test]
@@ -194,7 +182,7 @@ mod tests {
             assert!(!forwarder.takes(loopback(1).into(), &request, false, Ticks(client)));
         }
         for client in clients {
-            let is_known = forwarder.asker(&answer(client)).is_some();
+            let is_known = forwarder.asker(ClientId(client)).is_some();
             assert_eq!(is_known, client != 1, "{client}");
         }
     }

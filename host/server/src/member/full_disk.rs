@@ -1,100 +1,85 @@
-//! Has another member lead where this leader refuses commands for want of room on its disk.
+//! Transfers leadership away from a leader whose disk is full.
 //!
-//! Only the others know whether they have room. So this leader asks them for their status, and stays where none has.
+//! Only the others know whether they have space, so the leader asks for their status. It stays if none has.
 
-use std::sync::Arc;
-use std::time::Duration;
+use std::net::SocketAddr;
 
 use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, Ticks, Timing};
 use log::warn;
-use mio::Waker;
 
 use super::contacts::Contacts;
-use super::inquiry::Inquiry;
-use crate::address::server;
-use crate::keyring::Keyring;
+use super::inquiry::{BRIEFLY, Inquiries, Task};
 use crate::platform::HostNode;
-use crate::report::status_of_all;
-use crate::session::Session;
+use crate::report::Told;
 
-/// What a leader with a full disk does about it.
-pub struct Relief {
-    keys: Option<Keyring>,
+/// A full leader's search for a successor.
+pub struct FullDisk {
+    inquiries: Inquiries,
     /// How long the disk may be full.
-    patience: Ticks,
+    tolerance: Ticks,
     ask_at: Ticks,
-    /// The members that have room, by ascending id.
-    able: Inquiry<Vec<NodeId>>,
-    /// The one that was told last. If it does not lead, as one that never does, the next one is told.
-    told: Option<NodeId>,
+    statuses: Task<Told>,
+    /// The last successor tried. The next id is tried after it, since it may never lead.
+    tried: Option<NodeId>,
 }
 
-impl Relief {
-    /// For a member with these spans of time and keys, and the waker of its loop.
-    pub const fn new(timing: Timing, keys: Option<Keyring>, waker: Arc<Waker>) -> Self {
-        let patience = timing.election_max.times(PATIENCE);
-        Self { keys, patience, ask_at: Ticks(0), able: Inquiry::new(waker), told: None }
+impl FullDisk {
+    pub const fn new(timing: Timing, inquiries: Inquiries) -> Self {
+        let tolerance = timing.election_max.times(TIMEOUTS);
+        Self { inquiries, tolerance, ask_at: Ticks(0), statuses: Task::NONE, tried: None }
     }
 
-    /// Looks at the node.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &mut HostNode<M>,
         contacts: &Contacts,
         now: Ticks,
     ) {
-        let is_ailing = node.storage().full_for() >= self.patience;
-        if !is_ailing || node.raft().role() != RoleName::Leader {
-            return self.able.forget();
-        }
-        let able = self.able.take();
-        if !node.status().health.is_some_and(|health| health.is_full) {
+        if node.storage().full_for() < self.tolerance || node.raft().role() != RoleName::Leader {
+            self.statuses = Task::NONE;
             return;
         }
-        let mut able = able.unwrap_or_default();
-        able.sort_by_key(|id| Some(*id) <= self.told);
+        let is_full = node.status().health.is_some_and(|health| health.is_full);
+        if is_full && now >= self.ask_at && !self.statuses.is_running() {
+            self.ask_at = now.plus(self.tolerance.times(PAUSE));
+            let (inquiries, voters) = (self.inquiries.clone(), other_voters(node, contacts));
+            self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
+        }
+        let Some(told) = self.statuses.poll().filter(|_| is_full) else { return };
+        let mut able: Vec<NodeId> =
+            told.values().filter(|it| has_room(it)).map(|it| it.member.id).collect();
+        able.sort_by_key(|id| Some(*id) <= self.tried);
         if let Some(to) = able.into_iter().find(|to| node.transfer(Some(*to)).is_ok()) {
-            self.told = Some(to);
+            self.tried = Some(to);
             let id = node.raft().member().id;
             warn!("Node {id} hands leadership over to node {to}: its own disk is full");
-        } else if now >= self.ask_at {
-            self.ask_at = now.plus(self.patience.times(PAUSE));
-            self.ask(node, contacts);
         }
-    }
-
-    fn ask<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts) {
-        let raft = node.raft();
-        let others = raft.configuration().members.iter().filter(|member| {
-            member.part == Part::Voter && !member.is_witness() && member.member != raft.member()
-        });
-        let places: Vec<_> = others
-            .filter_map(|it| {
-                Some((it.member.id, contacts.locate(it.member.id, &it.address)?.remote))
-            })
-            .collect();
-        let keys = self.keys.clone();
-        self.able.begin(move || {
-            let servers: Vec<_> = places.iter().map(|(_, address)| server(*address)).collect();
-            let session = Session::open(&servers, keys.as_ref())?;
-            let told = status_of_all(&session, places.into_iter(), ANSWER_LIMIT);
-            Ok(told.into_iter().filter(|(_, status)| has_room(status)).map(|(id, _)| id).collect())
-        });
     }
 }
 
-/// Whether a member would take commands if it led.
+fn other_voters<M: StateMachine>(
+    node: &HostNode<M>,
+    contacts: &Contacts,
+) -> Vec<(NodeId, SocketAddr)> {
+    let raft = node.raft();
+    let members = raft.configuration().members.iter();
+    members
+        .filter(|it| it.part == Part::Voter && !it.is_witness() && it.member != raft.member())
+        .filter_map(|it| Some((it.member.id, contacts.locate(it.member.id, &it.address)?.remote)))
+        .collect()
+}
+
+/// Whether a member would accept commands if it led.
 fn has_room(status: &Status) -> bool {
     status.condition == Condition::Ready
         && status.health.is_some_and(|health| {
-            !health.is_full && health.full_for == Ticks(0) && health.unwritten_for < SLOW_FOR
+            !health.is_full && health.full_for == Ticks(0) && health.unwritten_for < SLOW_WRITE
         })
 }
 
-/// For how many of the longest election timeouts the disk may be full: for a moment it often is.
-const PATIENCE: u64 = 2;
-/// If no member has room, the others are asked again after this many times as long.
+/// The number of maximal election timeouts that the disk may be full. It often is for a moment.
+const TIMEOUTS: u64 = 2;
+/// If no member has space, they are asked again after this multiple of the tolerance.
 const PAUSE: u64 = 4;
-const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 /// A disk that takes longer for a write may hang.
-const SLOW_FOR: Ticks = Ticks(1_000_000);
+const SLOW_WRITE: Ticks = Ticks(1_000_000);

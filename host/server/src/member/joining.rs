@@ -1,186 +1,252 @@
-//! Has a running cluster take this member in.
+//! Asks a running cluster to add this member.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Weak};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use coracle::{Change, Member, NodeId, RoleName, StateMachine, Storage};
+use coracle::{Change, ChangeError, Index, Member, RoleName, StateMachine, Storage, Ticks};
 use log::{info, warn};
-use mio::Waker;
 
-use crate::address::{encode, look_up_servers, place};
-use crate::event_loop::wake;
-use crate::failure::Failure;
-use crate::member::moving::Moving;
+use super::contacts::Contacts;
+use super::inquiry::{Inquiries, Task, places};
+use super::moving::Moving;
+use crate::address::{encode, reached_from, server_names};
+use crate::environment::Network;
 use crate::platform::HostNode;
-use crate::session::Session;
-use crate::settings::{Joining, Settings};
+use crate::report::Told;
+use crate::session::{MemberList, change_error, check_knows_witnesses};
+use crate::settings::{self, Settings};
 
-/// A node that asks to join a cluster.
-pub struct Asking {
-    /// Where the members are: until it has the log it knows them from nowhere else.
-    pub members: Vec<(NodeId, SocketAddr)>,
-    refusals: Receiver<String>,
-    /// While this is there the node goes on asking.
-    joining: Arc<()>,
+/// A blank member's request to join. It first surveys the cluster, and takes no part in the protocol until
+/// then, because it may have been given the id of another member.
+pub struct Joining {
+    /// The servers to ask, as the operator wrote them.
+    names: String,
+    is_voter: bool,
+    survey: Task<io::Result<Survey>>,
+    /// Fails with the reason of a refusal.
+    request: Task<Result<(), String>>,
 }
 
-impl Asking {
-    /// Whether it has had no answer so far.
-    pub fn goes_on(&self) -> bool {
-        Arc::weak_count(&self.joining) > 0
+struct Survey {
+    servers: Vec<SocketAddr>,
+    /// The members, or why nobody answered.
+    list: Result<MemberList, String>,
+    /// Their statuses, if this member is the first witness.
+    told: Told,
+}
+
+impl Joining {
+    /// Starts the survey, unless the member forms its cluster, waits to be added or is in one already.
+    pub fn new<M: StateMachine>(
+        settings: &Settings,
+        listen: SocketAddr,
+        node: &HostNode<M>,
+        inquiries: &Inquiries,
+    ) -> Self {
+        let raft = node.raft();
+        let (survey, request) = (Task::NONE, Task::NONE);
+        let idle = Self { names: String::new(), is_voter: false, survey, request };
+        match &settings.joining {
+            _ if raft.role() != RoleName::Blank => idle,
+            settings::Joining::Forms => idle,
+            settings::Joining::Waits => {
+                info!("Node {} waits to be added", raft.member().id);
+                idle
+            }
+            settings::Joining::Asks { members, is_voter } => {
+                let survey =
+                    take_survey(inquiries.clone(), members.clone(), listen, raft.is_witness());
+                let (names, survey) = (members.clone(), Task::new(survey));
+                Self { names, is_voter: *is_voter, survey, ..idle }
+            }
+        }
     }
 
-    /// Why the node is refused, if it is.
-    pub fn refusal(&self) -> Option<String> {
-        self.refusals.try_recv().ok()
+    pub const fn is_surveying(&self) -> bool {
+        self.survey.is_running()
+    }
+
+    /// Whether the member may still be added.
+    pub const fn is_asking(&self) -> bool {
+        self.survey.is_running() || self.request.is_running()
+    }
+
+    /// Advances the request.
+    ///
+    /// # Errors
+    /// `TimedOut` if no server is found or answers, so that another attempt may succeed. Other kinds are
+    /// refusals.
+    pub fn update<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        contacts: &mut Contacts,
+        moving: &mut Moving,
+        network: &dyn Network,
+        inquiries: &Inquiries,
+    ) -> io::Result<()> {
+        let raft = node.raft();
+        let (member, id) = (raft.member(), raft.member().id);
+        let failed =
+            |kind, why: &str| io::Error::new(kind, format!("node {id} did not join: {why}"));
+        if let Some(survey) = self.survey.poll() {
+            let Survey { servers, list, told } = survey.map_err(|error| match error.kind() {
+                ErrorKind::AddrNotAvailable => failed(ErrorKind::TimedOut, &error.to_string()),
+                _ => error,
+            })?;
+            let members = list.as_ref().map(places).unwrap_or_default();
+            // A server on this machine may have peers elsewhere.
+            let others = members.iter().filter(|(other, _)| *other != id).map(|(_, at)| *at);
+            let own = moving.toward(servers.iter().copied().chain(others), network);
+            let list = match list {
+                // Without a route yet, the address is not to blame.
+                Err(why) if own.is_some() || !moving.is_on_loopback() => {
+                    return Err(failed(ErrorKind::TimedOut, &why));
+                }
+                list => list.ok(),
+            };
+            let (own, list) = own.zip(list).ok_or_else(|| failed(ErrorKind::Other, UNREACHABLE))?;
+            check_predecessor(node, &list, own)?;
+            if raft.is_witness() {
+                check_knows_witnesses(&list, &told)
+                    .map_err(|why| failed(ErrorKind::Other, &why))?;
+            }
+            members.into_iter().for_each(|(id, address)| contacts.meet(id, address));
+            info!("Node {id} asks {} to join their cluster", self.names);
+            let (sizes, is_voter) = (raft.sizes(), self.is_voter);
+            let change = Change::Add { member, sizes, address: encode(own), is_voter };
+            // Only a cluster that stores its state accepts a voter that it was not formed with.
+            let is_new = list.members.iter().all(|it| it.member.id != id);
+            let forgets_alone = is_voter && is_new && !node.storage().is_durable();
+            let inquiries = inquiries.clone();
+            self.request = Task::new(async move {
+                let version = ask_to_join(&inquiries, &servers, change).await?;
+                info!("joined: the configuration has version {version}");
+                if forgets_alone {
+                    warn!(
+                        "node {id} gets a vote but stores nothing, unlike the other nodes: after a restart \
+                         its vote is missing until it has joined again; start it with a data directory"
+                    );
+                }
+                Ok(())
+            });
+        }
+        match self.request.poll() {
+            // A member was only refused what it has already.
+            Some(Err(why)) if raft.configuration().find(member).is_none() => {
+                Err(failed(ErrorKind::Other, &why))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 }
 
-/// Has the cluster asked to take this member in, if that is wanted and not done already: one that goes
-/// on from its directory in a cluster does not ask.
+async fn take_survey(
+    inquiries: Inquiries,
+    names: String,
+    listen: SocketAddr,
+    is_witness: bool,
+) -> io::Result<Survey> {
+    let servers = resolve_servers(&inquiries, &names, listen).await;
+    let servers = servers
+        .map_err(|error| io::Error::new(error.kind(), format!("the members to join: {error}")))?;
+    let list = inquiries.members(&servers, ATTEMPT).await.map(|(_, list)| list);
+    let told = match &list {
+        Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
+            inquiries.statuses_of(&places(list), STATUS_LIMIT).await
+        }
+        Ok(_) | Err(_) => Told::new(),
+    };
+    Ok(Survey { servers, list, told })
+}
+
+/// The servers of a list that a socket at `listen` reaches.
 ///
 /// # Errors
-/// `TimedOut` when no address is found or no member answers; another kind when the id is that of a member
-/// elsewhere.
-pub fn ask<M: StateMachine>(
-    settings: &Settings,
-    moving: &mut Moving,
-    node: &HostNode<M>,
-    waker: Arc<Waker>,
-) -> io::Result<Option<Asking>> {
-    let id = node.raft().member().id;
-    let is_in = node.raft().role() != RoleName::Blank;
-    let (names, is_voter) = match &settings.joining {
-        Joining::Asks { members, is_voter } if !is_in => (members, *is_voter),
-        Joining::Waits if !is_in => {
-            info!("Node {id} waits to be added");
-            return Ok(None);
+/// When the list is malformed, or none of its names is found.
+pub async fn resolve_servers(
+    inquiries: &Inquiries,
+    list: &str,
+    listen: SocketAddr,
+) -> io::Result<Vec<SocketAddr>> {
+    let names = server_names(list)?;
+    let (mut servers, mut missing) = (Vec::new(), None);
+    for (name, found) in names.iter().zip(inquiries.resolve(&names, LOOKUP_LIMIT).await) {
+        match found.and_then(|found| reached_from(name, &found, listen)) {
+            Ok(address) if servers.contains(&address) => {}
+            Ok(address) => servers.push(address),
+            Err(error) if error.kind() == ErrorKind::InvalidInput => return Err(error),
+            Err(error) => missing = missing.or(Some(error)),
         }
-        Joining::Forms | Joining::Asks { .. } | Joining::Waits => return Ok(None),
-    };
-    let servers =
-        look_up_servers("the members to join", names).map_err(|error| match error.kind() {
-            ErrorKind::AddrNotAvailable => unanswered(id, &error),
-            _ => error,
-        })?;
-    let mut session = Session::open(&servers, settings.keys.as_ref())?;
-    session.limit(ATTEMPT);
-    let list = session.members().map_err(|failure| unanswered(id, &failure.why()))?;
-    let located = |member: &Member| Some((member.member.id, place(&member.address)?));
-    let members: Vec<_> = list.members.iter().filter_map(located).collect();
-    // One that it asks on this machine may have others elsewhere.
-    let others = members.iter().filter(|(other, _)| *other != id).map(|(_, address)| *address);
-    let others = servers.iter().map(|server| server.address).chain(others);
-    let own = moving.toward(others).ok_or_else(|| {
-        io::Error::other(format!(
-            "node {id} did not join: other machines cannot reach the address that it listens on; \
-             listen on 0.0.0.0, or on another address of this machine"
-        ))
-    })?;
-    if let Err(why) = list.check_place(id, own) {
-        return Err(io::Error::other(format!("{why}; nothing happened")));
     }
-    // Asking by itself is no operator's wish to give up what the earlier incarnation has stored.
-    let mut ours = list.members.iter().map(|it| it.member).filter(|it| it.id == id);
-    if !node.storage().is_durable() && ours.any(|it| it.incarnation.is_stored()) {
+    missing.filter(|_| servers.is_empty()).map_or(Ok(servers), Err)
+}
+
+/// Refuses to replace a member with this id that is elsewhere, or whose stored data would be given up.
+fn check_predecessor<M: StateMachine>(
+    node: &HostNode<M>,
+    list: &MemberList,
+    own: SocketAddr,
+) -> io::Result<()> {
+    let id = node.raft().member().id;
+    list.check_place(id, own)
+        .map_err(|why| io::Error::other(format!("{why}; nothing happened")))?;
+    let mut earlier = list.members.iter().map(|it| it.member).filter(|it| it.id == id);
+    if !node.storage().is_durable() && earlier.any(|it| it.incarnation.is_stored()) {
         return Err(io::Error::other(format!(
             "node {id} has stored its state until now, and this one stores nothing: start it with its \
              data directory again, or let it wait to be added and see `coracle member replace`; nothing \
              happened"
         )));
     }
-    let raft = node.raft();
-    if raft.is_witness()
-        && let Err(failure) = session.check_knows_witnesses(&list)
-    {
-        return Err(io::Error::other(format!("node {id} did not join: {}", failure.why())));
-    }
-    let change =
-        Change::Add { member: raft.member(), sizes: raft.sizes(), address: encode(own), is_voter };
-    let (refusal, refusals) = channel();
-    info!("Node {id} asks {names} to join their cluster");
-    // Only a cluster that stores its state takes in another voter than those of its start.
-    let forgets_alone = is_voter
-        && !node.storage().is_durable()
-        && list.members.iter().all(|member| member.member.id != id);
-    let joining = Arc::new(());
-    let asked = Arc::downgrade(&joining);
-    let refuse = move |why| {
-        // A node that has ended meanwhile needs no reason.
-        let _told = refusal.send(why);
-        wake(&waker);
-    };
-    let asks = move || {
-        if knock(&mut session, change, &asked, refuse) && forgets_alone {
-            warn!(
-                "node {id} gets a vote but stores nothing, unlike the other nodes: after a restart \
-                 its vote is missing until it has joined again; start it with a data directory"
-            );
-        }
-    };
-    thread::Builder::new().name("joining".to_owned()).spawn(asks)?;
-    Ok(Some(Asking { members, refusals, joining }))
+    Ok(())
 }
 
-/// Nobody was asked so far, and another attempt may succeed: so it has a kind of its own.
-fn unanswered(id: NodeId, why: &dyn fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::TimedOut, format!("node {id} did not join: {why}"))
-}
-
-/// Asks until there is an answer, and says whether the node is taken in. As long as the members have no leader, or
-/// take others in, there is none. A refusal does not count at once if an earlier request of the node may have made
-/// it a member.
-fn knock(
-    session: &mut Session,
+/// Repeats the request until it is granted or refused. A cluster without a leader, or in another change,
+/// does neither. After an attempt with an unknown outcome, a refusal counts only when it persists.
+async fn ask_to_join(
+    inquiries: &Inquiries,
+    servers: &[SocketAddr],
     change: Change,
-    joining: &Weak<()>,
-    refuse: impl Fn(String),
-) -> bool {
-    let started = Instant::now();
-    let (mut is_told, mut was_unknown, mut refused_since) = (false, false, None);
-    while joining.strong_count() > 0 {
-        let failure = match session.join(change) {
-            Ok(version) => {
-                info!("joined: the configuration has version {version}");
-                return true;
-            }
-            Err(failure) => failure,
+) -> Result<Index, String> {
+    let started = inquiries.now();
+    let (mut has_warned, mut was_unknown, mut refused_since) = (false, false, None);
+    loop {
+        let (why, is_refusal) = match inquiries.change(servers, change, ATTEMPT).await {
+            Ok(Ok(version)) => return Ok(version),
+            Ok(Err(error)) => (change_error(error), !may_follow_success(error)),
+            Err(why) => (why, false),
         };
-        if is_in(session, change) {
-            return true;
+        if let (Change::Add { member, .. }, Ok((_, list))) =
+            (change, inquiries.members(servers, STATUS_LIMIT).await)
+            && list.is_committed
+            && list.find(member).is_some()
+        {
+            return Ok(list.version);
         }
-        match failure {
-            Failure::Refused(why) => {
-                let since = *refused_since.get_or_insert_with(Instant::now);
-                if !was_unknown || since.elapsed() >= PATIENCE {
-                    refuse(why);
-                    return false;
-                }
+        let now = inquiries.now();
+        if is_refusal {
+            if !was_unknown || now.since(*refused_since.get_or_insert(now)) >= REFUSAL_LIMIT {
+                return Err(why);
             }
-            Failure::Unknown(_) => {
-                (was_unknown, refused_since) = (true, None);
-                if started.elapsed() >= ATTEMPT && !std::mem::replace(&mut is_told, true) {
-                    let why = failure.unnoticed().why();
-                    warn!("this node has not joined yet: {why}; it goes on asking");
-                }
+        } else {
+            (was_unknown, refused_since) = (true, None);
+            if now.since(started) >= ATTEMPT && !std::mem::replace(&mut has_warned, true) {
+                warn!("this node has not joined yet: {why}; it goes on asking");
             }
         }
-        thread::sleep(PAUSE);
+        inquiries.sleep(RETRY_INTERVAL).await;
     }
-    false
 }
 
-/// Whether the members that are committed name this incarnation of this node.
-fn is_in(session: &mut Session, change: Change) -> bool {
-    let Change::Add { member, .. } = change else { return false };
-    session.members().is_ok_and(|list| list.is_committed && list.find(member).is_some())
+/// Whether an earlier copy of the request may have caused this refusal, or it may pass by itself.
+pub const fn may_follow_success(error: ChangeError) -> bool {
+    matches!(error, ChangeError::InProgress | ChangeError::AlreadyMember | ChangeError::NothingToDo)
 }
 
-const ATTEMPT: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(200);
+const UNREACHABLE: &str = "other machines cannot reach the address that it listens on; listen on \
+    0.0.0.0, or on another address of this machine";
+const ATTEMPT: Ticks = Ticks(5_000_000);
+const LOOKUP_LIMIT: Ticks = Ticks(2_000_000);
+const STATUS_LIMIT: Ticks = Ticks(1_000_000);
+const REFUSAL_LIMIT: Ticks = Ticks(30_000_000);
+const RETRY_INTERVAL: Ticks = Ticks(200_000);

@@ -109,12 +109,11 @@ impl Journal {
     pub fn on_received<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
+        from: NodeId,
         datagram: &[u8],
         now: Ticks,
     ) {
-        if log_enabled!(Level::Debug)
-            && let Some(from) = node.raft().sender(datagram)
-        {
+        if log_enabled!(Level::Debug) {
             self.messages.tell(node, (Way::In, from), datagram, now);
         }
     }
@@ -122,8 +121,10 @@ impl Journal {
     /// Is shown a datagram that leaves for another member. What has led to it is told first.
     pub fn on_sent<M: StateMachine>(
         &mut self,
-        (node, roster): (&HostNode<M>, &Roster),
-        (to, datagram): (NodeId, &[u8]),
+        node: &HostNode<M>,
+        roster: &Roster,
+        to: NodeId,
+        datagram: &[u8],
         now: Ticks,
     ) {
         if log_enabled!(Level::Debug) {

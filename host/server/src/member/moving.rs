@@ -1,29 +1,26 @@
-//! Has the log state where this member is, after it has moved: members that join later, or that have
-//! moved too, look there.
+//! Keeps this member's address in the configuration up to date. Members that join later, or that have
+//! moved too, look for it there.
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
-use coracle::{Address, Change, Member, Part, RoleName, Sizes, StateMachine, Ticks};
-use log::{debug, info, warn};
-use mio::Waker;
+use coracle::{Address, Change, Member, NodeId, Part, RoleName, Sizes, StateMachine, Ticks};
+use log::{debug, info};
 
 use super::contacts::{Contacts, Names};
-use crate::address::{Own, encode, from_here, place, server};
-use crate::keyring::Keyring;
+use super::inquiry::{Inquiries, Task};
+use crate::address::{Own, encode, place};
+use crate::environment::Network;
 use crate::platform::HostNode;
 use crate::roster::Roster;
-use crate::session::Session;
+use crate::session::change_error;
 use crate::settings::{Joining, Settings};
 
 /// What is known of this member's address, and of the log's.
 pub struct Moving {
     own: Own,
-    /// What seals datagrams in this cluster, if they are sealed.
-    keys: Option<Keyring>,
+    id: NodeId,
+    inquiries: Inquiries,
     /// How the others reach this member, if that is known.
     address: Option<SocketAddr>,
     /// Whether an operator states where it is, and may know better than this machine.
@@ -34,27 +31,33 @@ pub struct Moving {
     names: Names,
     look_at: Ticks,
     look_up_at: Ticks,
-    /// Whether the cluster is being told.
-    is_telling: Arc<AtomicBool>,
+    /// The request to record an address.
+    report: Task<()>,
 }
 
 impl Moving {
-    /// A member that was told this, and the waker of its loop.
+    /// Finds the member's initial address.
     ///
     /// # Errors
     /// When the address that it is to advertise is not found.
-    pub fn new(settings: &Settings, roster: &Roster, waker: Arc<Waker>) -> io::Result<Self> {
-        let (own, address) = settings.own_address(roster)?;
+    pub fn new(
+        settings: &Settings,
+        roster: &Roster,
+        network: &dyn Network,
+        inquiries: &Inquiries,
+    ) -> io::Result<Self> {
+        let (own, address) = settings.own_address(roster, network)?;
         Ok(Self {
             is_placed: own.is_found_out() && matches!(settings.joining, Joining::Waits),
             own,
-            keys: settings.keys.clone(),
+            id: roster.id,
+            inquiries: inquiries.clone(),
             address,
             was_here: None,
-            names: Names::new(roster.listen, waker, settings.keys.clone()),
+            names: Names::new(roster.listen, inquiries.clone()),
             look_at: Ticks(0),
             look_up_at: LOOK_UP_INTERVAL,
-            is_telling: Arc::default(),
+            report: Task::NONE,
         })
     }
 
@@ -67,36 +70,63 @@ impl Moving {
     pub fn toward(
         &mut self,
         others: impl Iterator<Item = SocketAddr> + Clone,
+        network: &dyn Network,
     ) -> Option<SocketAddr> {
-        self.address = self.own.toward(others, false);
+        self.address = self.own.toward(others, false, network);
         self.address
     }
 
-    /// Looks from time to time where this member is, and whether the log states that. A leader also states
-    /// where it hears members that have not said where they are.
+    /// Whether the member listens on the loopback interface only.
+    pub const fn is_on_loopback(&self) -> bool {
+        self.own.is_on_loopback()
+    }
+
+    /// Compares this member's address with the configuration's from time to time. A leader also records
+    /// where it hears members that have stated no address.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
-        (roster, contacts): (&Roster, &Contacts),
+        leader: SocketAddr,
+        contacts: &Contacts,
+        network: &dyn Network,
         now: Ticks,
     ) {
-        if now < self.look_at {
-            return;
+        if now >= self.look_at {
+            self.look_at = now.plus(INTERVAL);
+            self.look_up(now);
+            if let Some((named, address)) = self.outdated(node, contacts, network, now)
+                && !self.report.is_running()
+            {
+                self.report(leader, named, address);
+            }
         }
-        self.look_at = now.plus(INTERVAL);
-        self.look_up(roster, now);
+        // A name that is not found keeps its address.
+        for found in self.names.poll().into_iter().flat_map(|(_, found)| found) {
+            self.own.rename(found);
+        }
+        self.report.poll();
+    }
+
+    /// A member whose address in the configuration is wrong or missing, and the right one.
+    fn outdated<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        contacts: &Contacts,
+        network: &dyn Network,
+        now: Ticks,
+    ) -> Option<(Member, SocketAddr)> {
         let raft = node.raft();
         let configuration = raft.configuration();
         let named = configuration.find(raft.member());
-        self.address = self.find(named.and_then(|named| place(&named.address)), contacts);
+        self.address = self.find(named.and_then(|named| place(&named.address)), contacts, network);
         let is_settled = configuration.index <= raft.commit() && !raft.is_changing();
-        let Some(named) = named.filter(|_| is_settled && raft.leader().is_some()) else { return };
+        let named = named.filter(|_| is_settled && raft.leader().is_some())?;
         let own = self.address.filter(|own| encode(*own) != named.address);
         let others = || {
             let members = configuration.members.iter();
             members.filter(|other| other.address == Address::EMPTY && other.member != raft.member())
         };
-        let change = if let Some(own) = own {
+        if let Some(own) = own {
             Some((*named, own))
         } else if raft.role() == RoleName::Leader {
             // Other machines cannot use an address of the loopback interface.
@@ -106,30 +136,28 @@ impl Moving {
             others().find_map(|other| Some((*other, heard(other.member.id)?)))
         } else {
             None
-        };
-        if let Some(change) = change {
-            self.tell(roster, change);
         }
     }
 
     /// Looks up again, from time to time, the name that this member advertises.
-    fn look_up(&mut self, roster: &Roster, now: Ticks) {
-        for (_, found) in self.names.found().into_iter().flatten() {
-            // A name that is not found keeps its address.
-            found.into_iter().for_each(|found| self.own.rename(found));
-        }
+    fn look_up(&mut self, now: Ticks) {
         if let Some((name, present)) = self.own.name()
             && now >= self.look_up_at
         {
             self.look_up_at = now.plus(LOOK_UP_INTERVAL);
-            self.names.ask(roster.id, name, Some(present));
+            self.names.ask(self.id, name, Some(present));
         }
     }
 
     /// Where this member is, given what the log states.
-    fn find(&mut self, stated: Option<SocketAddr>, contacts: &Contacts) -> Option<SocketAddr> {
+    fn find(
+        &mut self,
+        stated: Option<SocketAddr>,
+        contacts: &Contacts,
+        network: &dyn Network,
+    ) -> Option<SocketAddr> {
         if let Some(stated) = stated.filter(|_| self.own.is_found_out()) {
-            if self.own.is_still(stated) {
+            if self.own.is_still(stated, network) {
                 self.was_here = Some(stated);
                 return Some(stated);
             }
@@ -137,14 +165,11 @@ impl Moving {
                 return Some(stated);
             }
         }
-        self.own.toward(contacts.addresses(), contacts.has_lost())
+        self.own.toward(contacts.addresses(), contacts.has_lost(), network)
     }
 
-    /// Has the log state that this member is there.
-    fn tell(&self, roster: &Roster, (named, address): (Member, SocketAddr)) {
-        if self.is_telling.swap(true, Ordering::Relaxed) {
-            return;
-        }
+    /// Asks the leader to record a member's address.
+    fn report(&mut self, leader: SocketAddr, named: Member, address: SocketAddr) {
         let change = Change::Add {
             member: named.member,
             // A node that takes no datagrams cannot be added: if it was removed meanwhile, it stays so.
@@ -152,35 +177,26 @@ impl Moving {
             address: encode(address),
             is_voter: named.part != Part::Learner,
         };
-        let (own, is_telling) = (roster.listen, Arc::clone(&self.is_telling));
-        let (id, whose, keys) = (roster.id, named.member.id, self.keys.clone());
-        let tell = move || {
-            // The member passes on to the leader what it cannot do itself.
-            let here = from_here(own);
-            let told = Session::open(&[server(here)], keys.as_ref())
-                .map(|mut it| it.change_members(change));
-            match told {
-                Ok(Ok(version)) if whose == id => {
+        let (id, whose, inquiries) = (self.id, named.member.id, self.inquiries.clone());
+        self.report = Task::new(async move {
+            let answer = inquiries.change(&[leader], change, ANSWER_LIMIT).await;
+            match answer.and_then(|answer| answer.map_err(change_error)) {
+                Ok(version) if whose == id => {
                     info!(
                         "Node {id} has moved: the member list has its new address (version {version})"
                     );
                 }
-                Ok(Ok(version)) => {
+                Ok(version) => {
                     info!("The member list has the address of node {whose} (version {version})");
                 }
-                // A leader of an earlier version does not take it, and another one will.
-                Ok(Err(failure)) => debug!("node {whose} is at {address}: {failure}"),
-                Err(error) => debug!("node {whose} is at {address}: {error}"),
+                // A leader of an earlier version refuses it. The request is repeated.
+                Err(why) => debug!("node {whose} is at {address}: {why}"),
             }
-            is_telling.store(false, Ordering::Relaxed);
-        };
-        if let Err(error) = thread::Builder::new().name("moving".to_owned()).spawn(tell) {
-            self.is_telling.store(false, Ordering::Relaxed);
-            warn!("node {id} has moved, but cannot report its new address: {error}");
-        }
+        });
     }
 }
 
+const ANSWER_LIMIT: Ticks = Ticks(2_000_000);
 /// There is no hurry: the others hear it where it is.
 const INTERVAL: Ticks = Ticks(2_000_000);
 /// How often the name that it advertises is looked up.

@@ -7,12 +7,13 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use coracle::{ClientEvent, Fate, NodeId, ReadId, Reads, Ticks};
+use coracle::{ClientEvent, ClientId, Fate, NodeId, ReadId, Reads, Ticks};
+use rand_chacha::ChaCha8Rng;
 
 use crate::address::server;
 use crate::failure::{Failure, applied, not_started};
 use crate::pending::Promise;
-use crate::platform::{HostClient, HostNode, ThreadMachine, client};
+use crate::platform::{HostClient, HostNode, ThreadMachine, forked_client};
 use crate::request::Answer;
 
 /// All operations under way.
@@ -21,6 +22,7 @@ pub struct Operations<M: ThreadMachine> {
     own: SocketAddr,
     /// How long each operation may take.
     patience: Ticks,
+    random: ChaCha8Rng,
     /// The time that the clients know of.
     now: Ticks,
     /// As many as there were commands at once: those of one session follow one another.
@@ -53,10 +55,11 @@ struct Read<M> {
 
 impl<M: ThreadMachine> Operations<M> {
     /// None yet, of a member that listens here.
-    pub const fn new(own: SocketAddr, patience: Ticks) -> Self {
+    pub const fn new(own: SocketAddr, patience: Ticks, random: ChaCha8Rng) -> Self {
         Self {
             own,
             patience,
+            random,
             now: Ticks(0),
             sessions: Vec::new(),
             waiting: VecDeque::new(),
@@ -72,13 +75,15 @@ impl<M: ThreadMachine> Operations<M> {
         let free = self.sessions.iter().position(|session| session.command.is_none());
         match free {
             Some(at) => self.start(at, command),
-            None if self.sessions.len() < MOST_SESSIONS => match client(&[server(self.own)]) {
-                Ok(client) => {
-                    self.sessions.push(Session { client, command: None });
-                    self.start(self.sessions.len() - 1, command);
+            None if self.sessions.len() < MOST_SESSIONS => {
+                match forked_client(&[server(self.own)], &mut self.random) {
+                    Ok(client) => {
+                        self.sessions.push(Session { client, command: None });
+                        self.start(self.sessions.len() - 1, command);
+                    }
+                    Err(error) => command.promise.keep(Err(Failure::Refused(error.to_string()))),
                 }
-                Err(error) => command.promise.keep(Err(Failure::Refused(error.to_string()))),
-            },
+            }
             None => self.waiting.push_back(command),
         }
     }
@@ -173,8 +178,7 @@ impl<M: ThreadMachine> Operations<M> {
     }
 
     /// Takes a reply to one of these clients. Whether it was one.
-    pub fn receive(&mut self, from: SocketAddr, datagram: &[u8]) -> bool {
-        let Some(client) = coracle::wire::client_of(datagram) else { return false };
+    pub fn receive(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
         let ours = self.sessions.iter_mut().find(|session| session.client.id() == client);
         let Some(session) = ours else { return false };
         if let Err(error) = session.client.receive(from, datagram) {

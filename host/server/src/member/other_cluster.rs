@@ -3,10 +3,7 @@
 //! A blank node asks that cluster's leader to take it back. A member of a cluster tells the sender its own
 //! epoch, so that both clusters raise an alarm.
 
-use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
 use coracle::message::{HelloReply, Message, Standing};
 use coracle::wire::{self, Header, Introduction, Route};
@@ -14,20 +11,20 @@ use coracle::{
     Address, Change, Epoch, MemberId, NodeId, Nonce, Part, RoleName, Sizes, StateMachine, Ticks,
 };
 use log::{error, warn};
-use mio::Waker;
 
-use super::inquiry::Inquiry;
+use super::inquiry::{Inquiries, Task};
+use super::joining::may_follow_success;
 use super::moving::Moving;
-use crate::address::{encode, server};
-use crate::keyring::Keyring;
+use crate::address::encode;
+use crate::environment::Network;
 use crate::platform::HostNode;
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
-use crate::session::Session;
+use crate::session::change_error;
 use crate::settings::{Joining, Settings};
 
 pub struct OtherCluster {
-    keys: Option<Keyring>,
+    inquiries: Inquiries,
     heartbeat: Ticks,
     /// When the next sender may be answered.
     answer_at: Ticks,
@@ -36,13 +33,13 @@ pub struct OtherCluster {
     /// When to ask it; never while the node waits for an operator to add it.
     ask_at: Ticks,
     /// Why the request to be taken back has failed, if it has.
-    outcome: Inquiry<Result<(), String>>,
+    outcome: Task<Result<(), String>>,
 }
 
 impl OtherCluster {
-    pub fn new(settings: &Settings, waker: Arc<Waker>) -> Self {
+    pub fn new(settings: &Settings, inquiries: Inquiries) -> Self {
         Self {
-            keys: settings.keys.clone(),
+            inquiries,
             heartbeat: settings.timing.heartbeat,
             answer_at: Ticks(0),
             leader: None,
@@ -51,7 +48,7 @@ impl OtherCluster {
             } else {
                 Ticks(0)
             },
-            outcome: Inquiry::new(waker),
+            outcome: Task::NONE,
         }
     }
 
@@ -109,16 +106,29 @@ impl OtherCluster {
         node: &HostNode<M>,
         roster: &Roster,
         moving: &mut Moving,
+        network: &dyn Network,
+        now: Ticks,
+    ) {
+        self.start_rejoining(node, roster, moving, network, now);
+        let raft = node.raft();
+        if let Some(Err(why)) = self.outcome.poll().filter(|_| raft.role() == RoleName::Blank) {
+            error!("node {} has not joined its cluster again: {why}", roster.id);
+        }
+    }
+
+    fn start_rejoining<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        roster: &Roster,
+        moving: &mut Moving,
+        network: &dyn Network,
         now: Ticks,
     ) {
         let raft = node.raft();
         let member = raft.member();
-        if let Some(Err(why)) = self.outcome.take().filter(|_| raft.role() == RoleName::Blank) {
-            error!("node {} has not joined its cluster again: {why}", member.id);
-        }
         let Some((leader, address)) = self.leader.take() else { return };
         let is_peer = roster.others.iter().any(|peer| peer.id == leader);
-        if is_peer || !raft.is_expected() || now < self.ask_at || self.outcome.is_awaited() {
+        if is_peer || !raft.is_expected() || now < self.ask_at || self.outcome.is_running() {
             return;
         }
         self.ask_at = now.plus(RETRY_INTERVAL);
@@ -127,24 +137,20 @@ impl OtherCluster {
              joins that cluster again, and starts no new one",
             member.id
         );
-        let (own, sizes) = (moving.toward(std::iter::once(address)), raft.sizes());
-        let keys = self.keys.clone();
-        self.outcome.begin(move || -> io::Result<_> {
-            let mut session = Session::open(&[server(address)], keys.as_ref())?;
-            session.limit(ANSWER_LIMIT);
-            Ok(ask_back(&mut session, member, sizes, own))
-        });
+        let (own, sizes) = (moving.toward(std::iter::once(address), network), raft.sizes());
+        self.outcome = Task::new(ask_back(self.inquiries.clone(), address, member, sizes, own));
     }
 }
 
 /// Asks for this incarnation to take the place of its predecessor, with the same part.
-fn ask_back(
-    session: &mut Session,
+async fn ask_back(
+    inquiries: Inquiries,
+    leader: SocketAddr,
     member: MemberId,
     sizes: Sizes,
     own: Option<SocketAddr>,
 ) -> Result<(), String> {
-    let list = session.members().map_err(crate::Failure::why)?;
+    let (_, list) = inquiries.members(&[leader], ANSWER_LIMIT).await?;
     let earlier = || list.members.iter().filter(|it| it.member.id == member.id);
     if earlier().next().is_none() {
         return Err("it was removed; let it join to make it a member again".to_owned());
@@ -159,9 +165,13 @@ fn ask_back(
     }
     let is_voter = earlier().any(|it| it.part != Part::Learner);
     let address = own.map_or(Address::EMPTY, encode);
-    let joined = session.join(Change::Add { member, sizes, address, is_voter });
-    joined.map(drop).map_err(crate::Failure::why)
+    let change = Change::Add { member, sizes, address, is_voter };
+    match inquiries.change(&[leader], change, ANSWER_LIMIT).await? {
+        Err(error) if !may_follow_success(error) => Err(change_error(error)),
+        // A node that stays blank asks again.
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 const RETRY_INTERVAL: Ticks = Ticks(2_000_000);
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const ANSWER_LIMIT: Ticks = Ticks(5_000_000);

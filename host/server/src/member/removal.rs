@@ -1,54 +1,57 @@
-//! Finds out whether this member was removed while it was cut off: the others do not know it any more, and tell it
-//! nothing.
+//! Finds out whether this member was removed while it was cut off. The others no longer send it anything.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
-use coracle::{RoleName, StateMachine, Ticks};
+use coracle::{Epoch, Index, Member, MemberId, NodeId, Part, RoleName, StateMachine, Term, Ticks};
 use log::warn;
-use mio::Waker;
 
 use super::contacts::Contacts;
-use super::inquiry::Inquiry;
-use crate::address::{look_up_servers, server};
-use crate::keyring::Keyring;
+use super::inquiry::{Inquiries, Task, places};
+use super::joining::resolve_servers;
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
-use crate::report::Known;
-use crate::session::Session;
-use crate::settings::{Joining, Settings};
+use crate::report::Told;
+use crate::session::MemberList;
+use crate::settings::Settings;
 
-/// What a member without a leader does about it.
+/// Asks the others for their members while this one hears no leader.
 pub struct Removal {
-    keys: Option<Keyring>,
-    /// The members that it was told to join: it may have been killed before it had stored any others.
+    inquiries: Inquiries,
+    listen: SocketAddr,
+    /// The servers that it was told to join: it may have been killed before it stored any others.
     joined: Option<String>,
-    /// How long it waits for a leader, and then before it asks again.
-    patience: Ticks,
+    /// How long it waits for a leader, and then between two checks.
+    interval: Ticks,
     ask_at: Option<Ticks>,
-    /// Whether the others have removed it.
-    answer: Inquiry<bool>,
+    /// Yields whether it was removed.
+    check: Task<bool>,
+}
+
+/// A member, and the last configuration that it knows to be committed.
+#[derive(Clone, Copy)]
+struct Known {
+    member: MemberId,
+    epoch: Epoch,
+    version: Index,
+    /// Whether that configuration names the member.
+    was_member: bool,
+}
+
+/// One node's member list, and the statuses of those members.
+struct Listing {
+    source: NodeId,
+    list: MemberList,
+    told: Told,
 }
 
 impl Removal {
-    /// For a member that was told this, and the waker of its loop.
-    pub fn new(settings: &Settings, waker: Arc<Waker>) -> Self {
-        let joined = match &settings.joining {
-            Joining::Asks { members, .. } => Some(members.clone()),
-            Joining::Forms | Joining::Waits => None,
-        };
-        Self {
-            keys: settings.keys.clone(),
-            joined,
-            patience: settings.timing.election_max.times(PATIENCE),
-            ask_at: None,
-            answer: Inquiry::new(waker),
-        }
+    pub fn new(settings: &Settings, listen: SocketAddr, inquiries: Inquiries) -> Self {
+        let (joined, interval) = (settings.joined(), settings.timing.election_max.times(TIMEOUTS));
+        Self { inquiries, listen, joined, interval, ask_at: None, check: Task::NONE }
     }
 
-    /// Looks at the node, and says whether it is a member no longer. One that `is_asking` to join may be taken in yet.
+    /// Returns whether the member was removed. One that `is_asking` to join may still be added.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -58,54 +61,93 @@ impl Removal {
     ) -> bool {
         let raft = node.raft();
         if raft.leader().is_some() || raft.role() == RoleName::Blank || is_asking {
-            self.ask_at = None;
-            self.answer.forget();
+            (self.ask_at, self.check) = (None, Task::NONE);
             return false;
         }
-        if self.answer.take() == Some(true) {
+        let ask_at = *self.ask_at.get_or_insert_with(|| now.plus(self.interval));
+        if now >= ask_at && !self.check.is_running() {
+            self.ask_at = Some(now.plus(self.interval));
+            self.start(node, contacts);
+        }
+        let is_removed = self.check.poll() == Some(true);
+        if is_removed {
             warn!(
                 "Node {} was removed from its cluster while it heard no leader; to let it join again, start it \
                  with an empty directory",
                 raft.member().id
             );
-            return true;
         }
-        let ask_at = *self.ask_at.get_or_insert_with(|| now.plus(self.patience));
-        if now >= ask_at {
-            self.ask_at = Some(now.plus(self.patience));
-            self.ask(node, contacts);
-        }
-        false
+        is_removed
     }
 
-    fn ask<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts) {
+    fn start<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts) {
         let raft = node.raft();
-        let member = raft.member();
-        // What is applied is committed. After a restart a node may not know that of anything.
+        let (member, epoch) = (raft.member(), raft.hard_state().epoch);
+        // After a restart, only applied entries are known to be committed.
         let committed = raft.applied_configuration();
         let was_member = committed.find(member).is_some();
-        let others = others(node, contacts);
-        let joined = self.joined.clone().filter(|_| others.is_empty());
-        if others.is_empty() && joined.is_none() {
-            return;
-        }
-        let (epoch, version) = (raft.hard_state().epoch, committed.index);
-        let known = Known { member, epoch, version, was_member };
-        let keys = self.keys.clone();
-        self.answer.begin(move || {
-            let others = match joined {
-                Some(names) => look_up_servers("the members to join", &names)?,
-                None => others.into_iter().map(server).collect(),
-            };
-            let mut session = Session::open(&others, keys.as_ref())?;
-            session.limit(ANSWER_LIMIT);
-            let listing = session.latest_listing(ANSWER_LIMIT);
-            Ok(listing.is_ok_and(|listing| listing.has_removed(known)))
+        let known = Known { member, epoch, version: committed.index, was_member };
+        let mut others = others(node, contacts);
+        let (inquiries, listen, joined) =
+            (self.inquiries.clone(), self.listen, self.joined.clone());
+        self.check = Task::new(async move {
+            if let Some(names) = joined.filter(|_| others.is_empty()) {
+                others = resolve_servers(&inquiries, &names, listen).await.unwrap_or(others);
+            }
+            let current = leaders_list(&inquiries, &others).await;
+            current.is_some_and(|listing| known.is_removed_by(&listing))
         });
     }
 }
 
-/// Where others may be: those that it has heard or was told of, and the members that its log names.
+impl Known {
+    /// Whether the leader has committed a list without this member, and a majority of that list's voters
+    /// follows the leader, so that no other one can have added the member again.
+    fn is_removed_by(self, Listing { source, list, told }: &Listing) -> bool {
+        let Some((term, leader, _)) = latest_leader(told) else { return false };
+        let voters = || list.members.iter().filter(|member| member.part == Part::Voter);
+        let follows = |voter: &&Member| {
+            told.get(&voter.member.id).is_some_and(|status| {
+                (status.member, status.epoch) == (voter.member, self.epoch)
+                    && (status.term, status.leader) == (term, Some(leader))
+            })
+        };
+        // It may be the very list that the member applied last.
+        let is_latest = *source == leader && list.is_settled() && list.version >= self.version;
+        // A node that never was a member may be about to replace its earlier incarnation.
+        let is_named = if self.was_member {
+            list.find(self.member).is_some()
+        } else {
+            list.members.iter().any(|it| it.member.id == self.member.id)
+        };
+        is_latest && !is_named && 2 * voters().filter(follows).count() > voters().count()
+    }
+}
+
+/// Follows member lists to the leader's own.
+async fn leaders_list(inquiries: &Inquiries, servers: &[SocketAddr]) -> Option<Listing> {
+    let (mut source, mut list) = inquiries.members(servers, ANSWER_LIMIT).await.ok()?;
+    for _ in 0..MOST_LISTS {
+        let members = places(&list);
+        let told = inquiries.statuses_of(&members, ANSWER_LIMIT).await;
+        let (_, leader, follower) = latest_leader(&told)?;
+        if source == leader {
+            return Some(Listing { source, list, told });
+        }
+        // A leader that is not on this list is on its follower's.
+        let address = |id| members.iter().find(|(other, _)| *other == id).map(|(_, at)| *at);
+        let next = address(leader).or_else(|| address(follower))?;
+        (source, list) = inquiries.members(&[next], ANSWER_LIMIT).await.ok()?;
+    }
+    None
+}
+
+/// The leader of the highest term that these nodes report, and a node that follows it.
+fn latest_leader(told: &Told) -> Option<(Term, NodeId, NodeId)> {
+    told.values().filter_map(|status| Some((status.term, status.leader?, status.member.id))).max()
+}
+
+/// The addresses of the nodes that it has heard or was told of, and of the members in its log.
 fn others<M: StateMachine>(node: &HostNode<M>, contacts: &Contacts) -> Vec<SocketAddr> {
     let raft = node.raft();
     let members = raft.configuration().members.iter();
@@ -115,6 +157,68 @@ fn others<M: StateMachine>(node: &HostNode<M>, contacts: &Contacts) -> Vec<Socke
     all.collect::<BTreeSet<_>>().into_iter().take(MAX_NODES).collect()
 }
 
-/// For how many of the longest election timeouts there is no leader before the others are asked.
-const PATIENCE: u64 = 10;
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// The number of maximal election timeouts without a leader before the others are asked.
+const TIMEOUTS: u64 = 10;
+const ANSWER_LIMIT: Ticks = Ticks(2_000_000);
+/// The third list is the leader's, unless the members change meanwhile.
+const MOST_LISTS: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use coracle::{Address, Incarnation, LogSize, Sizes, Status};
+
+    use super::*;
+    use crate::report::tests::status;
+
+    fn id(id: u32) -> MemberId {
+        MemberId { id: NodeId(id), incarnation: Incarnation(u64::from(id)) }
+    }
+
+    /// Nodes 1 to 3 are members by version 9, and follow node 1 in term 4.
+    fn listing() -> Listing {
+        let sizes = Sizes { datagram: 1200, log: LogSize::new(4096, 128) };
+        let member =
+            |it| Member { member: id(it), sizes, part: Part::Voter, address: Address::EMPTY };
+        let members = [1, 2, 3].map(member).to_vec();
+        let list = MemberList { version: Index(9), is_committed: true, members };
+        let (epoch, term, leader) = (Epoch(7), Term(4), Some(NodeId(1)));
+        let told = [1, 2, 3]
+            .map(|it| (NodeId(it), Status { member: id(it), epoch, term, leader, ..status() }));
+        Listing { source: NodeId(1), list, told: told.into() }
+    }
+
+    fn has_removed(change: impl FnOnce(&mut Listing, &mut Known)) -> bool {
+        let mut listing = listing();
+        let mut known =
+            Known { member: id(4), epoch: Epoch(7), version: Index(5), was_member: true };
+        change(&mut listing, &mut known);
+        known.is_removed_by(&listing)
+    }
+
+    #[test]
+    fn a_member_is_removed_only_where_a_majority_follows_a_leader_that_says_so() {
+        assert!(has_removed(|_, _| {}));
+        assert!(has_removed(|_, known| known.was_member = false));
+        assert!(has_removed(|_, known| (known.version, known.was_member) = (Index(9), false)));
+        assert!(has_removed(|listing, _| listing.told.retain(|id, _| *id != NodeId(3))));
+        assert!(has_removed(|_, known| known.member.id = NodeId(3)), "another one has its place");
+        let stale: [fn(&mut Listing, &mut Known); 10] = [
+            |_, known| (known.member.id, known.was_member) = (NodeId(3), false),
+            |_, known| known.member = id(3),
+            |_, known| known.epoch = Epoch(8),
+            |_, known| known.version = Index(10),
+            |listing, _| listing.source = NodeId(2),
+            |listing, _| listing.list.is_committed = false,
+            |listing, _| listing.list.members[2].part = Part::Outgoing,
+            |listing, _| listing.told.retain(|id, _| *id == NodeId(1)),
+            |listing, _| {
+                let told = listing.told.values_mut().skip(1);
+                told.for_each(|status| status.term = Term(3));
+            },
+            |listing, _| listing.told.values_mut().for_each(|status| status.leader = None),
+        ];
+        for (number, change) in stale.into_iter().enumerate() {
+            assert!(!has_removed(change), "number {number}");
+        }
+    }
+}

@@ -3,15 +3,15 @@
 use std::io;
 
 use coracle::{Condition, NodeError, Violation};
-use coracle_disk::{DiskError, set_aside};
+use coracle_disk::DiskError;
 use log::warn;
 
-use super::Steps;
+use super::Member;
 use crate::address::place;
 use crate::platform::ThreadMachine;
 use crate::settings::Settings;
 
-impl<M: ThreadMachine> Steps<M> {
+impl<M: ThreadMachine> Member<M> {
     /// Gives up the data of a halted node, if its settings say so. Otherwise its commands and reads
     /// fail, since no leader will ever answer them.
     #[cold]
@@ -52,44 +52,46 @@ impl<M: ThreadMachine> Steps<M> {
              was restored from an earlier copy or cloned"
         );
         if let Some(path) = &self.settings.data_dir {
-            let aside = set_aside(path).map_err(io::Error::other)?;
+            let aside = self.environment.set_aside(path).map_err(io::Error::other)?;
             what = format!("{what}. Its files move to {}", aside.display());
         }
         // Joining again would displace the original, if this is a copy of a member that still runs.
         let raft = self.node.raft();
         let listed = raft.configuration().find(raft.member()).and_then(|it| place(&it.address));
-        if let Some(listed) = listed.filter(|listed| Some(*listed) != self.moving.address()) {
+        if let Some(listed) = listed.filter(|listed| Some(*listed) != self.chores.moving.address())
+        {
             return Err(io::Error::other(format!(
                 "node {what}. The cluster knows node {id} at {listed}: if it still runs there, give this copy \
                  another id. Otherwise start it again, and it joins as a new member"
             )));
         }
-        if self.renewal.is_none() {
+        if self.constructor.is_none() {
             return Err(io::Error::other(format!(
                 "node {what}. Start it again, and it joins as a new member"
             )));
         }
         warn!("Node {what}. It joins again as a new member");
         self.settings.is_first_start = false;
-        self.other_cluster.allow_rejoining();
+        self.chores.other_cluster.allow_rejoining();
         self.replace_node()
     }
 
     /// The new node holds nothing, so reads that were under way are asked for again.
     fn replace_node(&mut self) -> io::Result<()> {
-        let Some(renewal) = &self.renewal else { return Ok(()) };
-        let blank = |settings: &Settings| {
-            let counted = (self.event_loop.waker(), self.event_loop.traffic.clone());
-            settings.node((&self.roster, self.moving.address()), renewal(), counted)
+        let Some(constructor) = &self.constructor else { return Ok(()) };
+        let mut blank = |settings: &Settings| {
+            let (own, environment) = (self.chores.moving.address(), &mut *self.environment);
+            settings.node(&self.roster, own, constructor(), environment, &mut self.random)
         };
         if self.settings.data_dir.is_some() {
             // The old node must release the directory first.
             self.node = blank(&Settings { data_dir: None, ..self.settings.clone() })?;
         }
         self.node = blank(&self.settings)?;
+        self.node.storage_mut().tick(self.now);
         self.operations.ask_again();
         self.waiting.end_all();
-        self.begin_journal();
+        self.restart_journal();
         Ok(())
     }
 }

@@ -9,7 +9,7 @@ use coracle::message::{Message, Want};
 use coracle::{ClientId, ClientRequest, Index, Ticks, wire};
 use log::debug;
 
-use super::Steps;
+use super::Member;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, HostNode, ThreadMachine};
 use crate::seal::FastChecksum;
@@ -31,11 +31,12 @@ pub trait Questions<M: ThreadMachine>: Send {
     fn look(&mut self, machine: &M, ready: &mut Vec<u64>);
 }
 
-impl<M: ThreadMachine> Steps<M> {
+impl<M: ThreadMachine> Member<M> {
     /// Whether this query waits here. What the node would refuse does not.
     pub(super) fn keeps(
         &mut self,
-        (from, datagram): (Endpoint, &[u8]),
+        from: Endpoint,
+        datagram: &[u8],
         request: &ClientRequest<'_>,
         query: &M::Query,
     ) -> bool {
@@ -120,11 +121,6 @@ impl<M: ThreadMachine> Waiting<M> {
     /// Whether no query waits here.
     pub fn is_idle(&self) -> bool {
         self.kept.is_empty() && self.over.is_empty()
-    }
-
-    /// Whether any query may have to wait.
-    pub const fn is_wanted(&self) -> bool {
-        self.questions.is_some()
     }
 
     /// Whether this query was kept. If not, the node is to take it.

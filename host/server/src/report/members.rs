@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use coracle::{Epoch, Health, Index, Member, MemberId, NodeId, Part, Term};
+use coracle::{Health, Member, NodeId, Term};
 use serde::{Serialize, Serializer};
 
 use super::storing::{self, Told};
@@ -68,16 +68,6 @@ impl Session {
     }
 }
 
-/// A member, and the last configuration that it knows to be committed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Known {
-    pub member: MemberId,
-    pub epoch: Epoch,
-    pub version: Index,
-    /// Whether that names the member.
-    pub was_member: bool,
-}
-
 /// As it is written for programs.
 #[derive(Serialize)]
 struct Form {
@@ -113,26 +103,6 @@ impl Listing {
             self.told.values().filter_map(|status| Some((status.term, status.leader?, status)));
         let latest = known.max_by_key(|(term, ..)| *term);
         latest.map(|(term, leader, status)| (term, leader, status.member.id))
-    }
-
-    /// Whether the members of its epoch have removed this one: their leader has committed a list without it,
-    /// and a majority of the voters there follows that leader, so that no other one can have added it again.
-    pub(crate) fn has_removed(&self, known: Known) -> bool {
-        let Known { member, epoch, version, was_member } = known;
-        let list = &self.list;
-        let Some((term, leader, _)) = self.leader() else { return false };
-        let voters = || list.members.iter().filter(|member| member.part == Part::Voter);
-        let follows = |voter: &&Member| {
-            self.told.get(&voter.member.id).is_some_and(|status| {
-                (status.member, status.epoch) == (voter.member, epoch)
-                    && (status.term, status.leader) == (term, Some(leader))
-            })
-        };
-        // It may be the very list that the member has applied last.
-        let is_latest = self.is_current && list.is_settled() && list.version >= version;
-        // One that is not known to have been a member may be about to replace its earlier incarnation.
-        let is_named = if was_member { list.find(member).is_some() } else { self.names(member.id) };
-        is_latest && !is_named && 2 * voters().filter(follows).count() > voters().count()
     }
 
     fn names(&self, id: NodeId) -> bool {
@@ -205,63 +175,3 @@ impl fmt::Display for Listing {
 const MOST_LISTS: usize = 4;
 /// How long the members may take to say how they are.
 const STORING_LIMIT: Duration = Duration::from_millis(500);
-
-#[cfg(test)]
-mod tests {
-    use coracle::{Address, Incarnation, LogSize, Sizes, Status};
-
-    use super::*;
-    use crate::report::tests::status;
-
-    fn id(id: u32) -> MemberId {
-        MemberId { id: NodeId(id), incarnation: Incarnation(u64::from(id)) }
-    }
-
-    /// Nodes 1 to 3 are members by version 9, and follow node 1 in term 4.
-    fn listing() -> Listing {
-        let sizes = Sizes { datagram: 1200, log: LogSize::new(4096, 128) };
-        let member =
-            |it| Member { member: id(it), sizes, part: Part::Voter, address: Address::EMPTY };
-        let members = [1, 2, 3].map(member).to_vec();
-        let list = MemberList { version: Index(9), is_committed: true, members };
-        let (epoch, term, leader) = (Epoch(7), Term(4), Some(NodeId(1)));
-        let told = [1, 2, 3]
-            .map(|it| (NodeId(it), Status { member: id(it), epoch, term, leader, ..status() }));
-        Listing { list, is_current: true, told: told.into() }
-    }
-
-    fn has_removed(change: impl FnOnce(&mut Listing, &mut Known)) -> bool {
-        let mut listing = listing();
-        let mut known =
-            Known { member: id(4), epoch: Epoch(7), version: Index(5), was_member: true };
-        change(&mut listing, &mut known);
-        listing.has_removed(known)
-    }
-
-    #[test]
-    fn a_member_is_removed_only_where_a_majority_follows_a_leader_that_says_so() {
-        assert!(has_removed(|_, _| {}));
-        assert!(has_removed(|_, known| known.was_member = false));
-        assert!(has_removed(|_, known| (known.version, known.was_member) = (Index(9), false)));
-        assert!(has_removed(|listing, _| listing.told.retain(|id, _| *id != NodeId(3))));
-        assert!(has_removed(|_, known| known.member.id = NodeId(3)), "another one has its place");
-        let stale: [fn(&mut Listing, &mut Known); 10] = [
-            |_, known| (known.member.id, known.was_member) = (NodeId(3), false),
-            |_, known| known.member = id(3),
-            |_, known| known.epoch = Epoch(8),
-            |_, known| known.version = Index(10),
-            |listing, _| listing.is_current = false,
-            |listing, _| listing.list.is_committed = false,
-            |listing, _| listing.list.members[2].part = Part::Outgoing,
-            |listing, _| listing.told.retain(|id, _| *id == NodeId(1)),
-            |listing, _| {
-                let told = listing.told.values_mut().skip(1);
-                told.for_each(|status| status.term = Term(3));
-            },
-            |listing, _| listing.told.values_mut().for_each(|status| status.leader = None),
-        ];
-        for (number, change) in stale.into_iter().enumerate() {
-            assert!(!has_removed(change), "number {number}");
-        }
-    }
-}

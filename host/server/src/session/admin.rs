@@ -120,16 +120,6 @@ impl Session {
         }
     }
 
-    /// The same for a node that asks to be taken in: it is not refused because another change is in progress.
-    pub(crate) fn join(&mut self, change: Change) -> Result<Index, Failure> {
-        self.change_members(change).map_err(|failure| match failure {
-            Failure::Refused(why) if why == change_error(ChangeError::InProgress) => {
-                Failure::Unknown(why)
-            }
-            failure => failure,
-        })
-    }
-
     /// Whether the leader is known to have no member with this id. Asking comes on top of the time for a change.
     fn is_stranger(&mut self, id: NodeId) -> bool {
         let lacks = |list: &MemberList| list.members.iter().all(|member| member.member.id != id);
@@ -411,7 +401,7 @@ fn not_leader(leader: Option<NodeId>) -> String {
 }
 
 /// Why the members stay as they are.
-fn change_error(error: ChangeError) -> String {
+pub fn change_error(error: ChangeError) -> String {
     match error {
         ChangeError::NotLeader(leader) => not_leader(leader),
         ChangeError::NotReady => "the leader is not ready for changes".to_owned(),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Failure, MemberList, Session};
-use crate::report::ask_members;
+use crate::report::{Told, ask_members};
 
 impl Session {
     /// Asks all of these members whether their program knows witnesses. None is asked where there is a witness
@@ -17,22 +17,28 @@ impl Session {
             return Ok(());
         }
         let told = ask_members(self, list, self.limits.status.min(PATIENCE));
-        for member in list.members.iter().filter(|it| it.member.has_incarnation()) {
-            let id = member.member.id;
-            let why = match told.get(&id) {
-                Some(status) if status.witness.is_some() => continue,
-                Some(_) => {
-                    "runs an earlier version, which does not know witnesses: upgrade it first"
-                }
-                None => {
-                    "does not answer, and may run an earlier version, which does not know witnesses: \
-                     start it first, or remove it"
-                }
-            };
-            return Err(Failure::Refused(format!("node {id} {why}")));
-        }
-        Ok(())
+        check_knows_witnesses(list, &told).map_err(Failure::Refused)
     }
+}
+
+/// Like [`Session::check_knows_witnesses`], given the members' statuses.
+pub fn check_knows_witnesses(list: &MemberList, told: &Told) -> Result<(), String> {
+    if list.members.iter().any(coracle::Member::is_witness) {
+        return Ok(());
+    }
+    for member in list.members.iter().filter(|it| it.member.has_incarnation()) {
+        let id = member.member.id;
+        let why = match told.get(&id) {
+            Some(status) if status.witness.is_some() => continue,
+            Some(_) => "runs an earlier version, which does not know witnesses: upgrade it first",
+            None => {
+                "does not answer, and may run an earlier version, which does not know witnesses: \
+                 start it first, or remove it"
+            }
+        };
+        return Err(format!("node {id} {why}"));
+    }
+    Ok(())
 }
 
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -19,7 +19,8 @@ use nix::sys::socket::{
 };
 
 use super::Endpoint;
-use crate::address::is_here;
+use crate::environment::Network;
+use crate::system::SystemNetwork;
 
 /// Datagrams that are to be sent together, all from the same own address.
 pub struct Outgoing {
@@ -122,7 +123,7 @@ impl Outgoing {
                 Err(Errno::EINTR) => {}
                 // This machine has lost the address that was asked: the system chooses another one.
                 Err(Errno::EINVAL | Errno::EADDRNOTAVAIL | Errno::ENETUNREACH)
-                    if self.local.is_some_and(|own| !is_here(own)) =>
+                    if self.local.is_some_and(|own| !SystemNetwork.has_address(own)) =>
                 {
                     self.local = None;
                 }

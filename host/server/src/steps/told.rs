@@ -18,8 +18,9 @@ fn a_datagram_finds_a_member_that_knows_the_time() {
     // On the loopback interface it has arrived when it is sent.
     sender.send_to(b"anything", loopback(ports[0])).unwrap();
     member.pass_time().unwrap();
-    let before = member.now;
+    let before = member.member.now();
     thread::sleep(Duration::from_millis(30));
     member.receive();
-    assert!(member.now.since(before) >= Ticks(30_000), "{before:?} to {:?}", member.now);
+    let after = member.member.now();
+    assert!(after.since(before) >= Ticks(30_000), "{before:?} to {after:?}");
 }

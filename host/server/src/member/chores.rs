@@ -1,0 +1,124 @@
+//! A member's housekeeping. It is kept off the path of a datagram, where each page touched costs latency.
+
+use std::io;
+
+use coracle::{StateMachine, Ticks};
+
+use super::full_disk::FullDisk;
+use super::inquiry::Inquiries;
+use super::joining::Joining;
+use super::moving::Moving;
+use super::other_cluster::OtherCluster;
+use super::removal::Removal;
+use super::{Member, log_dropped};
+use crate::environment::Outbox;
+use crate::handle::End;
+use crate::platform::{HostNode, ThreadMachine};
+use crate::roster::Roster;
+use crate::settings::Settings;
+use crate::view::View;
+
+/// The state machines that ask other nodes on the member's behalf.
+pub struct Chores {
+    pub joining: Joining,
+    pub moving: Moving,
+    pub other_cluster: OtherCluster,
+    full_disk: FullDisk,
+    removal: Removal,
+}
+
+impl Chores {
+    pub fn new<M: StateMachine>(
+        settings: &Settings,
+        roster: &Roster,
+        node: &HostNode<M>,
+        moving: Moving,
+        inquiries: &Inquiries,
+    ) -> Self {
+        Self {
+            joining: Joining::new(settings, roster.listen, node, inquiries),
+            moving,
+            other_cluster: OtherCluster::new(settings, inquiries.clone()),
+            full_disk: FullDisk::new(settings.timing, inquiries.clone()),
+            removal: Removal::new(settings, roster.listen, inquiries.clone()),
+        }
+    }
+}
+
+impl<M: ThreadMachine> Member<M> {
+    pub(super) const fn run_chores_now(&mut self) {
+        (self.chores_at, self.chores_due) = (self.now, self.now);
+    }
+
+    /// Advances only the request to join, until the cluster has answered.
+    #[cold]
+    pub(super) fn poll_start(&mut self, out: &mut dyn Outbox) -> io::Result<()> {
+        self.inquiries.tick(self.now);
+        self.update_joining()?;
+        self.send_inquiries(out);
+        let next = self.inquiries.deadline().filter(|_| self.is_starting());
+        self.chores_due = next.unwrap_or(self.now);
+        Ok(())
+    }
+
+    #[cold]
+    pub(super) fn run_chores(&mut self, out: &mut dyn Outbox) -> io::Result<()> {
+        let now = self.now;
+        self.inquiries.tick(now);
+        self.update_joining()?;
+        self.contacts.update(&self.node, now);
+        let leader = self.remote_leader().map_or(self.roster.listen, |leader| leader.at.remote);
+        let Self { chores, node, contacts, roster, .. } = self;
+        let network = self.environment.network();
+        chores.moving.update(node, leader, contacts, network, now);
+        chores.full_disk.update(node, contacts, now);
+        let is_asking = chores.joining.is_asking();
+        if chores.removal.update(node, contacts, is_asking, now) {
+            self.end = Some(End::Removed);
+        }
+        if !is_asking {
+            chores.other_cluster.rejoin(node, roster, &mut chores.moving, network, now);
+        }
+        if !node.raft().is_receiving_snapshot() {
+            node.storage_mut().discard_staged();
+        }
+        self.start_over_if_halted()?;
+        if self.view.is_outdated(&self.node) {
+            self.view = View::of(&self.node);
+            self.watchers.iter_mut().for_each(|watcher| watcher(&self.view));
+        }
+        self.chores_due = self.contacts.deadline();
+        self.send_inquiries(out);
+        let due = [self.journal.deadline(), self.inquiries.deadline()];
+        self.chores_due = due.into_iter().flatten().fold(self.chores_due, Ticks::min);
+        self.chores_at = now.plus(INTERVAL).min(self.chores_due);
+        Ok(())
+    }
+
+    fn update_joining(&mut self) -> io::Result<()> {
+        let Chores { joining, moving, .. } = &mut self.chores;
+        let network = self.environment.network();
+        joining.update(&self.node, &mut self.contacts, moving, network, &self.inquiries)
+    }
+
+    fn send_inquiries(&mut self, out: &mut dyn Outbox) {
+        while let Some(name) = self.inquiries.poll_lookup() {
+            self.environment.start_lookup(&name);
+        }
+        for (to, datagram) in self.inquiries.poll_requests() {
+            if to != self.roster.listen {
+                self.port.inquire(to, &datagram, self.now, out);
+            } else if !self.is_starting() {
+                // The node answers in the next round.
+                self.chores_due = self.now;
+                if let Err(error) = self.node.receive(to.into(), &datagram) {
+                    log_dropped(to.into(), error);
+                }
+            }
+        }
+        out.flush();
+    }
+}
+
+/// Less than people notice, and more than a command takes.
+pub const INTERVAL: Ticks = Ticks(10_000);

@@ -1,0 +1,138 @@
+//! Seals a member's outgoing datagrams, opens its incoming ones, and shows both to an observer.
+
+use std::io;
+use std::net::SocketAddr;
+
+use coracle::wire::is_reply;
+use coracle::{NodeId, Refused, Ticks};
+use rand_chacha::ChaCha8Rng;
+use rand_core::Rng;
+
+use crate::environment::Outbox;
+use crate::filter::Way;
+use crate::sealing::{Addressee, ClientSealing, MemberSealing};
+use crate::seen::{Observer, Seen};
+use crate::settings::Settings;
+use crate::socket::Endpoint;
+use crate::strangers::{Strangers, is_sealed};
+
+/// The layer between a member and its socket.
+pub struct Port {
+    envelopes: Option<Box<Envelopes>>,
+    strangers: Strangers,
+    observer: Option<Observer>,
+}
+
+/// A member has two identities at one address. It inquires as an operator, because a handshake under
+/// its id would displace the real member if this one was given that id by mistake.
+struct Envelopes {
+    member: MemberSealing,
+    operator: ClientSealing,
+}
+
+impl Port {
+    pub fn new(
+        id: NodeId,
+        settings: &Settings,
+        observer: Option<Observer>,
+        random: &mut ChaCha8Rng,
+    ) -> io::Result<Self> {
+        let mut salt = || {
+            let mut salt = [0; 16];
+            random.fill_bytes(&mut salt);
+            salt
+        };
+        let beat = settings.timing.heartbeat;
+        let envelopes = match &settings.keys {
+            Some(keys) => Some(Box::new(Envelopes {
+                member: MemberSealing::with_salt(keys, Some(id), beat, salt())?,
+                operator: ClientSealing::with_salt(keys, None, beat, salt())?,
+            })),
+            None => None,
+        };
+        Ok(Self { envelopes, strangers: Strangers::default(), observer })
+    }
+
+    /// The name of the key that seals, or zero.
+    pub fn key_name(&self) -> u8 {
+        self.envelopes.as_ref().map_or(0, |envelopes| envelopes.member.key_name())
+    }
+
+    /// Opens a datagram in place. Returns its content, unless it is refused or part of a handshake.
+    pub fn open<'d>(
+        &mut self,
+        from: Endpoint,
+        datagram: &'d mut [u8],
+        now: Ticks,
+        out: &mut dyn Outbox,
+    ) -> Option<&'d [u8]> {
+        let length = match &mut self.envelopes {
+            Some(envelopes) => {
+                envelopes.open(from, datagram, now, out).unwrap_or_else(|refused| {
+                    self.strangers.on_refused(
+                        from.remote,
+                        refused,
+                        envelopes.member.key_name(),
+                        now,
+                    );
+                    None
+                })?
+            }
+            None => {
+                if is_sealed(datagram) {
+                    self.strangers.on_sealed(from.remote, now);
+                }
+                datagram.len()
+            }
+        };
+        let content = datagram.get(..length)?;
+        self.observe(Way::In, from.remote, content);
+        Some(content)
+    }
+
+    /// Sends a datagram as a member. It waits for the handshake with its receiver, if there was none.
+    pub fn send(&mut self, to: Addressee, datagram: &[u8], now: Ticks, out: &mut dyn Outbox) {
+        self.observe(Way::Out, to.at.remote, datagram);
+        match &mut self.envelopes {
+            Some(it) => it.member.send(to, datagram, now, &mut |to, bytes| out.send(to, bytes)),
+            None => out.send(to.at, datagram),
+        }
+    }
+
+    /// Like [`send`](Self::send), but as an operator.
+    pub fn inquire(&mut self, to: SocketAddr, datagram: &[u8], now: Ticks, out: &mut dyn Outbox) {
+        self.observe(Way::Out, to, datagram);
+        let to = Addressee { id: None, at: to.into() };
+        match &mut self.envelopes {
+            Some(it) => it.operator.send(to, datagram, now, &mut |to, bytes| out.send(to, bytes)),
+            None => out.send(to.at, datagram),
+        }
+    }
+
+    fn observe(&mut self, way: Way, other: SocketAddr, datagram: &[u8]) {
+        if let Some(observer) = &mut self.observer {
+            observer(&Seen { way, other, datagram });
+        }
+    }
+}
+
+impl Envelopes {
+    /// A server seals each reply for the identity that it met last, so either may get any reply.
+    #[inline(never)]
+    fn open(
+        &mut self,
+        from: Endpoint,
+        datagram: &mut [u8],
+        now: Ticks,
+        out: &mut dyn Outbox,
+    ) -> Result<Option<usize>, Refused> {
+        let transmit = &mut |to, bytes: &[u8]| out.send(to, bytes);
+        match self.member.open(from, datagram, now, transmit) {
+            Err(refused @ (Refused::Unknown | Refused::NotAllowed)) => {
+                let opened = self.operator.open(from, datagram, now, transmit).or(Err(refused))?;
+                Ok(opened.filter(|length| datagram.get(..*length).is_some_and(is_reply)))
+            }
+            opened => opened,
+        }
+    }
+}
