@@ -1,4 +1,4 @@
-//! The messages of nodes and clients, as values. [`wire`](crate::wire) makes bytes of them.
+//! The messages that nodes and clients exchange. [`wire`](crate::wire) encodes them.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,44 +9,44 @@ use crate::snapshot::SnapshotName;
 use crate::types::{EntryId, Epoch, Index, NodeId, Nonce, SessionId, Term};
 use crate::varint;
 
-/// A message: what a datagram carries. It borrows from the datagram, or from the log.
+/// The content of a datagram. It borrows from the datagram or from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Message<'a> {
-    /// Asks a node who it is, and in which state.
+    /// Asks a node for its incarnation and standing.
     Hello(Hello),
-    /// The answer to a hello.
+    /// The reply to a hello.
     HelloReply(HelloReply),
-    /// The coordinator proposes the members of a new epoch; a node that accepts has promised
-    /// nothing. Members that are absent from a first start have incarnation zero.
+    /// The coordinator's proposal for the members of a new epoch. Accepting it promises nothing.
+    /// Members absent from a first start have incarnation zero.
     Boot(Members<'a>),
-    /// The answer to a boot.
+    /// The reply to a boot.
     BootReply(BootReply),
     /// Asks whether the receiver would grant a vote in this term (thesis 9.6).
     PreVote(VoteRequest),
-    /// The answer to a pre-vote, which changes nothing at the voter.
+    /// The reply to a pre-vote, which changes no state at the voter.
     PreVoteReply(VoteReply),
     /// `RequestVote` (figure 2).
     Vote(VoteRequest),
-    /// Its result.
+    /// The result of `RequestVote`.
     VoteReply(VoteReply),
     /// `AppendEntries` (figure 2); without entries it is a heartbeat.
     Append(Append<'a>),
-    /// Its result.
+    /// The result of `AppendEntries`.
     AppendReply(AppendReply),
-    /// A follower asks its leader for a read index (thesis 6.4).
+    /// A follower's request for a read index (thesis 6.4).
     ReadRequest(ReadRequest),
-    /// The answer, once a quorum has confirmed the leader.
+    /// The read index, sent once a quorum has confirmed the leader.
     ReadReply(ReadReply),
     /// `InstallSnapshot` (section 7): a piece of a snapshot.
     Chunk(Chunk<'a>),
-    /// Its result.
+    /// The result of `InstallSnapshot`.
     ChunkReply(ChunkReply),
-    /// The leader tells a voter to campaign at once (thesis 3.10).
+    /// The leader's order to a voter to campaign immediately (thesis 3.10).
     TimeoutNow(TimeoutNow),
     /// A client's request.
     Request(Request<'a>),
-    /// The answer to it.
+    /// The reply to a client.
     Reply(Reply<'a>),
 }
 
@@ -54,14 +54,13 @@ pub enum Message<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Admin {
-    /// Changes the members, and is answered when that is done. Only the leader does it.
+    /// Changes the members. Only the leader accepts it, and replies once the change is complete.
     Change(Change),
-    /// Transfers leadership to this node, or to the one that has most of the log.
+    /// Transfers leadership to this node, or to the most up-to-date voter.
     Transfer(Option<NodeId>),
-    /// Asks for the members that the receiver knows; it answers at once.
+    /// Asks for the receiver's current configuration. Any node replies immediately.
     Members,
-    /// Has the receiver give up this epoch, and start a new cluster alone with the data that it
-    /// holds.
+    /// Tells the receiver to abandon this epoch, and start a new cluster alone from its data.
     FoundAlone(Epoch),
 }
 
@@ -69,7 +68,7 @@ pub enum Admin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum AdminAnswer<'a> {
-    /// The change is done. The index of the configuration's entry is its version.
+    /// The change is complete. The index of the configuration entry is its version.
     Changed(Index),
     /// The members have not changed.
     NotChanged(ChangeError),
@@ -77,13 +76,13 @@ pub enum AdminAnswer<'a> {
     Transferring(NodeId),
     /// Leadership has not been transferred.
     NotTransferred(TransferError),
-    /// The members.
+    /// The current configuration.
     Members {
-        /// The index of the configuration's entry, which is its version; zero without one.
+        /// The index of the configuration entry; zero if there is none.
         version: Index,
         /// Whether that entry is committed.
         is_committed: bool,
-        /// Their [encoded form](Members); empty without one.
+        /// The [encoded members](Members); empty if there is no configuration.
         #[serde(borrow, with = "crate::bytes")]
         members: &'a [u8],
     },
@@ -91,7 +90,7 @@ pub enum AdminAnswer<'a> {
     Founded {
         /// Its epoch.
         epoch: Epoch,
-        /// The entry that names the node as the only member, behind all that it held.
+        /// Its first configuration entry, which follows the whole old log.
         last: EntryId,
     },
     /// The node has not started a new cluster.
@@ -99,7 +98,7 @@ pub enum AdminAnswer<'a> {
 }
 
 impl Message<'_> {
-    /// The sender's term, or the one that it asks for; none where it says none.
+    /// The sender's term, or the term that it requests; `None` for messages without one.
     pub(crate) const fn term(&self) -> Option<Term> {
         Some(match self {
             Self::PreVote(request) | Self::Vote(request) => request.term,
@@ -121,35 +120,34 @@ impl Message<'_> {
     }
 }
 
-/// Asks every other node for its state; only an answer with the current nonce counts.
+/// A request for a node's standing. Only a reply with the current nonce counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Hello {
-    /// Repeated in the answer.
+    /// Echoed in the reply.
     pub nonce: Nonce,
-    /// A hash of the id list that the sender was started with.
+    /// A hash of the sender's initial id list.
     pub ids: Nonce,
-    /// What the sender has room for.
+    /// The sender's datagram and log sizes.
     pub sizes: Sizes,
-    /// Zeros that make the question as long as its answer, so that a node cannot be used to amplify
-    /// traffic.
+    /// Zeros that make the request as long as its reply, to prevent traffic amplification.
     pub padding: [u8; HELLO_PADDING],
 }
 
-/// How many zeros a hello ends with, in bytes.
+/// The length of a hello's padding, in bytes.
 pub const HELLO_PADDING: usize = 28;
 
-/// The answer to a [`Hello`].
+/// The reply to a [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct HelloReply {
-    /// The nonce of the question.
+    /// The nonce of the hello.
     pub nonce: Nonce,
-    /// The sender's state.
+    /// The sender's standing.
     pub standing: Standing,
-    /// What the sender has room for.
+    /// The sender's datagram and log sizes.
     pub sizes: Sizes,
-    /// The sender's address, if its operator has set one.
+    /// The sender's address, if configured.
     pub address: Address,
 }
 
@@ -157,26 +155,26 @@ pub struct HelloReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Standing {
-    /// It has joined no epoch and holds nothing.
+    /// It has joined no epoch and holds no data.
     Blank,
     /// It has joined an epoch.
     In {
         /// The epoch.
         epoch: Epoch,
-        /// Whether it knows of too few living members for a quorum.
+        /// Whether it knows of too few live members for a quorum.
         hopeless: bool,
-        /// The leader that it knows.
+        /// Its leader, if known.
         leader: Option<NodeId>,
     },
-    /// It was started with another list of ids, so the two are not one cluster.
+    /// It was started with a different id list, so the two nodes are not one cluster.
     OtherIds,
-    /// It has joined no epoch, and its operator states that this is the first start of the cluster:
-    /// a majority of such nodes may form it.
+    /// It is blank and configured for the cluster's first start, so a majority of such nodes may
+    /// form the cluster.
     FirstStart,
 }
 
 impl Standing {
-    /// The epoch that it is in, zero if it is blank; `None` if it does not say.
+    /// Its epoch, which is zero if it is blank; `None` if it did not report one.
     pub(crate) const fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Blank | Self::FirstStart => Some(Epoch(0)),
@@ -186,13 +184,13 @@ impl Standing {
     }
 }
 
-/// The answer to a boot.
+/// The reply to a boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct BootReply {
     /// The epoch that the proposed members would form.
     pub epoch: Epoch,
-    /// Whether the sender accepts: it is still blank, and the proposal names it.
+    /// Whether the sender accepts: it is still blank, and the proposal lists it.
     pub accepted: bool,
 }
 
@@ -200,12 +198,12 @@ pub struct BootReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct VoteRequest {
-    /// The term to be elected in.
+    /// The term that the candidate wants to lead.
     pub term: Term,
     /// The candidate's last entry.
     pub last: EntryId,
-    /// Whether the leader itself told the candidate to campaign: then voters that hear the leader
-    /// may grant it too (thesis 4.2.3).
+    /// Whether the leader told the candidate to campaign. If so, even voters that hear the leader
+    /// may grant the vote (thesis 4.2.3).
     pub is_handover: bool,
 }
 
@@ -215,9 +213,9 @@ pub struct VoteRequest {
 pub struct VoteReply {
     /// The voter's term.
     pub term: Term,
-    /// The term that was asked for: a grant counts for that term alone.
+    /// The requested term. A grant counts only for that term.
     pub asked: Term,
-    /// Whether it is granted.
+    /// Whether the vote is granted.
     pub granted: bool,
 }
 
@@ -233,40 +231,39 @@ pub struct Append<'a> {
     pub commit: Index,
     /// Every member holds the log up to here; never above `commit`.
     pub everywhere: Index,
-    /// Consecutive entries in their one encoding, unchecked until the log takes them.
+    /// Consecutive encoded entries. They are validated only when the log appends them.
     pub run: &'a [u8],
 }
 
-/// The result of an append; it describes itself, so that late copies are harmless.
+/// The result of an append. It is self-contained, so delayed duplicates are harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct AppendReply {
     /// The follower's term.
     pub term: Term,
-    /// The number of the append that it answers.
+    /// The datagram number of the append.
     pub echo: u64,
-    /// What came of it.
+    /// The outcome.
     pub outcome: AppendOutcome,
 }
 
-/// What came of an append.
+/// The outcome of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum AppendOutcome {
-    /// The follower's log equals the leader's up to here, durably.
+    /// The follower's log durably matches the leader's up to here.
     Matched(Index),
-    /// The same, and the follower knows of committed entries that the leader, by its own statement,
-    /// does not know to be committed.
+    /// Like `Matched`, but the follower knows a higher commit index than the leader has reported.
     Committed {
-        /// Up to here the logs are equal, durably.
+        /// The logs durably match up to here.
         matched: Index,
-        /// The last entry that it knows to be committed; not above `matched`.
+        /// The follower's commit index, capped at `matched`.
         committed: Index,
     },
-    /// The follower does not hold the entry before the first one sent. The logs may agree at this
-    /// entry, or before it (section 5.3).
+    /// The follower lacks the entry before the first one sent. The logs may match at this entry or
+    /// earlier (section 5.3).
     Mismatch(EntryId),
-    /// The append was of an earlier term than the follower's: it proves nothing.
+    /// The append's term is older than the follower's, so it was ignored.
     Stale,
 }
 
@@ -274,38 +271,38 @@ pub enum AppendOutcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Chunk<'a> {
-    /// The leader's term. Chunks of the same snapshot that two leaders send differ in it.
+    /// The leader's term, which distinguishes transfers of one snapshot by different leaders.
     pub term: Term,
-    /// The snapshot that it is part of.
+    /// The snapshot that it belongs to.
     pub name: SnapshotName,
-    /// How many bytes each chunk has, except the last one.
+    /// The size of every chunk except the last.
     pub chunk_bytes: u16,
     /// The number of the chunk, from zero.
     pub number: u32,
-    /// Its bytes, exactly as many as it must have.
+    /// The data, whose length must match the chunk's position exactly.
     pub bytes: &'a [u8],
 }
 
 impl Chunk<'_> {
-    /// The most bytes that a chunk's fields take beside its own bytes.
+    /// The maximum size of a chunk without its data.
     pub(crate) const FIELDS_MAX: usize = 4 * varint::MAX_BYTES + 4 + 3 + 5;
 }
 
-/// The result of a chunk; it describes itself, so that late copies are harmless.
+/// The result of a chunk. It is self-contained, so delayed duplicates are harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ChunkReply {
     /// The follower's term.
     pub term: Term,
-    /// The number of the newest chunk's datagram.
+    /// The datagram number of the newest chunk received.
     pub echo: u64,
-    /// The last entry of the snapshot that it is about.
+    /// The snapshot's last entry, which identifies it.
     pub last: Index,
-    /// What came of it.
+    /// The outcome.
     pub outcome: ChunkOutcome,
 }
 
-/// A leader's order to campaign. A late copy is recognised by the number of its datagram.
+/// A leader's order to campaign. A stale copy is recognised by its datagram number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct TimeoutNow {
@@ -317,15 +314,14 @@ pub struct TimeoutNow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum ChunkOutcome {
-    /// The follower keeps some of the chunks.
+    /// The follower has staged some chunks.
     Taken {
-        /// The first chunk that is missing.
+        /// The first missing chunk.
         upto: u32,
-        /// The chunks from there on that are not missing, as bits; the lowest one stands for
-        /// `upto`, and is zero.
+        /// A bitmap of the chunks received. The lowest bit represents `upto`, so it is zero.
         taken: u64,
     },
-    /// The follower has no room for this snapshot, or for its members, and keeps nothing of it.
+    /// The snapshot or its member list exceeds the follower's capacity, and was discarded.
     TooLarge,
 }
 
@@ -335,22 +331,22 @@ pub enum ChunkOutcome {
 pub struct ReadRequest {
     /// The follower's term.
     pub term: Term,
-    /// Drawn when the follower's process started: an answer to an earlier process proves nothing.
+    /// Drawn when the follower's process started, so that replies to an earlier process are
+    /// ignored.
     pub nonce: Nonce,
 }
 
-/// A leader's answer to it.
+/// The reply to a [`ReadRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ReadReply {
     /// The leader's term.
     pub term: Term,
-    /// The number of the request that it answers.
+    /// The datagram number of the request.
     pub echo: u64,
     /// The nonce of the request.
     pub nonce: Nonce,
-    /// The commit index when the request was confirmed: a read is linearizable once this is
-    /// applied.
+    /// The read index. The read is linearizable once this entry is applied.
     pub index: Index,
 }
 
@@ -361,9 +357,9 @@ pub struct Request<'a> {
     /// What the client asks for.
     #[serde(borrow)]
     pub want: Want<'a>,
-    /// Zeros that make the request as long as the longest answer that the client expects. An answer
-    /// is never longer than the request, so that a node cannot be used to amplify traffic. Before them a
-    /// status has a 1, which asks for the node's [`Health`](crate::Health) too.
+    /// Zeros that make the request as long as the longest reply that the client expects. A reply is
+    /// never longer than its request, to prevent traffic amplification. In a status request, a
+    /// leading 1 also asks for the node's [`Health`](crate::Health).
     #[serde(with = "crate::bytes")]
     pub padding: &'a [u8],
 }
@@ -372,13 +368,13 @@ pub struct Request<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Want<'a> {
-    /// A session (thesis 6.3).
+    /// A new session (thesis 6.3).
     Open,
     /// A command, which takes effect once even if it is sent several times.
     Command {
         /// The session it belongs to.
         session: SessionId,
-        /// One more than the session's command before; the first is 1.
+        /// The command's number within the session, counting from 1.
         sequence: u64,
         /// The postcard bytes of the state machine's command.
         #[serde(with = "crate::bytes")]
@@ -390,23 +386,23 @@ pub enum Want<'a> {
         #[serde(with = "crate::bytes")]
         query: &'a [u8],
     },
-    /// The status of the node, which it answers at once.
+    /// The node's status, which any node returns immediately.
     Status,
-    /// What the node knows of the others, by ascending id: as many as fit a datagram as long as the
-    /// request.
+    /// The status of the node's peers by ascending id, as many as fit a reply of the request's
+    /// length.
     Peers {
-        /// How many of them to skip.
+        /// The number of peers to skip.
         first: u8,
     },
     /// An operator's request.
     Admin(Admin),
 }
 
-/// The answer to a client's request.
+/// The reply to a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Reply<'a> {
-    /// The number of the request that it answers.
+    /// The datagram number of the request.
     pub echo: u64,
     /// The node that answers.
     pub from: NodeId,
@@ -423,8 +419,8 @@ pub enum Answer<'a> {
     Opened(SessionId),
     /// The command is committed and applied.
     Applied {
-        /// The entry that holds the command. When a command was sent several times, the one that
-        /// took effect.
+        /// The entry that holds the command. If it was sent several times, the one that took
+        /// effect.
         entry: EntryId,
         /// The postcard bytes of the state machine's response.
         #[serde(with = "crate::bytes")]
@@ -432,30 +428,30 @@ pub enum Answer<'a> {
     },
     /// The query is answered.
     Answered {
-        /// The last entry that was applied when the query was answered.
+        /// The last entry applied when the query ran.
         index: Index,
         /// The postcard bytes of the state machine's answer.
         #[serde(with = "crate::bytes")]
         answer: &'a [u8],
     },
-    /// The postcard bytes of the node's [`Status`](crate::Status): encoded, since it is larger than
-    /// every other message together.
+    /// The postcard bytes of the node's [`Status`](crate::Status). It stays encoded because it is
+    /// larger than all other messages together.
     Status(#[serde(with = "crate::bytes")] &'a [u8]),
-    /// Another node leads: this one, if it is known. Nothing happened.
+    /// This node is not the leader; contains the leader's id, if known. Nothing happened.
     NotLeader(Option<NodeId>),
-    /// The node has no room for another request. Nothing happened; try again.
+    /// The node cannot accept another request now. Nothing happened; retry later.
     Busy,
-    /// It is not known whether the command takes effect. Send it again in the same session.
+    /// The command's outcome is unknown. Resend it in the same session.
     Unknown,
-    /// The session has ended. It is not known whether its last command took effect.
+    /// The session has ended. The outcome of its last command is unknown.
     SessionExpired,
     /// The request can never be served. Nothing happened.
     Refused(Refusal),
-    /// What the node knows of some of the others.
+    /// One page of the node's peers.
     Peers {
-        /// How many were skipped.
+        /// The number of peers skipped.
         first: u8,
-        /// How many there are in all.
+        /// The total number of peers.
         total: u8,
         /// The bytes of a [`PeerPage`](crate::PeerPage).
         #[serde(with = "crate::bytes")]
@@ -465,14 +461,14 @@ pub enum Answer<'a> {
     Admin(#[serde(borrow)] AdminAnswer<'a>),
 }
 
-/// Why a request is refused for good. Nothing happened.
+/// Why a request is permanently refused. Nothing happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Refusal {
     /// The state machine cannot decode the command or query.
     Malformed,
-    /// The command is longer than this many bytes, the most that an entry can hold.
+    /// The command exceeds this many bytes, the most that an entry can hold.
     TooLarge(u32),
-    /// The answer is longer than the request, which must be padded to this many bytes.
+    /// The reply would be longer than the request. Pad the request to this many bytes.
     AnswerLongerThanRequest(u32),
 }

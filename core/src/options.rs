@@ -1,27 +1,27 @@
-//! The options of a node, and why they are refused.
+//! A node's options, and their validation.
 
 use crate::configuration::{Address, MAX_MEMBERS, MEMBER_BYTES_MAX, MIN_DATAGRAM};
 use crate::log::{LogError, MIN_LOG_SLOTS};
 use crate::types::{ClusterId, NodeId, Ticks};
 
-/// The protocol's timeouts, in the embedder's ticks (section 5.6).
+/// The protocol's timeouts, in ticks (section 5.6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Timing {
-    /// The time between two heartbeats of a leader.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Ticks,
-    /// The shortest election timeout (section 5.2). A node that has heard a leader within it grants
-    /// no vote.
+    /// The shortest election timeout (section 5.2). A node refuses votes for this long after
+    /// hearing a leader.
     pub election_min: Ticks,
-    /// The longest election timeout. Each one is drawn between the two, both included.
+    /// The longest election timeout. Each timeout is drawn from `election_min..=election_max`.
     pub election_max: Ticks,
-    /// The shortest time after which a datagram is sent again.
+    /// The shortest retransmission timeout.
     pub retransmit_min: Ticks,
 }
 
 impl Timing {
-    /// The usual proportions: elections after three to six missed heartbeats, and a retransmission
-    /// timer that may fall to one tick.
+    /// The usual proportions: an election after three to six missed heartbeats, and a
+    /// retransmission timeout that can drop to one tick.
     #[must_use]
     pub const fn from_heartbeat(heartbeat: Ticks) -> Self {
         Self {
@@ -32,19 +32,21 @@ impl Timing {
         }
     }
 
-    /// For round trips of 50 to 300 ms between members: a fifth of the traffic of heartbeats every 50 ms, and a
-    /// dead leader is replaced about as soon there. `second` is how many ticks a second has, at least 20.
+    /// Timing for round trips of 50 to 300 ms between members.
+    ///
+    /// It sends a fifth of the traffic of a 50 ms heartbeat, and on such a network replaces a dead
+    /// leader about as quickly. `second` is the number of ticks per second, at least 20.
     #[must_use]
     pub const fn wan(second: Ticks) -> Self {
         let usual = Self::from_heartbeat(Ticks(second.0 / 4));
         Self { retransmit_min: millisecond(second), ..usual }
     }
 
-    /// For links and batteries to which each datagram is a cost: a heartbeat every 3 s, and elections after two
-    /// missed ones, 7 to 10 s. `second` is how many ticks a second has.
+    /// Timing for metered links and battery power: a heartbeat every 3 s, and an election after 7
+    /// to 10 s, or two missed heartbeats. `second` is the number of ticks per second.
     ///
-    /// Three idle members send 4,800 datagrams an hour then. Commands and reads take as long as with any other
-    /// timing.
+    /// Three idle members then send 4,800 datagrams an hour. The latency of commands and reads is
+    /// unaffected.
     ///
     /// ```
     /// # use coracle::{Ticks, Timing};
@@ -67,51 +69,51 @@ impl Timing {
         self.heartbeat.times(3)
     }
 
-    /// A round trip counts as no longer than eight of the longest election timeouts: candidates and
-    /// leaders wait for answers in proportion, and must not wait for as long as a machine has slept.
+    /// The cap on measured round trips: eight of the longest election timeouts. Candidates and
+    /// leaders scale their waits by it, and must not wait for as long as a machine was asleep.
     #[inline]
     pub(crate) const fn longest_broadcast(&self) -> Ticks {
         self.election_max.times(8)
     }
 }
 
-/// One, or a tick if that is longer.
+/// One millisecond, but at least one tick.
 const fn millisecond(second: Ticks) -> Ticks {
     if second.0 < 2000 { Ticks(1) } else { Ticks(second.0 / 1000) }
 }
 
-/// Lets a leader answer reads without asking the others, for as long as no other node can have been
-/// elected (thesis 6.4.1). This depends on clocks, so it is an option. It matters on the members that
-/// may lead.
+/// Lets a leader answer reads alone, for as long as no other node can have been elected (thesis
+/// 6.4.1).
 ///
-/// A lease lasts three heartbeats, less the drift of the clocks. It counts only on voters that have
-/// promised to elect no other node for as long, which they do whatever their own options are. Without
-/// a quorum of promises, reads take a round as usual.
+/// This relies on clocks, so it is optional. Set it on the members that may lead.
+///
+/// A lease lasts three heartbeats, minus the clock drift. It relies only on voters that have
+/// promised not to elect another node for that long, which they do regardless of their own options.
+/// Without a quorum of promises, reads take a round trip as usual.
 ///
 /// A promise lasts three of the voter's own heartbeats. Call
-/// [`Raft::set_millisecond`](crate::Raft::set_millisecond) on every member, and the leader ignores voters
-/// with a shorter heartbeat. Otherwise the **heartbeat** must be the same on all members.
-/// A restarted voter waits for three of its present heartbeats. Before it starts with a shorter one, it must
-/// stay down for three of the old ones.
+/// [`Raft::set_millisecond`](crate::Raft::set_millisecond) on every member, and the leader ignores
+/// voters with a shorter heartbeat. Otherwise the **heartbeat** must be the same on all members. A
+/// restarted voter waits for three of its current heartbeats, so before you start it with a shorter
+/// one, keep it down for three of the old ones.
 ///
-/// The drift must cover everything that changes the rate of a clock, not only the error of its
-/// crystal. A time service that slews the clock matters most: chrony does so by up to 8.3 % unless its
-/// `maxslewrate` is lower. That takes `drift_permille: 84`, which is `--clock-drift 8.4%` for
-/// `coracle node`.
+/// The drift must cover everything that changes a clock's rate, not just crystal error. A time
+/// service that slews the clock matters most: chrony slews by up to 8.3 % unless its `maxslewrate`
+/// is lower. That needs `drift_permille: 84`, or `--clock-drift 8.4%` for `coracle node`.
 ///
-/// Ticks must go on while the machine sleeps, as those of Linux' `CLOCK_BOOTTIME` do: a leader that
-/// wakes up would otherwise still believe in its lease. The clocks of a virtual machine stand still
-/// while it is paused or moved to another host. No drift covers that, so do not use leases there.
+/// Ticks must keep counting while the machine sleeps, like Linux's `CLOCK_BOOTTIME`, or a leader
+/// would wake up still trusting its lease. A virtual machine's clocks stop while it is paused or
+/// migrated. No drift covers that, so do not use leases there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Lease {
-    /// How fast a member's clock may gain or lose time, in thousandths. If one drifts faster, a
-    /// read may return a state that is no longer the latest.
+    /// The maximum rate error of any member's clock, in thousandths. If a clock drifts faster,
+    /// reads may be stale.
     pub drift_permille: u16,
 }
 
 impl Lease {
-    /// A lease for clocks that drift this much at most, in thousandths.
+    /// A lease for clocks that drift by at most `drift_permille` thousandths.
     #[must_use]
     pub const fn new(drift_permille: u16) -> Self {
         Self { drift_permille }
@@ -131,36 +133,35 @@ impl Lease {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Options {
-    /// The cluster, the same on every node.
+    /// The cluster id, which must be the same on every node.
     pub cluster: ClusterId,
-    /// This node.
+    /// This node's id.
     pub id: NodeId,
     /// The protocol's timeouts.
     pub timing: Timing,
-    /// The largest datagram that this node takes and sends, in bytes.
+    /// The largest datagram that this node receives or sends, in bytes.
     pub datagram: u16,
-    /// How many bytes of entries may be sent to one follower before it acknowledges some; not zero.
+    /// The maximum bytes of unacknowledged entries per follower. Must not be zero.
     pub window_bytes: usize,
-    /// How many chunks of snapshots are sent between two heartbeats at most, to all followers
-    /// together; not zero.
+    /// The maximum number of snapshot chunks sent per heartbeat, to all followers together. Must
+    /// not be zero.
     pub snapshot_chunks: u16,
-    /// Whether reads are answered under a lease.
+    /// Enables lease reads.
     pub lease: Option<Lease>,
-    /// How much this node is preferred as the leader, from 0 to 100: with less than 100 it waits
-    /// longer before it campaigns, up to one more shortest election timeout. Nothing else depends
-    /// on it.
+    /// The preference for this node as leader, from 0 to 100. Below 100 it waits longer before it
+    /// campaigns, by up to one shortest election timeout. It has no other effect.
     pub priority: u8,
-    /// The address that the log tells other members for this node; it may be empty.
+    /// This node's address, which the configuration passes on to the other members. May be empty.
     pub address: Address,
-    /// Whether the node waits until the leader of a cluster adds it, instead of forming a cluster.
+    /// Whether the node waits for a leader to add it, instead of forming a cluster.
     pub is_joining: bool,
-    /// Whether the operator states that this is the first start of the cluster. Then a majority of
-    /// the nodes that are started so can form it, and the others join later.
+    /// Declares that this is the cluster's first start. A majority of nodes with this option can
+    /// form the cluster, and the others join later.
     ///
-    /// Set it only for a node that has never stored anything of this cluster, and remove it once
-    /// the cluster is formed. A node that has lost its disk, and is started so while others are cut
-    /// off, can form a second cluster beside the one that it has forgotten. It has no effect on a
-    /// node that has stored its epoch, nor on a [`Node`](crate::Node) whose storage is not durable.
+    /// Set it only on a node that has never stored data of this cluster, and remove it once the
+    /// cluster has formed. A node that has lost its disk and starts with this option while others
+    /// are unreachable can form a second cluster. It has no effect on a node that has stored its
+    /// epoch, or on a [`Node`](crate::Node) without durable storage.
     pub is_first_start: bool,
 }
 
@@ -184,7 +185,7 @@ impl Options {
         }
     }
 
-    /// For how long a voter votes for no other node after it has heard a leader (thesis 4.2.3). A leader of
+    /// How long a voter refuses other candidates after hearing a leader (thesis 4.2.3). A leader of
     /// release 78343af asks for no promise, and relies on the longer time.
     #[inline]
     pub(crate) fn loyalty(&self) -> Ticks {
@@ -231,56 +232,56 @@ impl Options {
         Ok(())
     }
 
-    /// How many bytes the members may take, which travel in one entry and one datagram: beside
-    /// those of the start there is, for a while, the new incarnation of one.
+    /// The maximum size of the member list, which must fit one entry and one datagram. It allows
+    /// for the initial members plus one replacement.
     pub(crate) fn members_bytes(&self, others: &[NodeId], capacity: usize) -> usize {
         let each = MEMBER_BYTES_MAX - Address::MAX_BYTES + self.address.as_bytes().len();
         each.saturating_mul(capacity.min(others.len().saturating_add(2)))
     }
 }
 
-/// Why a node cannot be set up. Nothing has been created.
+/// Why a node cannot be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum SetupError {
     /// Two members have the same id.
     DuplicateId,
-    /// There are more members than the capacity in the type, or that is above [`MAX_MEMBERS`].
+    /// The members exceed the capacity in the type, or that capacity exceeds [`MAX_MEMBERS`].
     TooManyMembers {
-        /// The largest number of members, this node included.
+        /// The member capacity, including this node.
         capacity: usize,
     },
-    /// The heartbeat or the retransmission floor is zero, or the floor is above the heartbeat.
+    /// The heartbeat or `retransmit_min` is zero, or `retransmit_min` exceeds the heartbeat.
     Heartbeat,
-    /// The shortest election timeout is not above the heartbeat, or the longest is below it.
+    /// `election_min` is not above the heartbeat, or `election_max` is below `election_min`.
     ElectionTimeout,
-    /// Less the drift of the clocks, the shortest election timeout is not above the heartbeat,
-    /// which renews a lease.
+    /// After allowing for clock drift, `election_min` is not above the heartbeat, which renews the
+    /// lease.
     Lease,
-    /// The window is zero, so that no entry could be sent.
+    /// The window is zero, so no entry could be sent.
     Window,
-    /// The number of chunks between two heartbeats is zero, so that no snapshot could be sent.
+    /// `snapshot_chunks` is zero, so no snapshot could be sent.
     SnapshotChunks,
-    /// Datagrams are too small.
+    /// The datagram size is too small.
     Datagram {
-        /// The smallest datagram that works, in bytes.
+        /// The minimum size, in bytes.
         least: u16,
     },
-    /// No log can be made of the memory.
+    /// The memory is unsuitable for a log.
     Log(LogError),
-    /// The log has fewer than [`MIN_LOG_SLOTS`] slots, or the entry that names the members takes
-    /// more than a quarter of its bytes.
+    /// The log has fewer than [`MIN_LOG_SLOTS`] slots, or a configuration entry would take more
+    /// than a quarter of its bytes.
     LogTooSmall,
-    /// The log is smaller than it was when the node became a member, and the other members rely on
-    /// its size. Only a node without stored data may have a smaller one.
+    /// The log is smaller than when the node became a member, and the other members rely on that
+    /// size. Only a node without stored data may shrink its log.
     LogShrunk,
-    /// The node takes smaller datagrams than it did when it became a member. The log may hold
-    /// entries that do not fit them, which this node could not send as a leader.
+    /// The datagram size is smaller than when the node became a member. The log may hold entries
+    /// that no longer fit, which this node could not send as leader.
     DatagramShrunk,
-    /// The stored state names no incarnation, or its parts contradict each other.
+    /// The stored state has no incarnation, or is inconsistent.
     Stored,
-    /// The options say both that the node joins a cluster and that it starts one.
+    /// Both `is_joining` and `is_first_start` are set.
     FirstStart,
 }
 

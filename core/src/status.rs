@@ -6,7 +6,7 @@ use crate::configuration::MAX_MEMBERS;
 use crate::encode::derived;
 use crate::types::{EntryId, Epoch, Index, MemberId, NodeId, Term, Ticks};
 
-/// The role of a node (section 5.1; pre-candidates are of thesis 9.6).
+/// The role of a node (section 5.1, and thesis 9.6 for pre-candidates).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum RoleName {
@@ -14,9 +14,9 @@ pub enum RoleName {
     Blank,
     /// It follows a leader, or waits for one.
     Follower,
-    /// It asks whether it would be elected, without disturbing a leader.
+    /// It is requesting pre-votes, which does not disturb a leader.
     PreCandidate,
-    /// It asks to be elected.
+    /// It is requesting votes.
     Candidate,
     /// It leads.
     Leader,
@@ -34,22 +34,21 @@ impl core::fmt::Display for RoleName {
     }
 }
 
-/// Whether a node takes part in its cluster yet, or cannot any more.
+/// Whether a node is joining its cluster, ready, or unable to continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Condition {
-    /// The node holds no data. It waits for all other nodes, or for a leader that adds it.
+    /// The node holds no data. It is waiting for all other nodes, or for a leader to add it.
     Blank,
-    /// The node is in an epoch, but has not got its part in the committed configuration yet, or the
-    /// members are being changed. To restart nodes one after the other, wait until each one is
-    /// ready.
+    /// The node is in an epoch, but its role is not committed yet, or a membership change is in
+    /// progress. In a rolling restart, wait until each node is ready.
     CatchingUp,
-    /// A committed configuration lists the node with its part.
+    /// A committed configuration lists the node in its role.
     Ready,
-    /// The node has no leader, and knows of too many members that have lost their data: the others
-    /// are no majority. It may merely be behind, so it goes on taking part.
+    /// The node has no leader, and knows of so many members that have lost their data that the rest
+    /// are not a majority. It may just be behind, so it keeps participating.
     Hopeless,
-    /// All others have confirmed that their epoch can never elect a leader again. The node keeps
+    /// All other nodes have confirmed that the epoch can never elect a leader again. The node keeps
     /// its data for the operator.
     Halted,
 }
@@ -76,111 +75,111 @@ pub struct Status {
     pub epoch: Epoch,
     /// Its role.
     pub role: RoleName,
-    /// Whether it takes part in its cluster.
+    /// Whether it is joining, ready, or unable to continue.
     pub condition: Condition,
     /// Its term.
     pub term: Term,
-    /// The leader it knows in that term.
+    /// The leader of that term, if known.
     pub leader: Option<NodeId>,
     /// The last entry known to be committed.
     pub commit: Index,
     /// The last entry applied.
     pub applied: Index,
-    /// The entry before the first one kept.
+    /// The entry before the first one in the log.
     pub base: EntryId,
     /// The last entry of the log.
     pub last: EntryId,
     /// The last entry known to be durable.
     pub durable: Index,
-    /// How many bytes of the log are taken.
+    /// The bytes of the log in use.
     pub log_bytes: u32,
-    /// How many there are.
+    /// The log's capacity in bytes.
     pub log_capacity: u32,
-    /// How full its other tables are.
+    /// The usage of its other tables.
     pub limits: Limits,
-    /// How many members its configuration names; zero while it knows none.
+    /// The number of members in its configuration; zero without one.
     pub members: u8,
-    /// How many it was started with, itself included.
+    /// The length of its initial id list, including itself.
     pub expected: u8,
-    /// How many others have answered while it is blank.
+    /// The number of peers that have answered; see [`PeerStatus::has_answered`].
     pub answered: u8,
     /// Its counters.
     pub counters: Counters,
-    /// The state of its storage, and how long it has had no leader. None where a node of an earlier
-    /// version was asked, or only the protocol.
+    /// The state of its storage, and how long it has had no leader. `None` from an older version,
+    /// or from a bare [`Raft`](crate::Raft).
     #[serde(skip)]
     pub health: Option<Health>,
-    /// The level of commands that the cluster has reached. None where a node of an earlier version was asked,
-    /// or one whose state machine has only one level.
+    /// The cluster's command level. `None` from an older version, or if the state machine has only
+    /// one level.
     #[serde(skip)]
     pub upgrade: Option<Upgrade>,
-    /// What the node knows of witnesses. None where a node of an earlier version was asked: it could not be a
-    /// member beside one.
+    /// Its view of witnesses. `None` from an older version, which cannot share a cluster with one.
     #[serde(skip)]
     pub witness: Option<Witnessing>,
-    /// Whom a leader had no room for. None where a node of an earlier version was asked.
+    /// The nodes that a leader had no capacity for. `None` from an older version.
     #[serde(skip)]
     pub crowding: Option<Crowding>,
 }
 
-/// Nodes that have come back as other members, without their data, and that a leader could not take in: there
-/// is no place beside the members that it has. It takes one more than the cluster has members.
+/// Nodes that came back without their data, and that a leader could not add because its member
+/// table is full. A replacement needs one slot more than the cluster has members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct Crowding {
-    /// How often that has happened since the start; each of them asks again.
+    /// The number of refusals since the start, including those of repeated attempts.
     pub times: u32,
-    /// The last one, if this node leads and the members are the same since.
+    /// The last node refused, if this node leads and the members have not changed since.
     pub last: Option<MemberId>,
 }
 
-/// What a node says of voters without a log: see [`Raft::be_witness`](crate::Raft::be_witness).
+/// A node's view of witnesses; see [`Raft::be_witness`](crate::Raft::be_witness).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct Witnessing {
-    /// Whether it is one.
+    /// Whether this node is a witness.
     pub is_witness: bool,
-    /// How many servers hold new commands now. Only a leader knows, and only where there is a witness.
+    /// The number of servers that would hold a new command. Known only to a leader, in a cluster
+    /// with a witness.
     pub copies: Option<u8>,
-    /// The node takes no commands when it leads and fewer servers would hold them.
+    /// As leader, the node refuses commands while fewer servers than this would hold them.
     pub least_copies: u8,
 }
 
-/// How far a cluster is upgraded: see [`StateMachine::level_of`](crate::StateMachine::level_of).
+/// The progress of an upgrade; see [`StateMachine::level_of`](crate::StateMachine::level_of).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct Upgrade {
-    /// The level that it has reached.
+    /// The level that the cluster has reached.
     pub level: u8,
-    /// The latest level that the node knows.
+    /// The highest level that this node supports.
     pub known: u8,
-    /// A member that has not said that it knows the latest level, if clients have asked for it in vain. Only
-    /// leaders know.
+    /// A member that has not confirmed the highest level, if that has blocked a client. Known only
+    /// to a leader.
     pub waits_for: Option<NodeId>,
-    /// For how many milliseconds the node has been in its epoch, by its own clock since it was started. The epoch
-    /// has existed for at least as long.
+    /// The milliseconds that this process has spent in its epoch, by its own clock. The epoch is at
+    /// least that old.
     pub epoch_milliseconds: u64,
 }
 
-/// What keeps a node from serving, or may do so soon.
+/// Problems that stop a node from serving, or soon may.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct Health {
-    /// Whether the node stores its state. One that does not is another member after a restart.
+    /// Whether the node has durable storage. Without it, a restart makes it a new member.
     pub is_durable: bool,
-    /// Whether its storage has no room for another command of the largest size.
+    /// Whether its storage has no space for a command of the maximum size.
     pub is_full: bool,
-    /// For how long the oldest write has been on its way to the storage, in the node's ticks.
+    /// The age of the oldest unconfirmed write, in the node's ticks.
     pub unwritten_for: Ticks,
-    /// For how long the node has known no leader.
+    /// How long the node has been without a leader.
     pub leaderless_for: Ticks,
-    /// For how long its storage has been full; zero if it is not.
+    /// How long its storage has been full; zero if it is not.
     pub full_for: Ticks,
-    /// The name of the key that seals what the node sends; zero if nothing does.
+    /// The name of the key that seals its datagrams; zero without a key.
     pub key: u8,
     /// Which of its credentials are out of date. On the wire this follows [`Crowding`].
     #[serde(skip)]
@@ -197,7 +196,7 @@ pub struct Health {
     pub rolled_back: Option<NodeId>,
 }
 
-/// Credentials whose file has changed and cannot be loaded, so that the node still uses the old ones.
+/// Credentials whose file has changed but cannot be loaded, so the node still uses the old ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -211,8 +210,10 @@ pub struct StaleCredentials {
 }
 
 impl Status {
-    /// Reads the bytes of an [`Answer::Status`](crate::message::Answer::Status). `None` if they are
-    /// not the one encoding of a status. Later versions may add more behind the node's [`Health`].
+    /// Decodes the bytes of an [`Answer::Status`](crate::message::Answer::Status).
+    ///
+    /// Returns `None` unless they are the canonical encoding of a status. Later versions may append
+    /// fields after the node's [`Health`].
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (_, more) = postcard::take_from_bytes::<Self>(bytes).ok()?;
@@ -221,7 +222,7 @@ impl Status {
             return Some(status);
         }
         let (mut health, more) = postcard::take_from_bytes::<Health>(more).ok()?;
-        // Nodes whose state machine has one level know no latest one.
+        // A node whose state machine has only one level sends zero for `known`.
         let (upgrade, more) = next::<Upgrade>(more);
         let upgrade = upgrade.filter(|it| it.known > 0);
         let (witness, more) = next(more);
@@ -234,7 +235,7 @@ impl Status {
     }
 }
 
-/// What stands next, if anything does, and what is behind it.
+/// Decodes the next optional field, and returns it with the remaining bytes.
 fn next<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> (Option<T>, &'b [u8]) {
     match postcard::take_from_bytes(bytes) {
         Ok((value, behind)) => (Some(value), behind),
@@ -242,33 +243,33 @@ fn next<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> (Option<T>, &'b [u8]) {
     }
 }
 
-/// How full a node is, beside the bytes of its log.
+/// The usage of a node's capacities, other than the log's bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Limits {
-    /// The entries of the log, and its slots.
+    /// The entries in the log, out of its slots.
     pub log_entries: Gauge,
-    /// How many bytes of the log are not known to be committed; the log bounds them.
+    /// The bytes of the log that are not known to be committed.
     pub uncommitted_bytes: u32,
-    /// How many bytes of entries, or of a snapshot, may be sent to one follower before it
-    /// acknowledges some, to compare with [`ProgressStatus::in_flight_bytes`].
+    /// The maximum unacknowledged bytes of entries or snapshot per follower. Compare it with
+    /// [`ProgressStatus::in_flight_bytes`].
     pub window_bytes: u32,
-    /// The members that the configuration names.
+    /// The members in the configuration.
     pub members: Gauge,
-    /// The sessions of clients that are open; zeros where only the protocol was asked.
+    /// The open client sessions; zeros from a bare [`Raft`](crate::Raft).
     pub sessions: Gauge,
-    /// The requests of clients, reads and answers that are not sent among them; zeros where only the
-    /// protocol was asked.
+    /// The pending client requests, including reads and unsent replies; zeros from a bare
+    /// [`Raft`](crate::Raft).
     pub pending: Gauge,
 }
 
-/// How much of something is taken, and how much there is.
+/// The usage of a bounded resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Gauge {
-    /// How much is taken.
+    /// The amount in use.
     pub used: u32,
-    /// How much there is in all.
+    /// The capacity.
     pub bound: u32,
 }
 
@@ -279,25 +280,27 @@ impl Gauge {
     }
 }
 
-/// What a node knows of another one.
+/// A node's view of one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct PeerStatus {
-    /// The other node; its incarnation is zero while unknown.
+    /// The peer. Its incarnation is zero while unknown.
     pub member: MemberId,
-    /// Whether it has answered: from inside the epoch, or while blank in the current round.
+    /// Whether it has sent from inside the epoch or, if this node is blank, answered the current
+    /// round.
     pub has_answered: bool,
     /// Its progress, if this node leads.
     pub progress: Option<ProgressStatus>,
 }
 
-/// Several [`PeerStatus`], one encoded after the other.
+/// A sequence of encoded [`PeerStatus`] values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct PeerPage<'a>(&'a [u8]);
 
 impl<'a> PeerPage<'a> {
-    /// Reads a page. `None` if its bytes are not the one encoding of at most [`MAX_MEMBERS`] peers.
+    /// Validates a page. `None` unless it is the canonical encoding of at most [`MAX_MEMBERS`]
+    /// peers.
     #[must_use]
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let mut rest = bytes;
@@ -324,18 +327,17 @@ impl<'a> PeerPage<'a> {
     }
 }
 
-/// What a leader knows of a follower's progress.
+/// Replication progress of one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ProgressStatus {
-    /// The last entry up to which its log equals the leader's, durably.
+    /// Its log durably matches the leader's up to here.
     pub matched: Index,
     /// The next entry to send.
     pub next: Index,
-    /// How many entries were sent and are not acknowledged; while it is sent a snapshot, how many
-    /// chunks of that.
+    /// The number of unacknowledged entries, or of chunks during a snapshot transfer.
     pub in_flight: u32,
-    /// How many bytes they have; at most one datagram above [`Limits::window_bytes`].
+    /// Their total size; at most one datagram above [`Limits::window_bytes`].
     pub in_flight_bytes: u32,
     /// The smoothed round trip, if one was measured.
     pub round_trip: Option<Ticks>,
@@ -345,8 +347,7 @@ pub struct ProgressStatus {
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
-        /// How often something has happened since the start. Each counter stops at its largest
-        /// value.
+        /// Event counts since the start. Each saturates at its maximum.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(feature = "defmt", derive(defmt::Format))]
         pub struct Counters { $($(#[$doc])* pub $name: u32),* }
@@ -361,99 +362,96 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Datagrams dropped: not of this format, version or seal, or not one whole message.
+    /// Datagrams dropped: wrong format, version or seal, or not exactly one message.
     undecodable,
-    /// Datagrams dropped: the sender is not one that we know, or claims to be us.
+    /// Datagrams dropped: the sender is unknown, or claims our id.
     unknown_sender,
     /// Datagrams dropped: meant for another cluster, node, incarnation or epoch.
     misdirected,
-    /// Messages dropped: of an earlier term, round or request than the one that counts, or a chunk of a
-    /// snapshot while the medium is still putting the one before in place.
+    /// Messages dropped: from an earlier term, round or request, or a chunk that arrived while the
+    /// storage was still installing the previous snapshot.
     stale,
     /// Messages dropped: well-formed, but no correct node sends them.
     impossible,
-    /// Nodes that answered with another list of ids.
+    /// Hellos and replies with a different id list.
     other_ids,
-    /// Pre-votes that we asked for.
+    /// Pre-vote campaigns started.
     pre_elections,
-    /// Elections that we stood for.
+    /// Elections started.
     elections,
-    /// Elections that we won.
+    /// Elections won.
     leaderships,
-    /// Times that all others confirmed that the epoch is dead.
+    /// Epochs confirmed as dead by all other nodes.
     epochs_lost,
     /// Leaderships given up because no quorum answered (thesis 6.2).
     quorums_lost,
-    /// Votes that we granted.
+    /// Votes granted.
     votes_granted,
     /// Rounds of heartbeats sent.
     heartbeats,
-    /// Appends sent again because a timer ran out.
+    /// Appends resent after a timeout.
     retransmissions,
-    /// Appends that also repeated the run before theirs.
+    /// Appends that also repeated the previous run.
     repeats,
-    /// Appends refused because the entry before was not there.
+    /// Appends that a follower rejected because it lacked the preceding entry.
     mismatches,
     /// Conflicting suffixes removed (section 5.3).
     truncations,
     /// Entries refused because the log was full.
     log_full,
-    /// Commands refused because they fit no datagram.
+    /// Commands refused because they do not fit a datagram.
     too_large,
-    /// Times that the log's applied front was dropped.
+    /// Log compactions.
     compactions,
-    /// Times that a follower needed entries which are no longer kept.
+    /// Times that a follower needed compacted entries.
     too_far_behind,
-    /// Snapshots of our own state that the medium keeps.
+    /// Local snapshots stored.
     snapshots_saved,
-    /// Snapshots of our own state that the medium has no room for.
+    /// Local snapshots that did not fit the storage.
     snapshots_refused,
-    /// Snapshots that we began to send to a follower.
+    /// Snapshot transfers started.
     snapshots_sent,
-    /// Times that our next snapshot replaced what a follower was being sent: the snapshot before,
-    /// or entries.
+    /// Transfers of a snapshot or entries that our next snapshot made obsolete.
     transfers_cut_short,
-    /// Times that our next snapshot waited for a follower, since what it was sent before was cut
-    /// short.
+    /// Times that our next snapshot waited for a follower whose previous transfer was cut short.
     transfers_awaited,
-    /// Refusals of a follower that has no room for our snapshot.
+    /// Refusals from followers that have no space for our snapshot.
     snapshots_unwanted,
-    /// Chunks of snapshots sent.
+    /// Snapshot chunks sent.
     chunks_sent,
-    /// Chunks of snapshots that the medium gathers.
+    /// Snapshot chunks staged.
     chunks_taken,
-    /// Snapshots of a leader that have taken the place of our state.
+    /// Snapshots installed from a leader.
     snapshots_installed,
-    /// Snapshots of a leader that did not have the sum of their name, and own ones that could not be read.
+    /// Received snapshots that failed their checksum, and local ones that could not be read.
     snapshots_damaged,
-    /// Chunks of a leader's snapshot refused: the medium has no room for it, or it names more members
-    /// than we have room for.
+    /// Chunks refused because the snapshot does not fit the storage, or has too many members.
     snapshots_too_large,
-    /// Changes of the members begun.
+    /// Membership changes started.
     changes,
-    /// Transfers of leadership begun.
+    /// Leadership transfers started.
     transfers,
-    /// Transfers of leadership that took too long.
+    /// Leadership transfers that timed out.
     transfers_failed,
-    /// Reads, or batches of them, that a lease spared a round.
+    /// Reads or batches of reads answered under a lease.
     lease_reads,
-    /// Rounds that confirmed a leader for reads (thesis 6.4).
+    /// Read rounds started (thesis 6.4).
     read_rounds,
     /// Reads that failed because the leader was lost.
     reads_failed,
-    /// Receipts for entries since overwritten.
+    /// Receipts for entries that had since been overwritten.
     late_receipts,
     /// Client requests refused because a table was full.
     busy,
-    /// Sessions closed to make room.
+    /// Sessions evicted to make space.
     sessions_evicted,
-    /// Requests of sessions that are no longer known.
+    /// Requests in expired sessions.
     sessions_expired,
     /// Commands that had already taken effect.
     duplicates,
 }
 
-/// Adds one, stopping at the top.
+/// Increments a counter, saturating.
 #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 pub(crate) fn count(counter: &mut u32) {
     *counter = counter.saturating_add(1);

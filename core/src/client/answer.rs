@@ -1,4 +1,4 @@
-//! How a client takes answers.
+//! How a client handles replies.
 
 use rand_core::Rng;
 
@@ -11,7 +11,7 @@ use crate::status::{PeerPage, Status, count};
 use crate::types::{ClientId, Epoch, NodeId, SessionId};
 use crate::wire::{self, Route};
 
-/// What an answer means for the operation.
+/// The effect of a reply on the operation.
 #[allow(clippy::large_enum_variant, reason = "it lives no longer than a call")]
 #[derive(Clone, Copy)]
 enum Verdict<'a> {
@@ -26,12 +26,11 @@ enum Verdict<'a> {
 impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize>
     Client<A, S, R, SERVERS, BYTES>
 {
-    /// Takes a datagram. An answer counts if it answers any request of this operation, the last
-    /// copy or an earlier one.
+    /// Handles a datagram. A reply to any copy of the current operation's request is accepted.
     ///
     /// # Errors
-    /// `ClientDropped` says why the datagram was dropped. It was counted, and a leader that it names is
-    /// asked next; nothing else has changed.
+    /// [`ClientDropped`] says why the datagram was dropped. It was counted, and any leader that it
+    /// names is asked next; nothing else has changed.
     pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
         let taken = self.take(from, datagram);
         match taken {
@@ -70,9 +69,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Ok(())
     }
 
-    /// What the answer means, if it answers the question. What ends the operation does so whichever
-    /// copy it answers; the rest is advice about the last copy, and is heard once. A session's
-    /// command cannot have been applied in another epoch than the session's.
+    /// Interprets a reply. One that ends the operation counts whichever copy it answers. Any other
+    /// is advice about the latest copy, and is followed once. A command can only have been applied
+    /// in its session's epoch.
     fn judge<'a>(
         &self,
         active: &Active,
@@ -120,7 +119,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             (_, Answer::Refused(Refusal::AnswerLongerThanRequest(bytes))) => {
                 let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
                 let verdict = Verdict::LongerRequest(bytes);
-                // No copy of the request had that many bytes yet.
+                // No copy of the request has been that long yet.
                 if bytes > active.sent_bytes { Ok(verdict) } else { advice(verdict) }
             }
             (wish, Answer::Refused(refusal @ (Refusal::Malformed | Refusal::TooLarge(_)))) => {
@@ -146,15 +145,15 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// Whether there is a session, and it was in another epoch than the one that an answer is of. Of
-    /// two epochs only one commits anything, so the session's is over.
+    /// Whether the reply comes from another epoch than the session's. Only one of two epochs
+    /// commits anything, so the session's epoch has ended.
     fn is_of_ended_epoch(&self, answered: Epoch) -> bool {
         let is_other = |session: Session| session.epoch != answered && answered.0 != 0;
         self.session.is_some_and(is_other)
     }
 
-    /// How large a command may be changes with the members, so a copy of one that was too large may
-    /// still be under way to a leader that takes it.
+    /// The size limit changes with the members, so a delayed copy of an oversized command may still
+    /// reach a leader that accepts it.
     const fn fate_of_refused(&self, active: &Active, wish: &Wish, refusal: Refusal) -> Fate {
         let may_come = self.number > active.first || matches!(refusal, Refusal::TooLarge(_));
         match wish {
@@ -168,12 +167,12 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// The server with this id, if that is known.
+    /// The index of the server with this id, if known.
     fn place_of(&self, id: Option<NodeId>) -> Option<usize> {
         self.servers.iter().position(|server| id.is_some() && server.id == id)
     }
 
-    /// Notes which node is at this address, and gives the server's place.
+    /// Records the id of the node at this address, and returns the server's index.
     fn learn(&mut self, from: A, id: NodeId) -> Option<usize> {
         let place = self.servers.iter().position(|server| server.address == from)?;
         for (at, server) in self.servers.iter_mut().enumerate() {
@@ -222,7 +221,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// The next operation starts where this one was answered.
+    /// Starts the next operation at the server that answered this one.
     const fn settle(&mut self, place: Option<usize>) {
         if let Some(place) = place {
             self.target = place;
@@ -230,7 +229,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// Keeps the bytes that came, where those that were asked no longer matter.
+    /// Stores the reply's bytes over the request's, which are no longer needed.
     fn keep(&mut self, ending: Ending, content: &[u8]) -> Ending {
         let Some(room) = self.bytes.get_mut(..content.len()) else {
             return Ending::AnswerTooLong(content.len());
@@ -240,8 +239,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         ending
     }
 
-    /// A command that has ended has spent its sequence number, even if it was refused: a late copy
-    /// of it must not be taken for another one.
+    /// A finished command uses up its sequence number even if it was refused, so that a delayed
+    /// copy cannot be mistaken for the next command.
     fn end(&mut self, kind: Kind, ending: Ending) {
         match (kind, ending) {
             (_, Ending::SessionExpired | Ending::EpochEnded) => self.drop_session(),
@@ -257,8 +256,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.id = ClientId(self.random.next_u64().max(1));
     }
 
-    /// Asks the leader that was named, or the next server of the tour, at once; but when servers
-    /// send us in a circle, or there is no other server, only after a wait.
+    /// Immediately tries the named leader, or else the next server. Waits first if the redirects go
+    /// in a circle, or there is no other server.
     fn redirect(&mut self, mut active: Active, hint: Option<NodeId>) {
         count(&mut self.counters.redirects);
         let asked = self.target;
@@ -286,8 +285,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.phase = Phase::Active(active);
     }
 
-    /// Asks again with a longer request, and remembers it, unless that would be too long or no
-    /// longer than the last one.
+    /// Retries with more padding and remembers the length, unless it exceeds a datagram or is no
+    /// longer than the last request.
     fn lengthen(&mut self, mut active: Active, bytes: usize, (from, epoch): (NodeId, Epoch)) {
         if bytes > usize::from(self.options.datagram) || bytes <= active.sent_bytes {
             let ending = Ending::AnswerTooLong(bytes);
@@ -310,7 +309,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     }
 }
 
-/// What came of an operator's wish: the members, or what has no bytes of its own.
+/// Interprets the reply to an operator's request. Only a member list has bytes to store.
 fn judge_admin(answer: AdminAnswer<'_>) -> Result<Verdict<'_>, ClientDropped> {
     let told = match answer {
         AdminAnswer::Members { version, is_committed, members } => {

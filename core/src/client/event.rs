@@ -1,27 +1,27 @@
-//! What a client yields to its user.
+//! The events that a client yields.
 
 use crate::message::{AdminAnswer, Refusal};
 use crate::status::{PeerPage, Status};
 use crate::types::{EntryId, Epoch, Index, NodeId};
 use crate::wire::DecodeError;
 
-/// What a client yields when it is polled.
+/// An event from polling a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[allow(clippy::large_enum_variant, reason = "nothing is kept: it lives until the next poll")]
 pub enum ClientEvent<'b, A> {
-    /// A request is to be sent.
+    /// Send a request.
     Send {
         /// The server.
         to: A,
         /// The whole datagram.
         datagram: &'b [u8],
     },
-    /// The operation is finished; another one can be started.
+    /// The operation has finished, and another can be started.
     Finished {
         /// The server that answered.
         from: NodeId,
-        /// The epoch that the server was in. Terms and indices start anew in each epoch.
+        /// The server's epoch. Terms and indices start over in each epoch.
         epoch: Epoch,
         /// The outcome.
         outcome: Outcome<'b>,
@@ -33,28 +33,27 @@ pub enum ClientEvent<'b, A> {
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[allow(clippy::large_enum_variant, reason = "nothing is kept: it lives until the next poll")]
 pub enum Outcome<'b> {
-    /// The command is committed and applied, once.
+    /// The command was committed and applied exactly once.
     Applied {
         /// The entry that took effect.
         entry: EntryId,
         /// The postcard bytes of the state machine's response.
         response: &'b [u8],
     },
-    /// The query is answered. The answer reflects everything that was committed when it was asked.
+    /// The query was answered. The answer reflects everything committed before it was asked.
     Answered {
-        /// The last entry that was applied then.
+        /// The last entry applied when the query ran.
         index: Index,
         /// The postcard bytes of the state machine's answer.
         answer: &'b [u8],
     },
     /// The status of the server.
     Status(Status),
-    /// What the server knows of some of the others.
+    /// One page of the server's peers.
     Peers {
-        /// How many were skipped.
+        /// The number of peers skipped.
         first: u8,
-        /// How many there are in all. If this page does not contain the last one, ask for the next
-        /// page.
+        /// The total number of peers. If this page ends before that, ask for the next one.
         total: u8,
         /// The peers of this page.
         peers: PeerPage<'b>,
@@ -63,29 +62,31 @@ pub enum Outcome<'b> {
     Admin(AdminAnswer<'b>),
     /// The request can never be served.
     Refused {
-        /// Why.
+        /// The reason.
         refusal: Refusal,
-        /// Unknown only for a command of which several copies were sent: another copy may have
-        /// taken effect.
+        /// Unknown for a command that was too large or was sent more than once, because another
+        /// copy may take effect.
         fate: Fate,
     },
-    /// The session has ended, and the next command opens a new one. It is not known whether a
-    /// command took effect: an earlier copy of it may have. A query can be asked again.
+    /// The session has ended, and the next command opens a new one. A command's outcome is unknown,
+    /// because an earlier copy may have taken effect. A query can be repeated.
     SessionExpired,
-    /// The epoch of the session has ended: the cluster was formed anew, as when all members of a
-    /// cluster that stores nothing were started again. [`ClientEvent::Finished`] names the new
-    /// epoch, where the next command opens a session. The command will not take effect any more,
-    /// but it is not known whether it did in the old epoch. A query can be asked again.
+    /// The session's epoch has ended and the cluster has formed again, as happens when every member
+    /// of a cluster without storage restarts.
+    ///
+    /// [`ClientEvent::Finished`] names the new epoch, in which the next command opens a session.
+    /// The command can no longer take effect, but it may have done so in the old epoch. A query can
+    /// be repeated.
     EpochEnded,
-    /// The answer is longer than the client, the buffer given to `poll` or a datagram has room for.
-    /// A command may have taken effect.
+    /// The answer does not fit the client, the buffer passed to `poll`, or a datagram. A command
+    /// may have taken effect.
     AnswerTooLong {
-        /// How many bytes the response, the answer or the datagram needs.
+        /// The size that the response, answer or datagram needs.
         bytes: usize,
     },
 }
 
-/// Whether an operation that has no answer may have taken effect.
+/// Whether an unanswered operation may have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Fate {
@@ -95,42 +96,42 @@ pub enum Fate {
     Unknown,
 }
 
-/// Why a datagram is dropped. It is counted; nothing else has changed.
+/// Why a datagram was dropped. It was counted; nothing else has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum ClientDropped {
     /// It cannot be decoded.
     Undecodable(DecodeError),
-    /// It is not for this client: it is for a member or for another client, or of another cluster.
+    /// It is meant for a member, another client or another cluster.
     Misdirected,
-    /// It answers no current request, or is a copy.
+    /// It answers no current request, or is a duplicate.
     Stale,
-    /// It does not answer the kind of request that was sent.
+    /// It does not match the kind of request that was sent.
     Unexpected,
 }
 
-/// How often something has happened since the start. Each counter stops at its largest value.
+/// Event counts since the start. Each saturates at its maximum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ClientCounters {
-    /// Datagrams dropped: not of this format, version or seal.
+    /// Datagrams dropped: wrong format, version or seal.
     pub undecodable: u32,
     /// Datagrams dropped: not for this client.
     pub misdirected: u32,
-    /// Datagrams dropped: late, or copies.
+    /// Datagrams dropped: late or duplicate.
     pub stale: u32,
-    /// Datagrams dropped: they do not answer the kind of request that was sent.
+    /// Datagrams dropped: they do not match the kind of request that was sent.
     pub unexpected: u32,
     /// Requests sent.
     pub sent: u32,
-    /// Requests that were not answered in time.
+    /// Requests that timed out.
     pub timeouts: u32,
-    /// Answers that another server leads.
+    /// Replies that the server is not the leader.
     pub redirects: u32,
-    /// Answers to try again later.
+    /// Replies that ask for a retry later.
     pub deferrals: u32,
-    /// Those of them that say that a server is busy or has no room: that request had no effect.
+    /// The deferrals in which the server was busy or full, so the request had no effect.
     pub busy: u32,
     /// Polls with a buffer too short for the request.
     pub short_buffers: u32,

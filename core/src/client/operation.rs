@@ -1,4 +1,4 @@
-//! How operations are started, cancelled and retried.
+//! Starting, cancelling and retrying operations.
 
 use rand_core::Rng;
 
@@ -15,19 +15,20 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Starts a command, given as its postcard bytes.
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn command(&mut self, command: &[u8]) -> Result<(), StartError> {
         let limit = self.limit(request::command_bytes(S::BYTES));
         self.start_copy(Kind::Command, limit, command)
     }
 
-    /// Starts a command that `write` writes into the slice that it is given, which is as long as a
-    /// command may be. `write` returns the length of the command, or `None` if the slice is too
-    /// short.
+    /// Starts a command that `write` encodes in place.
+    ///
+    /// `write` gets a slice of the maximum command size. It returns the command's length, or `None`
+    /// if the slice is too short.
     ///
     /// # Errors
-    /// `StartError`: nothing was started. A command that was abandoned can no longer be retried,
-    /// unless the error is `Busy` or `Exhausted`.
+    /// [`StartError`]: nothing was started. A cancelled command can no longer be retried, unless
+    /// the error is `Busy` or `Exhausted`.
     pub fn command_with(
         &mut self,
         write: impl FnOnce(&mut [u8]) -> Option<usize>,
@@ -39,16 +40,16 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Starts a linearizable read, given as the postcard bytes of the query.
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn query(&mut self, query: &[u8]) -> Result<(), StartError> {
         let limit = self.limit(request::query_bytes(S::BYTES));
         self.start_copy(Kind::Query, limit, query)
     }
 
-    /// Starts a linearizable read with a query that `write` writes into the slice that it is given.
+    /// Starts a linearizable read whose query `write` encodes in place.
     ///
     /// # Errors
-    /// As for [`Client::command_with`].
+    /// See [`Client::command_with`].
     pub fn query_with(
         &mut self,
         write: impl FnOnce(&mut [u8]) -> Option<usize>,
@@ -57,45 +58,47 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.start(Kind::Query, limit, write)
     }
 
-    /// Asks for the status of the server at this place in the list given to `new`, or of any server
-    /// that answers.
+    /// Requests the status of a server. `server` is an index into the list passed to `new`, or
+    /// `None` for any server that answers.
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn status(&mut self, server: Option<usize>) -> Result<(), StartError> {
         self.check_server(server)?;
         self.start(Kind::Status(server), 0, |_| Some(0))
     }
 
-    /// Asks a server, as [`Client::status`] does, what it knows of the others. It skips the `first`
-    /// ones by ascending id, and answers with as many of the rest as fit a page.
+    /// Requests one page of a server's peers, by ascending id, skipping the `first` ones. `server`
+    /// is as for [`Client::status`].
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn peers(&mut self, server: Option<usize>, first: u8) -> Result<(), StartError> {
         self.check_server(server)?;
         self.start(Kind::Peers(server, first), 0, |_| Some(0))
     }
 
-    /// Sends an operator's request to the leader, or to the server at this place in the list given
-    /// to `new`. If a change arrives twice, the answer may be that it is done already.
+    /// Sends an operator's request to the leader, or to the server at index `server`. If a change
+    /// arrives twice, the reply may say that it has already been made.
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn admin(&mut self, server: Option<usize>, admin: Admin) -> Result<(), StartError> {
         self.admin_in_term(server, admin, Term(0))
     }
 
-    /// The same, for a wish that counts in this term only; in any if it is zero. A copy of it that comes
-    /// late, or that is sent again since the answer was lost, changes nothing once another leader was
-    /// elected. This holds for [`Admin::Transfer`] and [`Admin::FoundAlone`], and nodes of earlier versions
-    /// do not look at it.
+    /// Like [`Client::admin`], but the request is valid only in `term`, or in any term if that is
+    /// zero.
     ///
-    /// If leadership was transferred in that term already, the answer names the new leader, as that of the
-    /// first copy did.
+    /// A delayed or retransmitted copy then has no effect once another leader has been elected.
+    /// This applies to [`Admin::Transfer`] and [`Admin::FoundAlone`]. Older versions ignore the
+    /// term.
+    ///
+    /// If leadership has already been transferred in that term, the reply names the new leader, as
+    /// the first reply did.
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn admin_in_term(
         &mut self,
         server: Option<usize>,
@@ -108,11 +111,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.start(Kind::Admin(server, admin, term), 0, |_| Some(0))
     }
 
-    /// Cancels the operation under way. Its answer is dropped, even one that has not been polled
-    /// yet.
+    /// Cancels the current operation. Its reply is discarded, even if it has arrived but was not
+    /// polled yet.
     ///
-    /// A command that was sent may still take effect. Until the next operation is started,
-    /// [`Client::retry`] asks for its outcome.
+    /// A command that was sent may still take effect. Until the next operation starts,
+    /// [`Client::retry`] can find out its outcome.
     pub const fn cancel(&mut self) -> Fate {
         let (fate, next) = match &self.phase {
             Phase::Idle => (Fate::NothingHappened, Phase::Idle),
@@ -121,7 +124,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 Wish::Command(_) if self.number >= active.first => {
                     (Fate::Unknown, Phase::Abandoned { first: active.first })
                 }
-                // A change that was sent may be made, but no session knows of it.
+                // A change that was sent may still be made, but has no session to retry in.
                 Wish::Admin(_) if self.number >= active.first => (Fate::Unknown, Phase::Idle),
                 Wish::Command(_)
                 | Wish::Open
@@ -136,11 +139,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         fate
     }
 
-    /// Sends the command that was cancelled last again, with the same bytes and the same sequence
-    /// number: it takes effect once, whether or not it already has.
+    /// Resends the last cancelled command, with the same bytes and sequence number. It takes effect
+    /// exactly once, whether or not it already has.
     ///
     /// # Errors
-    /// `RetryError`: nothing has changed.
+    /// [`RetryError`]: nothing has changed.
     pub fn retry(&mut self) -> Result<(), RetryError> {
         match self.phase {
             Phase::Abandoned { first } => {
@@ -197,8 +200,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Ok(())
     }
 
-    /// The bytes of an abandoned command are about to go, and with them its sequence number:
-    /// another command under the same number might be taken for it.
+    /// Gives up a cancelled command before its bytes are overwritten. Its sequence number is
+    /// skipped, or the next command could be mistaken for it.
     const fn forget_abandoned(&mut self) {
         if matches!(self.phase, Phase::Abandoned { .. }) {
             self.spend_sequence();

@@ -6,90 +6,91 @@ use crate::types::{ClusterId, NodeId, Ticks};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ClientOptions {
-    /// The cluster. Answers from other clusters are dropped.
+    /// The cluster id. Replies from other clusters are dropped.
     pub cluster: ClusterId,
-    /// The shortest time before a request is repeated, in ticks. It should be longer than an answer
-    /// usually takes, or the first requests are sent twice: later ones wait for as long as answers take.
+    /// The shortest retry timeout, in ticks. Set it above the usual response time, or the first
+    /// requests are sent twice. Later ones adapt to the measured time.
     pub retry_min: Ticks,
-    /// The longest time before a request is repeated, in ticks. It doubles with each repetition up
-    /// to this.
+    /// The longest retry timeout, in ticks. The timeout doubles with each retry, up to this.
     pub retry_max: Ticks,
-    /// The longest request and the longest answer, in bytes.
+    /// The maximum size of a request or reply, in bytes.
     pub datagram: u16,
 }
 
-/// One server of the cluster.
+/// The address of one server, as a client knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Server<A> {
     /// Its address.
     pub address: A,
-    /// The id of its node, if it is known. The client learns it from answers.
+    /// Its node id, if known. The client learns it from replies.
     pub id: Option<NodeId>,
 }
 
 impl<A> Server<A> {
-    /// The server at this address; the client learns its id.
+    /// A server at `address`, whose id is not known yet.
     pub const fn new(address: A) -> Self {
         Self { address, id: None }
     }
 }
 
-/// Why no client was created.
+/// Why a client cannot be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum ClientSetupError {
     /// The list of servers is empty.
     NoServers,
-    /// There are more servers than the client has room for.
+    /// The servers exceed the client's capacity.
     TooManyServers {
-        /// The most servers that it has room for.
+        /// The capacity.
         limit: usize,
     },
     /// Two servers have the same address or the same id.
     Servers,
     /// `retry_min` is zero or above `retry_max`.
     Retry,
-    /// The datagram is too small for the shortest answers.
+    /// The datagram size is too small for the shortest replies.
     DatagramTooSmall {
-        /// The smallest datagram that works, in bytes.
+        /// The minimum size, in bytes.
         minimum: usize,
     },
 }
 
-/// Why an operation is not started. Nothing was sent.
+/// Why an operation was not started. Nothing was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum StartError {
-    /// Another operation is under way, or its outcome has not been polled.
+    /// Another operation is in progress, or its outcome has not been polled.
     Busy,
     /// The command or query is too long for the client or for a datagram.
     TooLarge {
-        /// The most bytes that fit.
+        /// The maximum size in bytes.
         limit: usize,
     },
-    /// The list has no server at this place.
+    /// The server index is out of range.
     NoSuchServer,
     /// The client has used up its datagram numbers: create a new one.
     Exhausted,
 }
 
-/// Why a command is not retried. Nothing has changed.
+/// Why a command was not retried. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum RetryError {
-    /// An operation is under way, or its outcome has not been polled.
+    /// An operation is in progress, or its outcome has not been polled.
     Busy,
-    /// Since the last start, no command was cancelled after it was sent.
+    /// No command was sent and then cancelled since the last operation started.
     NothingToRetry,
 }
 
 impl ClientOptions {
-    /// Options that repeat a request after this time first, in ticks: something longer than an answer usually
-    /// takes. The pauses grow up to 32 times as long, and datagrams have up to 1200 bytes, as those of
+    /// Options whose first retry comes after `retry_min` ticks, which should exceed the usual
+    /// response time.
+    ///
+    /// The timeout grows to 32 times that. Datagrams have up to 1200 bytes, as with
     /// [`Options::new`](crate::Options::new).
     #[must_use]
     pub const fn new(cluster: ClusterId, retry_min: Ticks) -> Self {

@@ -1,4 +1,4 @@
-//! Writes requests, which are padded to the length of the longest answer.
+//! Encodes requests, padded to the length of the longest expected reply.
 
 use rand_core::Rng;
 
@@ -10,7 +10,7 @@ use crate::types::{Epoch, Term, Ticks};
 use crate::wire::body::Kind as Body;
 use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, PaddingHint, Route};
 
-/// What is asked now, on behalf of the operation.
+/// The request that the operation needs next.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wish {
     Open,
@@ -24,7 +24,7 @@ pub(super) enum Wish {
 impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize>
     Client<A, S, R, SERVERS, BYTES>
 {
-    /// A command without a session first asks for one.
+    /// A command without a session opens one first.
     pub(super) const fn wish(&self, kind: Kind) -> Wish {
         match (kind, self.session) {
             (Kind::Command, None) => Wish::Open,
@@ -36,7 +36,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         }
     }
 
-    /// Without a number left nothing is sent, and only the answers on their way can help.
+    /// Once the datagram numbers are exhausted, this sends nothing and only waits for replies in
+    /// flight.
     pub(super) fn poll_send<'b>(
         &mut self,
         mut active: Active,
@@ -63,7 +64,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Some(ClientEvent::Send { to, datagram })
     }
 
-    /// The place of the server that the request goes to.
+    /// The index of the server to send to.
     pub(super) const fn asked(&self, active: &Active) -> usize {
         match active.kind {
             Kind::Status(Some(at)) | Kind::Peers(Some(at), _) | Kind::Admin(Some(at), ..) => at,
@@ -103,14 +104,14 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     }
 }
 
-/// How long a request is to be, and how long it may be, in bytes.
+/// The target and maximum length of a request, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct Room {
     wanted: usize,
     longest: usize,
 }
 
-/// Writes what `wire::encode` would, but needs no slice of zeros for it.
+/// Equivalent to `wire::encode`, but needs no slice of zeros for the padding.
 fn write<S: Seal>(
     header: &Header,
     want: &Want<'_>,
@@ -132,10 +133,12 @@ fn write<S: Seal>(
     })
 }
 
-/// How many zeros make a request `missing` bytes longer, and never more than `longest`.
+/// The number of zeros that lengthen a request by `missing` bytes, and never by more than
+/// `longest`.
 ///
-/// Their number takes a second byte from 128 zeros on and a third from 16,384 on. Two lengths are
-/// therefore out of reach: then it is one byte more, or one less if more is not allowed.
+/// The length prefix takes a second byte from 128 zeros on, and a third from 16,384. Two lengths
+/// are therefore unreachable. For those the result is one byte longer, or one shorter if that is
+/// not allowed.
 pub(super) const fn zeros(missing: usize, longest: usize) -> usize {
     match missing {
         0x80 if longest > missing => 0x80,
@@ -146,23 +149,23 @@ pub(super) const fn zeros(missing: usize, longest: usize) -> usize {
     }
 }
 
-/// The longest answer to a command with a short response; that to an open is shorter.
+/// The longest reply to a command with a short response. The reply to an open is shorter.
 pub(super) const fn command_room(seal_bytes: usize) -> usize {
     let reply = NUMBER_BYTES + NODE_BYTES + TAG_BYTES;
     HEADER_BYTES + ROUTE_BYTES + reply + 2 * VARINT_BYTES + 1 + SHORT_RESPONSE_BYTES + seal_bytes
 }
 
-/// What a command's datagram has at most beside the command.
+/// The maximum size of a command's datagram without the command.
 pub(super) const fn command_bytes(seal_bytes: usize) -> usize {
     query_bytes(seal_bytes) + 2 * VARINT_BYTES
 }
 
-/// What a query's datagram has at most beside the query.
+/// The maximum size of a query's datagram without the query.
 pub(super) const fn query_bytes(seal_bytes: usize) -> usize {
     HEADER_BYTES + ROUTE_BYTES + TAG_BYTES + LENGTH_BYTES + NO_PADDING_BYTES + seal_bytes
 }
 
-/// How long queries are at first; a server says when that is not enough.
+/// The initial padded length of a query. A server says if it needs more.
 pub(super) const QUERY_ROOM: usize = 256;
 
 /// Cluster, epoch and client.
@@ -172,9 +175,9 @@ const NUMBER_BYTES: usize = 7;
 const NODE_BYTES: usize = 5;
 const VARINT_BYTES: usize = 10;
 const LENGTH_BYTES: usize = 3;
-/// The number of a variant.
+/// An enum's discriminant.
 const TAG_BYTES: usize = 1;
-/// The length of an empty padding.
+/// The length prefix of an empty padding.
 const NO_PADDING_BYTES: usize = 1;
 /// A longer response makes the server ask for a longer request.
 const SHORT_RESPONSE_BYTES: usize = 64;

@@ -1,4 +1,4 @@
-//! Tickets: how another client continues with a command whose outcome is unknown.
+//! Tickets, with which another client can retry a command whose outcome is unknown.
 
 use rand_core::Rng;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub struct Ticket<'a> {
     epoch: Epoch,
     session: SessionId,
     sequence: u64,
-    /// The number of the first request with the command. At least 1.
+    /// The number of the first request that carried the command. At least 1.
     first: u64,
     /// The number of the client's last request. Not below `first`.
     number: u64,
@@ -39,14 +39,14 @@ impl<'a> Ticket<'a> {
         self.command
     }
 
-    /// Writes the ticket and returns its length, or `None` if the buffer is too short. 40 bytes
-    /// more than the command has are enough.
+    /// Encodes the ticket and returns its length, or `None` if the buffer is too short. The
+    /// command's length plus 40 bytes is enough.
     #[must_use]
     pub fn encode(&self, buffer: &mut [u8]) -> Option<usize> {
         encode(self, buffer)
     }
 
-    /// Reads a ticket. `None` if the bytes are not the one encoding of a ticket.
+    /// Decodes a ticket. `None` unless the bytes are the canonical encoding of one.
     #[must_use]
     pub fn decode(bytes: &'a [u8]) -> Option<Self> {
         let ticket: Self = derived(bytes)?;
@@ -60,8 +60,8 @@ impl<'a> Ticket<'a> {
 impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize>
     Client<A, S, R, SERVERS, BYTES>
 {
-    /// The command that was cancelled after it was sent, for [`Client::resume`]. `None` if there is
-    /// no such command.
+    /// A ticket for the command that was sent and then cancelled, if any. Pass it to
+    /// [`Client::resume`].
     #[must_use]
     pub fn ticket(&self) -> Option<Ticket<'_>> {
         let Phase::Abandoned { first } = self.phase else { return None };
@@ -71,11 +71,11 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Some(Ticket { client, epoch, session, sequence, first, number, command })
     }
 
-    /// Sends the command of a ticket again, under the id and in the session of the client that made
-    /// the ticket. The session belongs to this client from now on.
+    /// Resends a ticket's command, with the id and session of the client that issued it. This
+    /// client takes over that session.
     ///
     /// # Errors
-    /// `StartError`: nothing has changed.
+    /// [`StartError`]: nothing has changed.
     pub fn resume(&mut self, ticket: &Ticket<'_>) -> Result<(), StartError> {
         let Ticket { client, epoch, session: id, sequence, first, number, command } = *ticket;
         self.check_start()?;

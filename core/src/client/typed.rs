@@ -11,7 +11,8 @@ use crate::machine::StateMachine;
 use crate::seal::Seal;
 use crate::types::{EntryId, Index, Ticks};
 
-/// A [`Client`] of nodes with the state machine `M`: it takes commands and queries, and gives responses.
+/// A typed [`Client`], which encodes the commands and queries of state machine `M` and decodes its
+/// responses.
 ///
 /// ```
 /// use coracle::{Checksum, Client, ClientOptions, ClusterId, MachineClient, MachineEvent};
@@ -50,33 +51,34 @@ pub struct MachineClient<M, A, S, R, const SERVERS: usize, const BYTES: usize> {
     machine: PhantomData<fn() -> M>,
 }
 
-/// What a [`MachineClient`] yields: `R` is the machine's response.
+/// An event from polling a [`MachineClient`]. `R` is the state machine's response type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[allow(clippy::large_enum_variant, reason = "nothing is kept: it lives until the next poll")]
 pub enum MachineEvent<'b, A, R> {
-    /// A request is to be sent.
+    /// Send a request.
     Send {
         /// The server.
         to: A,
         /// The whole datagram.
         datagram: &'b [u8],
     },
-    /// The command is committed and applied, once.
+    /// The command was committed and applied exactly once.
     Applied {
         /// The entry that took effect.
         entry: EntryId,
         /// The response of the state machine.
         response: R,
     },
-    /// The query is answered.
+    /// The query was answered.
     Answered {
-        /// The last entry that was applied then.
+        /// The last entry applied when the query ran.
         index: Index,
         /// The answer.
         answer: AnswerBytes<'b>,
     },
-    /// The operation has ended in another way, which says what is known of a command.
+    /// The operation ended in some other way. The outcome says whether a command may have taken
+    /// effect.
     Ended(Outcome<'b>),
 }
 
@@ -86,8 +88,8 @@ pub enum MachineEvent<'b, A, R> {
 pub struct AnswerBytes<'b>(&'b [u8]);
 
 impl<'b> AnswerBytes<'b> {
-    /// Reads it as what [`StateMachine::query`] returns, or as another type with the same postcard form. `None`
-    /// if it is not one.
+    /// Decodes it as the return type of [`StateMachine::query`], or any type with the same postcard
+    /// encoding. `None` if that fails.
     #[must_use]
     pub fn read<T: Deserialize<'b>>(self) -> Option<T> {
         read_whole(self.0)
@@ -101,7 +103,7 @@ impl<'b> AnswerBytes<'b> {
 }
 
 impl<'b, A, R: DeserializeOwned> MachineEvent<'b, A, R> {
-    /// What the end of an operation means to a user of the machine.
+    /// Converts an untyped outcome.
     fn ended(outcome: Outcome<'b>) -> Self {
         match outcome {
             Outcome::Applied { entry, response } => match read_whole(response) {
@@ -129,7 +131,7 @@ where
     S: Seal,
     R: Rng,
 {
-    /// Gives a client the types of its servers' state machine.
+    /// Wraps an untyped client.
     pub const fn new(client: Client<A, S, R, SERVERS, BYTES>) -> Self {
         Self { client, machine: PhantomData }
     }
@@ -137,7 +139,7 @@ where
     /// Starts a command.
     ///
     /// # Errors
-    /// As for [`Client::command_with`].
+    /// See [`Client::command_with`].
     pub fn command(&mut self, command: &M::Command<'_>) -> Result<(), StartError> {
         self.client.command_with(|room| encode(command, room))
     }
@@ -145,32 +147,33 @@ where
     /// Starts a linearizable read.
     ///
     /// # Errors
-    /// As for [`Client::command_with`].
+    /// See [`Client::command_with`].
     pub fn query(&mut self, query: &M::Query) -> Result<(), StartError> {
         self.client.query_with(|room| encode(query, room))
     }
 
-    /// Takes a datagram; see [`Client::receive`].
+    /// Handles a datagram; see [`Client::receive`].
     ///
     /// # Errors
-    /// `ClientDropped` says why the datagram was dropped. It was counted; nothing else has changed.
+    /// [`ClientDropped`] says why the datagram was dropped. It was counted; nothing else has
+    /// changed.
     pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
         self.client.receive(from, datagram)
     }
 
-    /// Tells the time, as [`Node::tell_time`](crate::Node::tell_time) does.
+    /// Sets the clock; see [`Node::tell_time`](crate::Node::tell_time).
     pub fn tell_time(&mut self, now: Ticks) {
         self.client.tell_time(now);
     }
 
-    /// How many ticks may pass before it must be polled again; see [`Client::next_timeout`].
+    /// The ticks until the next poll is due; see [`Client::next_timeout`].
     #[must_use]
     pub fn next_timeout(&self) -> Option<Ticks> {
         self.client.next_timeout()
     }
 
-    /// The next datagram to be sent, or the end of the operation; `None` when there is neither. `buffer` is as
-    /// for [`Client::poll`].
+    /// Returns the next datagram to send or the operation's outcome, if any. `buffer` is as for
+    /// [`Client::poll`].
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> Option<MachineEvent<'b, A, M::Response>> {
         Some(match self.client.poll(buffer)? {
             ClientEvent::Send { to, datagram } => MachineEvent::Send { to, datagram },
@@ -178,18 +181,18 @@ where
         })
     }
 
-    /// Cancels the operation under way; see [`Client::cancel`].
+    /// Cancels the current operation; see [`Client::cancel`].
     pub const fn cancel(&mut self) -> Fate {
         self.client.cancel()
     }
 
-    /// The client, for what needs no types: status, members, tickets and counters.
+    /// The untyped client, for status, members, tickets and counters.
     #[must_use]
     pub const fn client(&self) -> &Client<A, S, R, SERVERS, BYTES> {
         &self.client
     }
 
-    /// The same.
+    /// Mutable access to the untyped client.
     pub const fn client_mut(&mut self) -> &mut Client<A, S, R, SERVERS, BYTES> {
         &mut self.client
     }

@@ -1,4 +1,4 @@
-//! Operators' requests: changes of the members, and transfers of leadership.
+//! Operators' requests: membership changes and leadership transfers.
 
 use super::pending::Work;
 use super::{Node, Platform};
@@ -13,7 +13,8 @@ use crate::wire::PaddingHint;
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Changes the members; [`change_is_done`](crate::Raft::change_is_done) tells when it is done.
+    /// Starts a membership change. [`change_is_done`](crate::Raft::change_is_done) reports its
+    /// completion.
     ///
     /// # Errors
     /// [`ChangeError`]: nothing has changed.
@@ -32,8 +33,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.transfer(to)
     }
 
-    /// Whether the ids of the voters stay the same: a blank node could not tell a cluster of other
-    /// ids from its own, so where nothing is stored they are those of the start.
+    /// Whether the change keeps the voters' ids. Without storage they must stay the initial ones,
+    /// because a blank node could not recognise a cluster with other ids as its own.
     fn keeps_voters(&self, change: Change) -> bool {
         let mut members = self.raft.configuration().members.iter();
         let mut is_voter =
@@ -63,7 +64,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             Admin::Transfer(to) if is_late && self.raft.role() == RoleName::Leader => {
                 let us = self.raft.member().id;
                 Work::Admin(match to {
-                    // It was done in that term, or needs not be done any more.
+                    // The transfer happened in that term, or is no longer needed.
                     None => AdminAnswer::Transferring(us),
                     Some(id) if id == us => AdminAnswer::Transferring(us),
                     Some(_) => AdminAnswer::NotTransferred(TransferError::NotLeader(Some(us))),
@@ -83,7 +84,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Notes the changes that are done, and those that never will be.
+    /// Answers the changes that have completed or been lost.
     pub(super) fn tend_changes(&mut self) {
         let raft = &self.raft;
         let version = raft.configuration().index;

@@ -14,41 +14,41 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, SessionId};
 
-/// What became of an entry.
+/// The result of applying an entry.
 pub(super) struct Applied<R> {
     pub(super) entry: EntryId,
-    /// The session that it opened, or that its command is of.
+    /// The session that it opened, or that its command belongs to.
     session: Option<SessionId>,
     pub(super) effect: Effect<R>,
 }
 
-/// What an entry did to the state.
+/// An entry's effect on the state.
 pub(super) enum Effect<R> {
-    /// The state machine took the command.
+    /// The state machine applied the command.
     Done(R),
-    /// It had taken it before, from this entry.
+    /// The command is a duplicate, and was applied from this entry.
     Before(EntryId, R),
-    /// A session is open; how many others were closed for it.
+    /// A session was opened, evicting this many others.
     Opened(SessionId, usize),
-    /// The session is not known any more.
+    /// The session has expired.
     Expired,
-    /// A later command of the session has taken effect, so that nobody waits for this one.
+    /// A later command of the session has taken effect, so nobody is waiting for this one.
     Superseded,
-    /// The entry holds no command for any version: it only lets time pass, or no node wrote it.
+    /// The entry is not a command in any version: it only advances time, or no node wrote it.
     None,
 }
 
-/// Why an entry cannot be applied here as on other nodes. Nothing was applied.
+/// Why this node cannot apply an entry as the others do. Nothing was applied.
 pub(super) enum CannotApply {
-    /// The table of sessions has not the room that the log says it has.
+    /// The session table is smaller than the log requires.
     Sessions(TooFewSessions),
-    /// The command is of a level that this program does not know.
+    /// The command has a level that this program does not support.
     Level,
     /// The command cannot be decoded. Leaders propose only what they can decode, so other members apply it.
     Undecodable,
 }
 
-/// The table of sessions has not the room that the log says it has.
+/// The session table is smaller than the log requires.
 pub(super) struct TooFewSessions {
     pub(super) needed: u64,
 }
@@ -72,7 +72,7 @@ impl<E> From<CannotApply> for NodeError<E> {
 /// Applies one entry.
 ///
 /// # Errors
-/// `CannotApply`: what the entry does on other nodes cannot be done here.
+/// `CannotApply` if this node cannot reproduce the entry's effect on other nodes.
 #[inline]
 pub(super) fn apply<M, R, S, F, const N: usize, const SESSIONS: usize>(
     apply: Apply<'_, M, R, S, N>,
@@ -124,7 +124,7 @@ where
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Notes the answer for the request that waits for it.
+    /// Records the answer for the request that is waiting for this entry.
     pub(super) fn on_applied<'b>(
         &mut self,
         applied: Option<Applied<ResponseOf<P>>>,

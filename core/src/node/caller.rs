@@ -1,4 +1,4 @@
-//! A member's own client: its program has commands take effect once, whichever member leads.
+//! A client built into a member, whose commands take effect once whichever member leads.
 
 use rand_core::Rng;
 
@@ -10,15 +10,16 @@ use crate::machine::StateMachine;
 use crate::types::Ticks;
 use crate::wire;
 
-/// Commands and queries of the program that drives a [`Node`], whichever member leads.
+/// Runs commands and queries for the program that drives a [`Node`], whichever member leads.
 ///
-/// [`Node::propose`] works on the leader only, and what it proposes may be lost with the leadership. A caller
-/// sends each command to the member that leads, its own node among them, and repeats it until there is a response.
-/// It takes effect once. One operation is under way at a time, and a query is linearizable.
+/// [`Node::propose`] works only on the leader, and its proposals may be lost when leadership
+/// changes. A caller sends each command to the leader, which may be its own node, and retries until
+/// it gets a response. The command takes effect once, and queries are linearizable. It runs one
+/// operation at a time.
 ///
-/// It stands between the driver and the node: call its [`receive`](Self::receive), [`poll`](Self::poll) and
-/// [`next_timeout`](Self::next_timeout) in place of the node's, and [`finished`](Self::finished) when nothing is
-/// left to poll. `BYTES` is the room for one command, query, response or answer.
+/// It wraps the node: call its [`receive`](Self::receive), [`poll`](Self::poll) and
+/// [`next_timeout`](Self::next_timeout) instead of the node's, and [`finished`](Self::finished)
+/// once `poll` returns `None`. `BYTES` is the maximum size of a command, query, response or answer.
 ///
 /// ```
 /// # use coracle::*;
@@ -62,24 +63,26 @@ use crate::wire;
 /// ```
 #[derive(Debug)]
 pub struct Caller<P: Platform, R, const BYTES: usize> {
-    /// Its one server is whichever node leads.
+    /// Its only server is the current leader.
     client: MachineClient<P::Machine, (), P::Seal, R, 1, BYTES>,
-    /// The address of this node, from which the requests to itself come.
+    /// This node's address, used as the source of requests to itself.
     own: P::Address,
 }
 
-/// What a node yields, without the buffer that it is in.
+/// A node's event, without the borrow of the buffer.
 enum Yield<A, R> {
     Event(Event<'static, A, R>),
     Datagram(Destination<A>, usize),
 }
 
 impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
-    /// A caller for the program of this node, whose own address no client and no other member has. A request is
-    /// repeated after `retry_min` first: something longer than an answer usually takes.
+    /// Creates a caller for `node`.
+    ///
+    /// `own` is the node's address, which no client or other member may share. `retry_min` is the
+    /// first retry timeout, and should exceed the usual response time.
     ///
     /// # Errors
-    /// `ClientSetupError` says what is wrong with the time or with the node's datagrams.
+    /// [`ClientSetupError`] if `retry_min` or the node's datagram size is invalid.
     pub fn new<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         node: &Node<P, MEMBERS, SESSIONS, PENDING>,
         own: P::Address,
@@ -96,7 +99,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     /// Starts a command.
     ///
     /// # Errors
-    /// As for [`Client::command_with`].
+    /// See [`Client::command_with`].
     pub fn command(
         &mut self,
         command: &<P::Machine as StateMachine>::Command<'_>,
@@ -107,20 +110,20 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     /// Starts a linearizable read.
     ///
     /// # Errors
-    /// As for [`Client::command_with`].
+    /// See [`Client::command_with`].
     pub fn query(&mut self, query: &<P::Machine as StateMachine>::Query) -> Result<(), StartError> {
         self.client.query(query)
     }
 
-    /// Cancels the operation under way; see [`Client::cancel`].
+    /// Cancels the current operation; see [`Client::cancel`].
     pub const fn cancel(&mut self) -> Fate {
         self.client.cancel()
     }
 
-    /// Takes a datagram for the node or for this caller.
+    /// Handles a datagram for the node or for this caller.
     ///
     /// # Errors
-    /// As for [`Node::receive`]. Answers to this caller that come late are dropped without a word.
+    /// See [`Node::receive`]. Late replies to this caller are dropped silently.
     pub fn receive<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         &mut self,
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
@@ -128,7 +131,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         datagram: &[u8],
     ) -> Result<(), crate::Dropped> {
         if self.is_for_us(datagram) {
-            // What it drops it has counted.
+            // The client counts what it drops.
             let _late = self.client.receive((), datagram);
             return Ok(());
         }
@@ -139,10 +142,10 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         wire::client_of(datagram) == Some(self.client.client().id()) && wire::is_reply(datagram)
     }
 
-    /// As [`Node::poll`], with this caller's requests among the datagrams.
+    /// Like [`Node::poll`], but also yields this caller's requests.
     ///
     /// # Errors
-    /// As for [`Node::poll`].
+    /// See [`Node::poll`].
     pub fn poll<'b, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         &mut self,
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
@@ -155,7 +158,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
                     Some((id, at)) => {
                         return Ok(super::send(Destination::Peer(id, at), buffer, length));
                     }
-                    // It leads, or says that it knows no leader.
+                    // Our node either leads, or will reply that it knows no leader.
                     None => {
                         let request = buffer.get(..length).unwrap_or_default();
                         let _dropped = node.receive(self.own, request);
@@ -185,7 +188,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         }
     }
 
-    /// The length of the next request, if there is one; an outcome stays where it is.
+    /// The length of the next request, if any. A finished operation is left for `finished`.
     fn next_request(&mut self, buffer: &mut [u8]) -> Option<usize> {
         if self.client.client().is_finished() {
             return None;
@@ -198,7 +201,8 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         }
     }
 
-    /// How the operation has ended, once: never [`MachineEvent::Send`]. Then another one can be started.
+    /// Takes the operation's outcome, if it has finished. Another operation can then be started.
+    /// Never returns [`MachineEvent::Send`].
     pub fn finished<'b>(
         &mut self,
         buffer: &'b mut [u8],
@@ -206,7 +210,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
         if self.client.client().is_finished() { self.client.poll(buffer) } else { None }
     }
 
-    /// How many ticks may pass before something is due, for the node or for this caller.
+    /// The ticks until the next timer of the node or this caller expires.
     #[must_use]
     pub fn next_timeout<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         &self,

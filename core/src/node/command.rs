@@ -13,22 +13,22 @@ const PLAIN: u8 = 0;
 const OPEN: u8 = 1;
 const SESSION: u8 = 2;
 
-/// The most bytes that a session's name and number take before its command.
+/// The maximum size of the tag, session id and sequence number before a command.
 pub(super) const SESSION_BYTES_MAX: usize = 1 + 2 * varint::MAX_BYTES;
 
 /// The content of a command entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Content<'a> {
-    /// A node's own command; it is applied as it comes.
+    /// A node's own command, applied without deduplication.
     Plain(&'a [u8]),
-    /// A client wants a session. The number is how many sessions there may be.
+    /// Opens a session for a client. The number is the limit on sessions.
     Open(ClientId, u64),
     /// A session's command, which takes effect once.
     Session { session: SessionId, sequence: u64, command: &'a [u8] },
 }
 
 impl<'a> Content<'a> {
-    /// Reads the data of a command entry. `None` if it is not one of ours.
+    /// Decodes the data of a command entry. `None` if it is malformed.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn read(data: &'a [u8]) -> Option<Self> {
         let (tag, rest) = data.split_first()?;
@@ -73,7 +73,7 @@ impl<'a> Content<'a> {
     }
 }
 
-/// Writes a node's own command straight into the log.
+/// Writes a node's own command directly into the log.
 #[cfg_attr(target_pointer_width = "64", inline)]
 pub(super) fn write_plain<T: Serialize>(command: &T, space: &mut [u8]) -> Option<usize> {
     let mut writer = Writer::new(space);

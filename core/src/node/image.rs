@@ -1,9 +1,9 @@
-//! Images: a node that ends on purpose leaves its state in memory, and the next process continues
-//! with it, after a reset or an update of the firmware.
+//! Images: a node saves its state in memory before a planned reset or firmware update, and the next
+//! process resumes from it.
 //!
-//! A node that continues with an older state than it had could vote twice. So making an image is
-//! the last thing that a node does, an image is void as soon as it has been read, and any error in
-//! it makes the node start blank, as it would without an image.
+//! A node that resumed from an outdated state could vote twice. So writing an image is the last
+//! thing that a node does, reading an image invalidates it, and after any error in it the node
+//! starts blank, as it would without one.
 
 use core::sync::atomic::{Ordering, compiler_fence};
 
@@ -14,19 +14,19 @@ use crate::machine::{Full, Sink};
 use crate::raft::{ResumeError, Retained};
 use crate::storage::Storage;
 
-/// Why no image was made. The node goes on.
+/// Why no image was written. The node keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum RetireError {
     /// The image does not fit. The buffer has been overwritten.
     TooSmall {
-        /// How many bytes it needs now.
+        /// The size currently needed, in bytes.
         needed: usize,
     },
     /// The storage is durable: recover the node from it instead.
     Durable,
-    /// The node has failed, or has retired already. The buffer has not changed.
+    /// The node has failed or already retired. The buffer is unchanged.
     Dead,
     /// The state machine could not write its state. The buffer has been overwritten.
     State,
@@ -50,17 +50,17 @@ impl core::error::Error for RetireError {}
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Stops the node for good, and writes an image of it into `image`: identity, hard state, log,
-    /// sessions and state. Returns the length of the image in bytes. The node sends nothing any
-    /// more, and [`poll`](Self::poll) says that it has stopped. Clients that wait for an answer
-    /// will ask again.
+    /// Stops the node permanently, writes its image into `image`, and returns the image's length.
     ///
-    /// Put the image into memory that the next process can read, such as a section that a reset
-    /// does not clear. If the processor has a data cache, as a Cortex-M7 has, clean the range of the
-    /// image before the reset: until then it may be in the cache alone.
+    /// The image holds the identity, hard state, log, sessions and state. The node sends nothing
+    /// more, and [`poll`](Self::poll) reports that it has stopped. Waiting clients will retry.
     ///
-    /// **Never use two copies of an image, nor an older one than the last.**
-    /// [`resume`](Self::resume) makes the image that it has read void.
+    /// Put the image in memory that the next process can read, such as a section that a reset does
+    /// not clear. On a processor with a data cache, such as a Cortex-M7, clean the image's range
+    /// before the reset, or it may exist only in the cache.
+    ///
+    /// **Never use two copies of an image, or any but the latest.** [`resume`](Self::resume)
+    /// invalidates the image that it reads.
     ///
     /// ```
     /// # use coracle::*;
@@ -139,7 +139,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Err(RetireError::TooSmall { needed });
         };
         let Some(body) = body.get(..length) else { return Err(RetireError::TooSmall { needed }) };
-        // The head is written last, so a part of an image has none.
+        // Write the head last, so that a partial image is invalid.
         compiler_fence(Ordering::SeqCst);
         Head::of(body).write(head);
         compiler_fence(Ordering::SeqCst);
@@ -152,26 +152,28 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         state::write(&self.sessions, &self.machine, writing)
     }
 
-    /// Continues from the image that [`retire`](Self::retire) has left, under the same incarnation.
-    /// The node must be as [`new`](Self::new) returned it, with a raft that holds nothing; `image`
-    /// may be longer than what was written. It is void afterwards, even after an error, so that no
-    /// later process can use it again.
+    /// Resumes from an image written by [`retire`](Self::retire), as the same incarnation.
     ///
-    /// **With a data cache, as on a Cortex-M7, clean the range of `image` after this call and before
-    /// the first [`poll`](Self::poll).** Until then the memory behind the cache may still hold the
-    /// image. After a reset the same incarnation would then start a second time, without what it has
-    /// done since, and could vote twice in a term. Memory that is not cached, such as the DTCM, needs
-    /// nothing.
+    /// The node must be fresh from [`new`](Self::new), with an empty `Raft`. `image` may be longer
+    /// than what was written. It is invalidated even after an error, so that no later process can
+    /// reuse it.
     ///
-    /// The node does not know which leader it had heard, so with [leases](crate::Options::lease) it
-    /// grants no vote for an election timeout.
+    /// **With a data cache, as on a Cortex-M7, clean the range of `image` after this call and
+    /// before the first [`poll`](Self::poll).** Until then, main memory may still hold the valid
+    /// image. After a reset the same incarnation would start a second time, forgetting what it has
+    /// done since, and could vote twice in one term. Uncached memory, such as the DTCM, needs no
+    /// cleaning.
+    ///
+    /// The node does not remember its leader, so it refuses votes for three heartbeats, in case a
+    /// [lease](crate::Options::lease) relies on it.
     ///
     /// # Errors
-    /// [`ResumeError`]: the node is blank, under a new incarnation, and can be used. Only after
-    /// [`ResumeError::State`] it has stopped for good, since its state machine may have changed.
+    /// [`ResumeError`]: the node is blank, under a new incarnation, and can be used. After
+    /// [`ResumeError::State`], however, it has stopped, since its state machine may have changed.
     pub fn resume(&mut self, image: &mut [u8]) -> Result<(), ResumeError> {
         let resumed = self.try_resume(image);
-        // Nothing has left the node yet. Until here a crash finds the image as it was.
+        // The node has sent nothing yet, so it is safe for a crash before here to leave the image
+        // valid.
         compiler_fence(Ordering::SeqCst);
         void(image);
         compiler_fence(Ordering::SeqCst);
@@ -186,7 +188,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let configuration = self.raft.take_retained(&retained, members, run)?;
         let restored = state::read(&mut contents, &mut self.sessions, &mut self.machine);
         if restored.is_err() || !contents.is_empty() {
-            // Nothing of it may be left: the state machine may have read a part.
+            // The state machine may be partly restored, so the node must not run.
             self.is_dead = true;
             return Err(ResumeError::State);
         }
@@ -196,13 +198,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 }
 
-/// What an image begins with.
+/// The header of an image.
 struct Head {
-    /// How many bytes follow it.
+    /// The length of the body.
     length: u64,
-    /// Their hash, and that of the length. It is one of 64 bits: memory that was without power for
-    /// too long is wrong in many places, of which a CRC-32 would take one in 2^32 for right. A change
-    /// within eight bytes never leaves it the same.
+    /// A hash of the body and its length. It has 64 bits because memory that was unpowered for too
+    /// long is wrong in many places, and a CRC-32 would accept one such image in 2^32. Any change
+    /// within eight bytes changes the hash.
     sum: u64,
 }
 
@@ -223,12 +225,12 @@ impl Head {
     }
 }
 
-/// Makes an image none.
+/// Invalidates an image.
 fn void(image: &mut [u8]) {
     image.iter_mut().take(Head::BYTES).for_each(|byte| *byte = 0);
 }
 
-/// An image taken apart.
+/// The sections of an image.
 struct Opened<'i> {
     retained: Retained,
     members: &'i [u8],
@@ -264,7 +266,7 @@ impl<'i> Opened<'i> {
     }
 }
 
-/// Takes what fits, and counts all of it.
+/// A sink that writes what fits, and counts everything.
 struct Writing<'i> {
     rest: &'i mut [u8],
     length: usize,
@@ -282,8 +284,8 @@ impl Sink for Writing<'_> {
     }
 }
 
-/// What no memory holds by itself.
+/// A magic number that uninitialised memory will not contain.
 const MARK: [u8; 7] = *b"coracle";
 
-/// The form of an image.
+/// The image format's version.
 const VERSION: u8 = 1;

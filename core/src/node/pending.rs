@@ -1,5 +1,5 @@
-//! Requests that wait for an answer, in a table of fixed size. What a command costs does not depend on how many
-//! others wait.
+//! A fixed-size table of client requests that await a reply. The cost per command does not depend
+//! on how many are waiting.
 
 use heapless::Deque;
 
@@ -14,31 +14,32 @@ use crate::types::{ClientId, EntryId, Index, NodeId, SessionId};
 
 type QueryOf<P> = <<P as Platform>::Machine as StateMachine>::Query;
 
-/// The requests of this node that are not answered yet: at most one of each client.
+/// The unanswered requests at this node, at most one per client.
 pub(super) struct PendingTable<P: Platform, const CAPACITY: usize> {
     places: Table<Place<P>, CAPACITY>,
-    /// The places of the clients whose ids leave the same remainder are linked: here are the first ones.
+    /// The heads of the hash chains, keyed by client id.
     chains: [Option<u16>; CAPACITY],
-    /// The first place that has become free; others are linked to it.
+    /// The head of the free list.
     free: Option<u16>,
-    /// The places with an answer, in the order in which they got it.
+    /// The slots that have an answer, in the order in which they got it.
     answered: Deque<u16, CAPACITY>,
     count: Tally,
-    /// How many may wait; within the capacity.
+    /// The limit on waiting requests; at most the capacity.
     most: usize,
-    /// The last client that found the table full. A newer one replaces it; the older asks again.
+    /// The last client that found the table full. A newer one replaces it, and the older one
+    /// retries.
     turned_away: Option<Asker<P::Address>>,
 }
 
-/// A place of the table, which never moves.
+/// A slot of the table. Slots never move.
 struct Place<P: Platform> {
     pending: Option<Pending<P>>,
     next: Option<u16>,
-    /// Whether it is among the answered ones. What was answered there may be gone since.
+    /// Whether it is in `answered`. The request that put it there may have been removed since.
     is_listed: bool,
 }
 
-/// How many requests there are, and how many of them wait for what.
+/// The number of requests, in total and by what they wait for.
 #[derive(Clone, Copy, Default)]
 struct Tally {
     all: usize,
@@ -47,14 +48,14 @@ struct Tally {
     changes: usize,
 }
 
-/// A client that waits.
+/// A waiting client.
 #[derive(Clone, Copy)]
 pub(super) struct Asker<A> {
     pub(super) client: ClientId,
     pub(super) address: A,
     /// The request's number.
     pub(super) number: u64,
-    /// The request's length: the answer's limit.
+    /// The request's length, which limits the reply's.
     pub(super) length: usize,
 }
 
@@ -63,25 +64,25 @@ pub(super) struct Pending<P: Platform> {
     pub(super) work: Work<P>,
 }
 
-/// What is waited for, or the answer.
+/// The event that a request is waiting for, or its answer.
 pub(super) enum Work<P: Platform> {
-    /// This entry must be applied. A session's command is named, so that a retry finds it.
+    /// Waiting for this entry to be applied. The session and sequence number let a retry find it.
     Entry(EntryId, Option<(SessionId, u64)>),
-    /// This read must be ready.
+    /// Waiting for this read.
     Query(ReadId, QueryOf<P>),
-    /// The client's session belongs to another epoch. It is over if this read succeeds.
+    /// The client's session belongs to another epoch, which has ended if this read succeeds.
     OtherEpoch(ReadId),
-    /// The query can be answered from the state as it is.
+    /// The query can run against the current state.
     Ready(QueryOf<P>),
     Applied(EntryId, ResponseOf<P>),
     Opened(SessionId),
     Status {
-        /// Whether what later versions say is to be added.
+        /// Whether to append the fields that later versions added.
         with_health: bool,
     },
-    /// A page of the others, after skipping this many.
+    /// A page of peers, after skipping this many.
     Peers(u8),
-    /// The change of members that begins with this entry must be done.
+    /// Waiting for the membership change that starts with this entry.
     Change(EntryId, Change),
     Admin(AdminAnswer<'static>),
     Members,
@@ -99,7 +100,7 @@ impl<P: Platform> Work<P> {
 }
 
 impl Tally {
-    /// The number of those that wait for the same.
+    /// The counter for this kind of work, if it is waiting.
     fn of<P: Platform>(&mut self, work: &Work<P>) -> Option<&mut usize> {
         match work {
             Work::Entry(..) => Some(&mut self.entries),
@@ -129,18 +130,18 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         self.count.all
     }
 
-    /// How many may wait.
+    /// The limit on waiting requests.
     pub(super) const fn most(&self) -> usize {
         self.most
     }
 
-    /// So many may wait: one at least, and what there is room for. Those beyond go on waiting.
+    /// Sets the limit, clamped to `1..=CAPACITY`. Requests that already wait are kept.
     pub(super) fn limit(&mut self, most: usize) {
         self.most = most.clamp(1, CAPACITY);
     }
 
-    /// Makes room for a client's request, in place of an earlier one of its own. Without room it is
-    /// turned away, and the answer is false.
+    /// Makes space for a client's request by removing its earlier one. Returns false, and queues a
+    /// `Busy` reply, if the table is full.
     pub(super) fn admit(&mut self, asker: &Asker<P::Address>) -> bool {
         if let Some(place) = self.find(asker.client) {
             self.take(place);
@@ -152,7 +153,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         !is_full
     }
 
-    /// Adds what was admitted.
+    /// Adds an admitted request.
     pub(super) fn add(&mut self, asker: Asker<P::Address>, work: Work<P>) {
         let fresh = Place { pending: None, next: None, is_listed: false };
         let number = match self.free {
@@ -179,7 +180,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
-    /// The place of a client's request.
+    /// The slot of a client's request.
     fn find(&self, client: ClientId) -> Option<usize> {
         let mut next = *self.chains.get(chain_of::<CAPACITY>(client))?;
         while let Some(number) = next {
@@ -192,7 +193,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         None
     }
 
-    /// Takes a request out of its place, which is free then.
+    /// Removes a request and frees its slot.
     fn take(&mut self, place: usize) -> Option<Pending<P>> {
         let number = u16::try_from(place).ok()?;
         let found = self.places.get_mut(place)?;
@@ -218,7 +219,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         Some(pending)
     }
 
-    /// The request at this place has its answer now.
+    /// Sets the answer of the request in this slot.
     fn answer(&mut self, place: usize, answer: Work<P>) {
         let found = self.places.get_mut(place).and_then(|place| place.pending.as_mut());
         let Some(pending) = found else { return };
@@ -229,7 +230,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         self.list(place);
     }
 
-    /// Has the answer at this place sent when its turn comes.
+    /// Queues this slot's answer for sending.
     fn list(&mut self, place: usize) {
         if let Some(found) = self.places.get_mut(place)
             && !found.is_listed
@@ -239,8 +240,8 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
-    /// Gives answers to all requests that `answer` has one for. It takes as long as there are places, so it is for
-    /// what seldom happens.
+    /// Answers every request for which `answer` returns something. This scans the whole table, so
+    /// use it only for rare events.
     fn answer_all(&mut self, mut answer: impl FnMut(&Work<P>) -> Option<Work<P>>) {
         for place in 0..self.places.len() {
             let pending = self.places.get(place).and_then(|place| place.pending.as_ref());
@@ -250,12 +251,12 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
-    /// The same command of the same session, or a wish for a session, sent again: the answer goes where
-    /// it was sent from last. False if it is not waited for.
+    /// Whether this request repeats a pending command or session open. If so, the reply goes to its
+    /// latest source address.
     ///
-    /// A wish for a session may be a later one, of a client whose first session has ended since: the
-    /// answer to the first keeps its number, so that the client takes no notice. It would use that
-    /// session once more, from its first command on, and be told what came of the earlier one.
+    /// An open may really be a new one, from a client whose first session has since ended. So the
+    /// reply keeps the first request's number, and such a client ignores it. Otherwise it would
+    /// reuse the old session from sequence number 1, and get an earlier command's response.
     pub(super) fn is_proposed(
         &mut self,
         asker: &Asker<P::Address>,
@@ -273,17 +274,17 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         is_same
     }
 
-    /// Whether a query of this client is waited for; the answer goes where it was sent from last.
+    /// Whether this client has a pending query. If so, the reply goes to its latest source address.
     ///
-    /// It may be the same one, sent again, which must not begin anew: one that takes longer than
-    /// its client waits before it asks again would never be answered. Or it may be an earlier one,
-    /// whose read is too old for the new one. So the answer keeps the number under which it was
-    /// asked, and a client that asks something else by now takes no notice of it.
+    /// The request may be a retransmission, which must not restart the read: a read slower than the
+    /// client's retry timeout would never finish. Or it may be a new query, for which the pending
+    /// read is too old. So the reply keeps the original request's number, and a client that has
+    /// moved on ignores it.
     pub(super) fn is_reading(&mut self, asker: &Asker<P::Address>) -> bool {
         self.keeps_number(asker, |work| matches!(work, Work::Query(..) | Work::OtherEpoch(_)))
     }
 
-    /// As [`is_reading`](Self::is_reading), for a command whose epoch is being checked.
+    /// Like [`is_reading`](Self::is_reading), for a command whose epoch is being checked.
     pub(super) fn is_checking_epoch(&mut self, asker: &Asker<P::Address>) -> bool {
         self.keeps_number(asker, |work| matches!(work, Work::OtherEpoch(_)))
     }
@@ -301,8 +302,8 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         self.places.get_mut(place)?.pending.as_mut()
     }
 
-    /// The same change, sent again: the answer goes where it was sent from last. False if it is not
-    /// waited for.
+    /// Whether this request repeats a pending change. If so, the reply goes to its latest source
+    /// address.
     pub(super) fn is_changing(&mut self, asker: &Asker<P::Address>, change: Change) -> bool {
         let Some(pending) = self.of(asker.client) else { return false };
         let is_same = matches!(pending.work, Work::Change(_, waiting) if waiting == change);
@@ -312,12 +313,12 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         is_same
     }
 
-    /// Whether anybody waits for a change of members.
+    /// Whether any request is waiting for a membership change.
     pub(super) const fn has_changes(&self) -> bool {
         self.count.changes > 0
     }
 
-    /// Tells those whose changes are done, or will never be.
+    /// Answers the changes that have completed or been lost.
     pub(super) fn on_changes(&mut self, version: Index, is_done: impl Fn(EntryId) -> Option<bool>) {
         self.answer_all(|work| {
             let Work::Change(entry, _) = work else { return None };
@@ -329,13 +330,13 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         });
     }
 
-    /// Whether anybody waits for an entry.
+    /// Whether any request is waiting for an entry.
     pub(super) const fn has_entries(&self) -> bool {
         self.count.entries > 0
     }
 
-    /// An entry is applied, which holds a request of this client: if it waits for that, it has its answer. Whose it
-    /// is may not be known any more, when its session has ended.
+    /// Answers the request that was waiting for the applied entry. `client` is `None` if the
+    /// session has ended, and then the whole table is searched.
     pub(super) fn on_applied(
         &mut self,
         applied: EntryId,
@@ -344,7 +345,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
     ) {
         let answer = |work: &Work<P>| match (work, effect) {
             (Work::Entry(entry, _), _) if entry.index != applied.index => None,
-            // Another one is in its place.
+            // Another entry has replaced it.
             (Work::Entry(entry, _), _) if *entry != applied => Some(Work::Unknown),
             (Work::Entry(..), Effect::Done(response)) => {
                 Some(Work::Applied(applied, response.clone()))
@@ -366,7 +367,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
-    /// We do not lead: whether what was proposed here will be applied is for others to say.
+    /// Answers all pending proposals with `Unknown`, once we no longer lead.
     pub(super) fn give_up_entries(&mut self) {
         if self.count.entries > 0 || self.count.changes > 0 {
             self.answer_all(|work| {
@@ -375,7 +376,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         }
     }
 
-    /// Reads have come to an end.
+    /// Answers the requests whose reads have finished.
     pub(super) fn on_reads(&mut self, reads: Reads) {
         if self.count.reads == 0 {
             return;
@@ -393,7 +394,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         });
     }
 
-    /// Takes out a request that has its answer.
+    /// Removes and returns an answered request.
     pub(super) fn take_answered(&mut self) -> Option<Pending<P>> {
         if let Some(asker) = self.turned_away.take() {
             return Some(Pending { asker, work: Work::Busy });
@@ -409,7 +410,7 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
     }
 }
 
-/// Which chain a client belongs to. Clients draw their ids at random.
+/// A client's hash chain. Client ids are random, so the remainder is hash enough.
 fn chain_of<const CAPACITY: usize>(client: ClientId) -> usize {
     let chains = u64::try_from(CAPACITY).unwrap_or(u64::MAX);
     client.0.checked_rem(chains).and_then(|chain| usize::try_from(chain).ok()).unwrap_or(0)

@@ -1,4 +1,4 @@
-//! Answers to clients, which are never longer than the requests.
+//! Replies to clients, which are never longer than their requests.
 
 use serde::{Serialize, Serializer};
 
@@ -12,7 +12,7 @@ use crate::seal::Seal;
 use crate::wire::body::Kind;
 use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, Route};
 
-/// The places among [`Answer`]'s variants of those whose payload is encoded in its place.
+/// The discriminants of the [`Answer`] variants whose payload is encoded in place.
 const APPLIED: u8 = 1;
 const ANSWERED: u8 = 2;
 const STATUS: u8 = 3;
@@ -21,15 +21,15 @@ const PEERS: u8 = 9;
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Writes the next answer that is ready.
+    /// Writes the next reply that is ready.
     pub(super) fn write_answer(
         &mut self,
         buffer: &mut [u8],
     ) -> Option<(Destination<P::Address>, usize)> {
-        // An answer that may not be sent at all is passed over; each takes one out of the table.
+        // Skip replies that cannot be sent. Each iteration removes one from the table.
         for _ in 0..=PENDING {
             let Pending { asker, work } = self.pending.take_answered()?;
-            // Nothing depends on this number: it may begin anew.
+            // Nothing depends on this number, so it may wrap.
             self.answers = if self.answers < MAX_NUMBER { self.answers + 1 } else { 1 };
             if let Some(length) = self.write_within_limit(&asker, &work, buffer) {
                 return Some((Destination::Client(asker.address), length));
@@ -38,7 +38,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         None
     }
 
-    /// Writes an answer, or how long the request should have been for it.
+    /// Writes a reply, or a refusal that says how long the request must be.
     fn write_within_limit(
         &self,
         asker: &Asker<P::Address>,
@@ -64,7 +64,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         buffer: &mut [u8],
     ) -> Option<usize> {
         let answer = match work {
-            // The client asks again, and is answered from its session once the copies exist.
+            // The client retries, and is answered from its session once the copies exist.
             Work::Applied(entry, _) if !self.raft.has_copies(entry.index) => Answer::Unknown,
             Work::Applied(entry, response) => {
                 let place = [entry.term.0, entry.index.0];
@@ -103,7 +103,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.write_plain(asker, answer, buffer)
     }
 
-    /// Writes who the members are, as this node knows. Apart, since its buffer is large.
+    /// Writes the current configuration. Kept out of line, because its buffer is large.
     #[inline(never)]
     fn write_members(&self, asker: &Asker<P::Address>, buffer: &mut [u8]) -> Option<usize> {
         let configuration = self.raft.configuration();
@@ -137,8 +137,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         wire::encode(&self.header(asker), &reply, self.raft.seal_ref(), buffer)
     }
 
-    /// Writes a reply whose payload is encoded in its place: the variant, the numbers before the
-    /// payload (an entry's term and index, or an index, or none), its length and itself.
+    /// Writes a reply with its payload encoded in place: the variant, `numbers` (a term and index,
+    /// an index, or nothing), the payload's length and the payload.
     fn write_payload<T: Serialize>(
         &self,
         asker: &Asker<P::Address>,
@@ -161,8 +161,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         })
     }
 
-    /// Writes as many of the others as fit the question, and one if there are any: a client that
-    /// left too little room for one learns how much it needs.
+    /// Writes as many peers as fit the request's length, but at least one, so that a client with
+    /// too little padding learns how much it needs.
     fn write_peers(
         &self,
         asker: &Asker<P::Address>,
@@ -193,7 +193,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 }
 
-/// Something behind something else, and not a byte where there is nothing.
+/// An optional trailing field, which takes no bytes when absent.
 struct Behind<T>(Option<T>);
 
 impl<T: Serialize> Serialize for Behind<T> {
@@ -205,6 +205,6 @@ impl<T: Serialize> Serialize for Behind<T> {
     }
 }
 
-/// What a page of peers has at most beside them: the header and the client's route, the numbers of
-/// request and node, the variant, the place and the number of peers, and the length of the page.
+/// The maximum size of a page without its peers: header, client route, request number, node id,
+/// variant, offset and total, and page length.
 const PEERS_BYTES: usize = HEADER_BYTES + 24 + 7 + 5 + 1 + 2 + 3;

@@ -1,4 +1,4 @@
-//! Takes clients' requests.
+//! Admission of clients' requests.
 
 use super::command::{Content, SESSION_BYTES_MAX};
 use super::pending::{Asker, Work};
@@ -62,7 +62,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.pending.add(asker, work);
     }
 
-    /// An operator's wish takes a place in the table only if it is not the one that waits there.
+    /// An operator's request takes a slot only if it does not repeat the pending one.
     fn on_admin_request(&mut self, asker: Asker<P::Address>, admin: Admin, hint: PaddingHint) {
         if let Admin::Change(change) = admin
             && self.pending.is_changing(&asker, change)
@@ -94,7 +94,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if epoch != self.raft.hard_state().epoch {
             return self.on_other_epoch();
         }
-        // Whether the session is open is decided where the command stands in the log.
+        // Whether the session is still open is decided when the command is applied.
         if let Some(Some((entry, response))) = self.sessions.peek(session, sequence) {
             count(&mut self.raft.counters_mut().duplicates);
             let may_answer =
@@ -125,7 +125,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Work::Refused(Refusal::Malformed);
         };
         if P::Machine::is_renewal(&query) {
-            // What was begun in another epoch may have the number of something else here.
+            // An id from another epoch may refer to something else in this one.
             let is_other = epoch != Epoch(0) && epoch != self.raft.hard_state().epoch;
             return if is_other { self.on_other_epoch() } else { self.on_renewal(query) };
         }
@@ -135,11 +135,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// A session of another epoch is over only if ours is the living one. This node may have been left
-    /// behind, even while it still believes in its leader, so a read must prove that first.
+    /// A session of another epoch has ended only if our epoch is the live one. This node may have
+    /// been left behind, even while it still trusts its leader, so a read must prove that first.
     #[cold]
     fn on_other_epoch(&mut self) -> Work<P> {
-        // Ours may be the one of two first starts that never commits anything.
+        // Of two concurrent first starts, ours may be the one that never commits.
         if self.raft.commit() == Index::ZERO {
             return Work::NotLeader(None);
         }

@@ -1,7 +1,7 @@
 //! Clients' sessions (thesis 6.3): a command takes effect once, however often it is sent.
 //!
-//! The table is part of the replicated state: everything here is decided by the log alone, so it is
-//! the same on every node, and it is in the snapshot.
+//! The table is part of the replicated state. It depends only on the log, so it is identical on
+//! every node, and snapshots include it.
 
 use postcard::de_flavors::Flavor as Take;
 use serde::{Serialize, de::DeserializeOwned};
@@ -16,7 +16,7 @@ use crate::types::{ClientId, EntryId, Index, SessionId};
 #[derive(Clone, Debug)]
 pub(super) struct Sessions<R, const CAPACITY: usize> {
     open: Table<Session<R>, CAPACITY>,
-    /// How many there are to be at most when this node leads; within the capacity.
+    /// The limit on sessions that this node proposes as leader; at most the capacity.
     most: usize,
 }
 
@@ -25,7 +25,8 @@ pub(super) struct Sessions<R, const CAPACITY: usize> {
 pub(super) struct Session<R> {
     id: SessionId,
     client: ClientId,
-    /// The entry of its last command, or the one that opened it: the session that was silent longest ends first.
+    /// The entry of its last command, or the one that opened it. The least recently used session is
+    /// evicted first.
     used: Index,
     /// Its last command, once there is one.
     last: Option<Last<R>>,
@@ -38,13 +39,13 @@ struct Last<R> {
     response: R,
 }
 
-/// What a session says to a command.
+/// A session's verdict on a command.
 pub(super) enum Fate<'s, R> {
     /// It is new: apply it.
     New(&'s mut Session<R>),
-    /// It took effect from this entry, with this response.
+    /// It already took effect, from this entry and with this response.
     Before(EntryId, R),
-    /// A later one has taken effect, so nobody waits for it.
+    /// A later command has taken effect, so nobody is waiting for this one.
     Superseded,
     /// There is no such session.
     Unknown,
@@ -60,23 +61,23 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         self.open.len()
     }
 
-    /// How many there are to be at most when this node leads.
+    /// The limit on sessions that this node proposes as leader.
     pub(super) fn most(&self) -> usize {
         self.most
     }
 
-    /// Allows at most `most` sessions when this node leads: at least one, and no more than fit.
+    /// Sets that limit, clamped to `1..=CAPACITY`.
     pub(super) fn limit(&mut self, most: usize) {
         self.most = most.clamp(1, CAPACITY);
     }
 
-    /// Opens a session at the entry `at`, which limits their number: those that were silent longest
-    /// are closed first. Gives how many were closed. A client whose session is unused so far
-    /// gets that one again: then its request was sent twice.
+    /// Opens a session at entry `at`, evicting the least recently used ones to stay within `most`.
+    /// Returns the id and the number evicted. A client with an unused session gets the same one
+    /// again, since its request was a duplicate.
     ///
     /// # Errors
-    /// `TooFewSessions`: one would be closed here for want of room that is open elsewhere. Nothing has
-    /// changed.
+    /// `TooFewSessions` if our capacity would force an eviction that other nodes do not make.
+    /// Nothing has changed.
     pub(super) fn open(
         &mut self,
         at: Index,
@@ -97,12 +98,12 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
             self.close_silent();
         }
         let id = SessionId(at.0);
-        // There is room now, and `at` is above every id before it.
+        // Cannot fail now, and the order holds because `at` is above every earlier id.
         let _room = self.open.push(Session { id, client, used: at, last: None });
         Ok((id, evicted))
     }
 
-    /// Closes the session that was silent longest.
+    /// Closes the least recently used session.
     fn close_silent(&mut self) {
         let used = |(_, session): &(usize, &Session<R>)| session.used;
         let silent = self.open.iter().enumerate().min_by_key(used);
@@ -110,7 +111,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         self.close(silent);
     }
 
-    /// Closes the session at this place: those behind it move up, one by one.
+    /// Removes the session at this index, shifting the later ones down.
     fn close(&mut self, place: usize) {
         let mut behind = self.open.get_mut(place..).unwrap_or_default();
         while let [first, rest @ ..] = behind {
@@ -122,7 +123,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         self.open.pop();
     }
 
-    /// What to do with a session's command from the entry `at`.
+    /// Decides how to handle a session's command at entry `at`.
     pub(super) fn begin(&mut self, id: SessionId, sequence: u64, at: Index) -> Fate<'_, R> {
         let Some(session) = self.find_mut(id) else { return Fate::Unknown };
         session.used = at;
@@ -135,7 +136,8 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         }
     }
 
-    /// Whether the session is open, and its answer to a command that has taken effect.
+    /// `None` if the session is not open; otherwise the stored response, if this command has taken
+    /// effect.
     pub(super) fn peek(&self, id: SessionId, sequence: u64) -> Option<Option<(EntryId, R)>> {
         let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
         let last = self.open.get(place)?.last.as_ref();
@@ -143,7 +145,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
         Some(last.map(|last| (last.entry, last.response.clone())))
     }
 
-    /// Whose session it is, if it is open.
+    /// The session's client, if it is open.
     pub(super) fn client(&self, id: SessionId) -> Option<ClientId> {
         let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
         self.open.get(place).map(|session| session.client)
@@ -156,7 +158,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
 }
 
 impl<R> Session<R> {
-    /// Remembers the answer to its latest command.
+    /// Stores the response to the session's latest command.
     pub(super) fn finish(&mut self, sequence: u64, entry: EntryId, response: R) {
         self.last = Some(Last { sequence, entry, response });
     }
@@ -173,7 +175,7 @@ impl<R: Clone + Serialize + DeserializeOwned, const CAPACITY: usize> Sessions<R,
         Ok(())
     }
 
-    /// Replaces the table by what a snapshot holds; it is empty after an error.
+    /// Replaces the table from a snapshot. It is empty after an error.
     pub(super) fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         self.open.clear();
         let restored = self.restore_all(source);
@@ -210,7 +212,7 @@ fn take<K: Source, T: DeserializeOwned>(source: &mut K) -> Result<T, BadSnapshot
     T::deserialize(&mut deserializer).map_err(|_| BadSnapshot)
 }
 
-/// Deserialises from a source, byte by byte: responses cannot borrow from it.
+/// Deserialises from a source byte by byte, so responses cannot borrow from it.
 struct Taking<'k, K>(&'k mut K);
 
 impl<'de, 'k: 'de, K: Source + 'de> Take<'de> for Taking<'k, K> {

@@ -1,5 +1,5 @@
-//! Snapshots as the node takes, sends and installs them: the protocol's head, the sessions, and the
-//! state machine's part.
+//! Taking, sending and installing snapshots, which hold the protocol's head, the sessions and the
+//! state machine's data.
 
 use rand_core::Rng;
 
@@ -18,11 +18,11 @@ type ErrorOf<P> = <<P as Platform>::Storage as Storage>::Error;
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Restores sessions and state from the contents of the snapshot that the storage keeps.
+    /// Restores the sessions and state from the contents of the stored snapshot.
     ///
     /// # Errors
-    /// `BadSnapshot`: the contents are not a snapshot of this state machine; the node must not be
-    /// used.
+    /// [`BadSnapshot`] if the contents are not a snapshot of this state machine. The node must not
+    /// be used then.
     pub fn restore<K: Source>(&mut self, contents: &mut K) -> Result<(), BadSnapshot> {
         let restored =
             take::<P, MEMBERS, SESSIONS>(contents, &mut self.sessions, &mut self.machine);
@@ -30,7 +30,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         restored
     }
 
-    /// As [`restore`](Self::restore), but reads the kept snapshot, of `length` bytes, through the
+    /// Like [`restore`](Self::restore), but reads the stored snapshot of `length` bytes through the
     /// node's storage.
     ///
     /// # Errors
@@ -51,17 +51,17 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Writes a snapshot of members, sessions and state. Nodes that have applied the same entries
-    /// write the same bytes.
+    /// Writes a snapshot of the members, sessions and state. Nodes that have applied the same
+    /// entries write the same bytes.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more, or nothing was applied yet.
+    /// [`Full`] if the sink is full, or nothing has been applied yet.
     pub fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         self.raft.write_snapshot_head(sink)?;
         state::write(&self.sessions, &self.machine, sink)
     }
 
-    /// Drops the log's front when it is time, and takes a snapshot when one is needed.
+    /// Compacts the log when due, taking a snapshot if one is needed.
     #[inline]
     pub(super) fn make_room(&mut self) -> Result<(), ErrorOf<P>> {
         if self.raft.needs_compaction() || self.raft.wants_snapshot() {
@@ -86,7 +86,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(())
     }
 
-    /// Has the medium keep a snapshot of what is applied, and drops what it covers.
+    /// Saves a snapshot of the applied state, and drops the entries that it covers.
     fn save(&mut self) -> Result<(), ErrorOf<P>> {
         let Some(applied) = self.raft.applied_entry() else { return Ok(()) };
         let base = self.raft.base_behind_snapshot();
@@ -113,9 +113,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(())
     }
 
-    /// Takes the result of saving a snapshot that was [submitted](Saving::Submitted). If the
-    /// snapshot is kept, the entries that it covers are dropped. Does nothing if none is being
-    /// saved.
+    /// Reports the outcome of a [submitted](Saving::Submitted) snapshot. If it was stored, the
+    /// entries that it covers are dropped. Does nothing if no snapshot is being saved.
     pub fn saved(&mut self, outcome: SaveOutcome) {
         let Some(Submitted { applied, base }) = self.raft.submitted_snapshot() else { return };
         match outcome {
@@ -132,7 +131,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Takes the result of [`send`]. A read error ends the node, unless a new snapshot can help.
+    /// Handles the result of [`send`]. A read error stops the node, unless a new snapshot can help.
     #[inline]
     pub(super) fn on_chunk_written(
         &mut self,
@@ -147,7 +146,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         written
     }
 
-    /// Has the medium keep a piece of a leader's snapshot.
+    /// Stages a piece of a leader's snapshot.
     pub(super) fn on_piece(&mut self, piece: &Piece<'_>) {
         match self.storage.stage(piece.name, piece.offset, piece.bytes) {
             Ok(Staging::Kept) => {
@@ -162,8 +161,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// The front of a leader's snapshot is there: one that cannot be taken is refused before the rest
-    /// of it comes.
+    /// Checks a snapshot's head as soon as it has arrived, to refuse an unusable snapshot early.
     #[cold]
     fn check_head(&mut self, name: SnapshotName) {
         match read_head::<_, MEMBERS>(&mut Reading::staged(&mut self.storage, name)) {
@@ -174,7 +172,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 }
 
-/// What the snapshot says of itself, unless that cannot be taken.
+/// Reads a snapshot's head. The outer error is the storage's, the inner one the content's.
 #[inline(never)]
 fn read_head<S: Storage, const N: usize>(
     reading: &mut Reading<'_, S>,
@@ -183,7 +181,8 @@ fn read_head<S: Storage, const N: usize>(
     reading.error.take().map_or(Ok(head), Err)
 }
 
-/// Writes a chunk, read from what the medium keeps; zero if there is nothing left to send.
+/// Writes a chunk of the stored snapshot and returns its length; zero if there is nothing left to
+/// send.
 pub(super) fn send<M, R, S, K, const N: usize>(
     chunk: SendChunk<'_, M, R, S, N>,
     storage: &mut K,
@@ -206,8 +205,8 @@ where
     }
 }
 
-/// Checks what was gathered, and puts it in the place of sessions, state and log. Gives the last
-/// entry applied in it, unless it was damaged.
+/// Verifies the staged snapshot, and replaces the sessions, state and log with it. Returns its last
+/// entry, or `None` if it was damaged.
 pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     install: Install<'_, P::Memory, P::Random, P::Seal, MEMBERS>,
     storage: &mut P::Storage,
@@ -246,7 +245,7 @@ pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     Ok(Some(name.last))
 }
 
-/// Whether the bytes that were gathered have the sum that their name says.
+/// Whether the staged bytes match the checksum in their name.
 fn is_intact<S: Storage>(storage: &mut S, name: SnapshotName) -> Result<bool, S::Error> {
     let mut digest = CRC.digest();
     let mut offset = 0;
@@ -261,7 +260,7 @@ fn is_intact<S: Storage>(storage: &mut S, name: SnapshotName) -> Result<bool, S:
     Ok(digest.finalize() == name.checksum)
 }
 
-/// Takes the whole contents of a snapshot.
+/// Restores from a whole snapshot, including its head.
 fn take<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     contents: &mut impl Source,
     sessions: &mut Sessions<ResponseOf<P>, SESSIONS>,
@@ -271,10 +270,10 @@ fn take<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     state::read(contents, sessions, machine)
 }
 
-/// How many bytes are summed up at a time.
+/// The buffer size for computing a checksum.
 const READ_BYTES: usize = 256;
 
-/// Reads a snapshot, in order.
+/// Reads a snapshot sequentially.
 struct Reading<'s, S: Storage> {
     storage: &'s mut S,
     place: Place,

@@ -1,5 +1,4 @@
-//! What the commands have made: the sessions, the state machine, and its time and level, as they stand in
-//! snapshots and images.
+//! The applied state as encoded in snapshots and images: sessions, state machine, time and level.
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -8,12 +7,12 @@ use crate::era::{Era, Time};
 use crate::machine::{BadSnapshot, Full, Sink, Source, StateMachine};
 use crate::types::Index;
 
-/// The form of this part at level 1, with which the sessions begin.
+/// The format byte that precedes the sessions, and starts the state at level 1.
 const PLAIN: u8 = 1;
-/// Above that: level, time and index come first.
+/// The format byte above level 1, where level, time and index come first.
 const LEVELED: u8 = 2;
 
-/// Writes all of it. At level 1 the bytes are those that the first version has written.
+/// Writes the state. At level 1 the bytes are the same as the first version's.
 pub(super) fn write<K: Sink, F: StateMachine, const SESSIONS: usize>(
     sessions: &Sessions<F::Response, SESSIONS>,
     machine: &F,
@@ -32,7 +31,7 @@ where
     machine.snapshot(sink)
 }
 
-/// Replaces all of it.
+/// Replaces the state.
 pub(super) fn read<K: Source, F: StateMachine, const SESSIONS: usize>(
     source: &mut K,
     sessions: &mut Sessions<F::Response, SESSIONS>,

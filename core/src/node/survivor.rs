@@ -1,4 +1,4 @@
-//! How one survivor starts a new cluster alone, with its state.
+//! Forced recovery: one survivor starts a new cluster alone, keeping its state.
 
 use super::command::Content;
 use super::pending::Work;
@@ -15,19 +15,20 @@ use crate::snapshot::{Snapshot, Summary};
 use crate::storage::{SaveOutcome, Storage};
 use crate::types::{EntryId, Epoch};
 
-/// What an operator's wish to found a cluster alone comes to.
+/// The handler for an operator's request to found a cluster alone.
 pub(super) type Founder<N, P> = fn(&mut N, Epoch) -> Work<P>;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Allows operators to have this node start a new cluster alone when there is no leader
-    /// ([`Admin::FoundAlone`](crate::message::Admin::FoundAlone)). A leader then also adds, as
-    /// voters, blank nodes that were started with the same list of ids and are not members any
-    /// more. So call it on all nodes of a cluster or on none. It has an effect only with a storage
-    /// that is not durable.
+    /// Lets operators make this node start a new cluster alone when there is no leader
+    /// ([`Admin::FoundAlone`](crate::message::Admin::FoundAlone)).
     ///
-    /// Nodes that join such a cluster need a snapshot, so the storage must have room for one.
+    /// A leader then also adds, as voters, blank nodes from the initial id list that are no longer
+    /// members. So call it on every node of a cluster or on none. It has no effect with durable
+    /// storage.
+    ///
+    /// Nodes that join such a cluster need a snapshot, so the storage must have space for one.
     pub fn allow_founding(&mut self) {
         if !self.storage.is_durable() {
             self.founder = Some(Self::on_wish_to_found);
@@ -35,22 +36,24 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Gives up the cluster, and starts a new one of this node alone, with all the data that it
-    /// holds. Every entry of its log is applied, committed or not. Returns the first entry of the
-    /// new cluster, which names this node as the only member. Its epoch and this node's incarnation
-    /// are new. Sessions stay.
+    /// Abandons the cluster, and starts a new one with this node as its only member and all of its
+    /// data.
     ///
-    /// That entry's index is random, at least 2^40 behind the log's end and below 2^53, so that the
-    /// indexes that clients keep from the old cluster, or from another recovery of it, are not used
-    /// again. Only a log that is already near 2^53 continues with the next index.
+    /// Every entry in the log is applied, committed or not. The epoch and this node's incarnation
+    /// are new, and sessions are kept. Returns the new cluster's first entry, which is its
+    /// configuration.
+    ///
+    /// That entry's index is random, at least 2^40 past the end of the log and below 2^53. So
+    /// indices that clients remember from the old cluster, or from another recovery of it, are not
+    /// reused. Only a log that is already near 2^53 continues with the next index.
     ///
     /// Call it only when a majority is permanently lost. Commands that this node lacks are lost,
-    /// and commands that were never acknowledged may take effect. If another member still runs, or
-    /// is started again with its stored data, there may be two clusters that both serve clients. No
-    /// [`Event::Applied`](super::Event::Applied) comes for entries that are applied by this.
+    /// and commands that were never acknowledged may take effect. If another member is still
+    /// running, or restarts with its stored data, two clusters may both serve clients. The entries
+    /// applied here produce no [`Event::Applied`](super::Event::Applied).
     ///
-    /// With a durable storage, all of this is durable when the function returns, and a crash before
-    /// that leaves the old state.
+    /// With durable storage, the result is durable when this returns, and an earlier crash leaves
+    /// the old state.
     ///
     /// # Errors
     /// [`FoundAloneError`]: what is stored has not changed. After `NoRoom` and `Failed` this node
@@ -66,14 +69,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 return Err(FoundAloneError::Undecodable);
             }
         }
-        // Whether what waits here is applied in this epoch is not for this node to say.
+        // This node cannot tell whether pending requests take effect in the old epoch.
         self.raft.take_all_for_committed()?;
         self.pending.give_up_entries();
-        // The log is as long as its slots are many.
+        // Bounded by the number of log slots.
         while let Some(entry) = self.raft.next_to_apply() {
             let applied = apply::apply(entry, &mut self.machine, &mut self.sessions);
             let Ok(applied) = applied else {
-                // There is less room for sessions than the log says.
+                // The session table is smaller than the log requires.
                 self.is_dead = true;
                 return Err(FoundAloneError::NoRoom);
             };
@@ -85,8 +88,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(founding.last)
     }
 
-    /// Whether a node with this state machine understands an entry. It does not if the entry is a
-    /// command of another state machine, or of a later version.
+    /// Whether this state machine can decode an entry. False for a command of another state
+    /// machine, or of a later version.
     #[must_use]
     pub fn can_decode(machine: &P::Machine, entry: &Entry<'_>) -> bool {
         if entry.kind != EntryKind::Command {
@@ -100,12 +103,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 read_whole::<<P::Machine as StateMachine>::Command<'_>>(command).is_some()
             }
             Some(Content::Open(..)) => true,
-            // An entry in which only time passes.
+            // An entry that only advances time.
             None => entry.level > 1 && entry.content().is_empty(),
         }
     }
 
-    /// Has the medium keep the new cluster, all or nothing.
+    /// Stores the new cluster atomically.
     fn keep(&mut self, founding: &Founding) -> Result<Summary, FoundAloneError> {
         let configuration = founding.configuration::<MEMBERS>();
         let mut space = MembersBuffer::<1>::new();

@@ -1,9 +1,9 @@
-//! Changes of the members by joint consensus (thesis 4.3): one mechanism for any set of them.
+//! Membership changes by joint consensus (thesis 4.3). One mechanism handles any set of changes.
 //!
-//! A change that leaves the voters as they are takes one entry. Any other takes two: a joint
-//! configuration, in which both the old and the new voters must agree, and when it is committed,
-//! the new one, which the leader of that time appends. A new voter is a learner until it has the
-//! log.
+//! A change that keeps the same voters takes one entry. Any other takes two: first a joint
+//! configuration, which needs a majority of both the old and the new voters, then the new
+//! configuration, which the current leader appends once the joint one commits. A new voter is a
+//! learner until it has caught up.
 
 use heapless::Vec;
 use rand_core::Rng;
@@ -21,8 +21,8 @@ use crate::status::count;
 use crate::types::{EntryId, Index, MemberId, NodeId};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Begins a change of the members, all at once, and returns its first entry, with which
-    /// [`change_is_done`](Self::change_is_done) tells when it is done.
+    /// Starts a membership change that applies all `changes` together, and returns its first entry.
+    /// Pass that to [`change_is_done`](Self::change_is_done) to track completion.
     ///
     /// # Errors
     /// [`ChangeError`]: nothing has changed.
@@ -55,8 +55,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.append_configuration(&members)
     }
 
-    /// Whether the change that began with this entry is done: the new configuration is committed.
-    /// `None` if the entry is no longer in the log: the change did not happen.
+    /// Whether the change that started with `entry` is complete, meaning that the new configuration
+    /// is committed. `None` if the entry was overwritten, so the change did not happen.
     #[must_use]
     pub fn change_is_done(&self, entry: EntryId) -> Option<bool> {
         let is_there = entry.index < self.log.base().index
@@ -65,19 +65,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_there.then_some(is_settled && self.commit >= entry.index)
     }
 
-    /// Whether the latest configuration is joint or not committed.
+    /// Whether the latest configuration is joint or uncommitted.
     #[must_use]
     pub fn is_changing(&self) -> bool {
         self.quorums.is_joint || self.configuration.index > self.commit
     }
 
-    /// Whether this incarnation of the node has been removed from the members.
+    /// Whether this incarnation has been removed from the cluster.
     ///
-    /// A node that is catching up may pass an entry that removed it on the way to a later one that
-    /// adds it again. So it must have everything that its leader has stated to be committed, and an
-    /// entry of that leader's own term, since before it a leader may not know the latest commit
-    /// itself. A restarted incarnation may still be added where another incarnation of its node is
-    /// a member, or where it has asked to join.
+    /// A node that is catching up may replay an entry that removed it before a later one that adds
+    /// it again. So this is true only once it holds everything that its leader has reported as
+    /// committed, including an entry of that leader's term; before that, the leader itself may not
+    /// know the latest commit index. A restarted incarnation may still be added if another
+    /// incarnation of its node is a member, or if it has asked to join.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         let is_settled = self.configuration.index <= self.commit && !self.quorums.is_joint;
@@ -91,7 +91,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && (self.has_taken_part || !may_come_back)
     }
 
-    /// A leader has stated that the log is committed up to here.
+    /// Records a commit index that a leader has reported.
     #[inline]
     pub(super) fn note_stated(&mut self, commit: Index) {
         if self.stated == NOT_STATED || self.stated < commit {
@@ -100,11 +100,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.knows_all &= self.stated <= self.commit;
     }
 
-    /// After what a leader has said, or what we have committed as one: whether we know all of it. It was said
-    /// now, and not long ago, if `is_of_now`.
+    /// Updates `knows_all` and `has_taken_part` after an append, or after we commit as leader.
+    /// `is_fresh` is false if the append may have been delayed for long.
     #[inline]
     pub(super) fn take_stock(&mut self, is_of_now: bool) {
-        // A voter that has taken part is not about to find itself removed.
+        // Fast path: an established voter is not about to discover that it was removed.
         if !(self.has_taken_part && self.quorums.has_us()) {
             self.take_stock_of_members(is_of_now);
         }
@@ -117,7 +117,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let is_settled = self.configuration.index <= self.commit;
         let named = self.configuration.members.iter().map(|named| named.member);
         let mut ours = named.filter(|member| member.id == self.options.id);
-        // Of two incarnations the other may be about to take our place, or we its.
+        // If two incarnations are listed, either may be about to replace the other.
         let is_the_one = ours.next() == Some(self.member()) && ours.next().is_none();
         let is_current = is_of_now && !self.is_asked_back && self.knows_all && is_settled;
         self.has_taken_part |= is_current && is_the_one;
@@ -149,7 +149,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 let waits = |it: &Member| {
                     it.member.id == id && matches!(it.part, Part::Learner | Part::Recruit)
                 };
-                // A voter that was demoted while it was being replaced is a learner beside its successor.
+                // A voter demoted during its replacement is a learner next to its successor.
                 let waiting = members.iter_mut().filter(|it| waits(it));
                 let recruit = waiting.max_by_key(|it| it.part == Part::Recruit);
                 let Some(recruit) = recruit else {
@@ -158,7 +158,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                         found.map_or(ChangeError::UnknownMember, |_| ChangeError::NothingToDo)
                     );
                 };
-                // Until it has the log it is a learner that will be promoted.
+                // It stays a recruit until it has caught up.
                 if !self.is_close(recruit.member) {
                     recruit.part = Part::Recruit;
                     return Ok(());
@@ -173,7 +173,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 Ok(())
             }
             Change::Demote(id) => {
-                // Of two incarnations of one id the one that votes is meant.
+                // If the id has two incarnations, choose the voter.
                 let of_id = |member: &&mut Member| member.member.id == id;
                 let has_vote = |member: &&mut Member| of_id(member) && member.part == Part::Voter;
                 let found = match members.iter_mut().find(has_vote) {
@@ -211,10 +211,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if member.sizes.datagram < least {
             return Err(ChangeError::DatagramTooSmall { least });
         }
-        // A third incarnation of one id: the second, which has no vote yet, is gone.
+        // A third incarnation of an id displaces the second, which has no vote yet.
         let id = member.member.id;
         drop_non_voters(members, id);
-        // Only a recruit can take the place of an incarnation that stays, and only of one that votes.
+        // If another incarnation stays, it must be a voter, and the new one its recruit.
         let mut others = members.iter().filter(|named| named.member.id == id);
         if others.any(|named| match named.part {
             Part::Outgoing => false,
@@ -229,8 +229,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(())
     }
 
-    /// Whether a learner lacks nothing but what is on its way: under a steady load it always lacks as
-    /// much as comes in a round trip.
+    /// Whether a learner lacks only the entries in flight. Under steady load it is always one round
+    /// trip behind.
     fn is_close(&self, member: MemberId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let place = self.links.iter().position(|link| link.is(member));
@@ -245,9 +245,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
-    /// Appends a configuration of these members, which counts from now on.
+    /// Appends a configuration, which takes effect immediately.
     fn append_configuration(&mut self, members: &[Member]) -> Result<EntryId, ChangeError> {
-        // Quorums of consecutive configurations overlap only if the old half is the present voters.
+        // Consecutive quorums overlap only if the old half equals the current voters.
         let present = self.configuration.members.iter().filter(|it| it.part.is_in_new_half());
         let old_half = members.iter().filter(|it| it.part.is_in_old_half());
         if !present.map(|it| it.member).eq(old_half.map(|it| it.member)) {
@@ -260,7 +260,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if bytes.is_empty() || bytes.len().saturating_add(ENTRY_OVERHEAD_MAX) > self.entry_limit {
             return Err(ChangeError::TooManyMembers { capacity });
         }
-        // All that is there must fit the new members' logs, too.
+        // The existing entries must also fit the new members' logs.
         let before = self.log.capacity();
         self.log.limit(smallest_log(members).map_or(before, |after| after.min(before)));
         let has_room = self.log.capacity() == before || self.log.leaves_reserve();
@@ -277,9 +277,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(entry)
     }
 
-    /// What a leader does about its configuration from time to time, and when something was
-    /// committed: it leaves a joint one, promotes recruits that have caught up, drops those that are
-    /// displaced, and resigns when it has no vote any more.
+    /// Moves the configuration forward, on each heartbeat and after a commit. The leader leaves a
+    /// joint configuration, promotes recruits that have caught up, drops displaced ones, and
+    /// resigns if it has lost its vote.
     pub(super) fn tend_configuration(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         if self.configuration.index > self.commit || self.commit < leader.first {
@@ -300,8 +300,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether witnesses are still no majority once this recruit votes. Otherwise it waits for more servers, and
-    /// must not hold up their promotion.
+    /// Whether witnesses remain a minority once this recruit votes. If not, it waits for more
+    /// servers, and must not block their promotion.
     fn may_vote(&self, recruit: &Member) -> bool {
         let stays = |it: &&Member| it.part == Part::Voter && it.member.id != recruit.member.id;
         let voters = self.configuration.members.iter().filter(stays);
@@ -309,8 +309,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         !recruit.is_witness() || 2 * witnesses < voters.count()
     }
 
-    /// Appends the configuration that follows a joint one, or the same one without an incarnation that is gone.
-    /// It stands apart, or each heartbeat would need the stack for a list of members.
+    /// Appends the configuration that follows a joint one, or the current one without `gone`. Not
+    /// inlined, so that heartbeats do not reserve stack for a member list.
     #[inline(never)]
     fn settle_members(&mut self, gone: Option<MemberId>) {
         let mut members = self.configuration.members.clone();
@@ -318,13 +318,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for member in &mut members {
             member.part = member.part.afterwards().unwrap_or(member.part);
         }
-        // Without room for it, it is tried again when there is some.
+        // If the log is full, a later call retries.
         let _entry = self.append_configuration(&members);
     }
 }
 
-/// Drops the incarnations of this id that have no vote at present. One that has a vote stays in the old
-/// half, whatever an earlier change of the same call has made of it.
+/// Drops the incarnations of `id` that currently have no vote. A voter stays in the old half,
+/// whatever earlier changes in the same call did to it.
 fn drop_non_voters<const N: usize>(members: &mut Vec<Member, N>, id: NodeId) {
     members.retain(|named| named.member.id != id || named.part.is_in_old_half());
 }

@@ -1,45 +1,45 @@
-//! The progress of a snapshot that is sent to a follower: which chunks it has, which are on their
-//! way, and which one is next.
+//! Progress of a snapshot transfer: which chunks the follower has, which are in flight, and which
+//! to send next.
 //!
-//! An answer names the first chunk that is missing, and those behind it that are not, so that
-//! single losses are repaired one by one. How many chunks may be on their way depends on the link
-//! (`pace`); after a silence it is one.
+//! A reply names the first missing chunk and carries a bitmap of later ones received, so losses are
+//! repaired selectively. `pace` limits the chunks in flight; after a timeout the limit is one.
 
 use super::pace::Pace;
 use crate::snapshot::SnapshotName;
 use crate::types::Ticks;
 
-/// What a leader knows of the chunks of a snapshot that it sends to one follower.
+/// The leader's state of one snapshot transfer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ChunkProgress {
     pub(crate) name: SnapshotName,
-    /// How many bytes each chunk has, but for the last one.
+    /// The size of every chunk except the last.
     pub(crate) chunk_bytes: u16,
-    /// How many chunks there are.
+    /// The total number of chunks.
     count: u32,
-    /// The first chunk that the follower has not got. Never above `next`.
+    /// The first chunk that the follower lacks. Never above `next`.
     from: u32,
-    /// Which of those from there on it has got, the first one in the lowest bit.
+    /// A bitmap of the chunks that it has, with `from` in the lowest bit.
     taken: u64,
     /// The first chunk that was never sent.
     pub(crate) next: u32,
-    /// The chunks from `again` to `again_end` are sent once more, unless they were taken.
+    /// Unacknowledged chunks in `again..again_end` are due for retransmission.
     again: u32,
     again_end: u32,
-    /// Answers to a datagram up to this number say nothing new about what was lost.
+    /// Replies to datagrams up to this number predate the last retransmission, and signal no new
+    /// loss.
     repeated_at: u64,
     /// The newest datagram that was answered.
     answered: u64,
-    /// How many chunks from the first missing one on may have left: one, until one is answered.
+    /// How far sending may run ahead of `from`. One chunk until the first reply.
     window: u32,
-    /// How many may leave now.
+    /// Congestion control.
     pace: Pace,
-    /// When the follower last took a chunk, or the first one was due.
+    /// When the follower last accepted a chunk, or when the transfer started.
     pub(crate) news_at: Ticks,
 }
 
 impl ChunkProgress {
-    /// `None` when the snapshot has more chunks than can be numbered.
+    /// Returns `None` if the number of chunks overflows a `u32`.
     pub(crate) fn new(name: SnapshotName, chunk_bytes: u16, now: Ticks) -> Option<Self> {
         let count = name.length.div_ceil(u64::from(chunk_bytes.max(1)));
         Some(Self {
@@ -59,33 +59,33 @@ impl ChunkProgress {
         })
     }
 
-    /// How many chunks there are.
+    /// The total number of chunks.
     pub(crate) const fn count(&self) -> u32 {
         self.count
     }
 
-    /// How many chunks may be on their way if this many bytes may.
+    /// Converts a window in bytes to one in chunks.
     pub(crate) fn window(&self, bytes: usize) -> u32 {
         let window = bytes.checked_div(usize::from(self.chunk_bytes)).unwrap_or(1);
         u32::try_from(window).unwrap_or(u32::MAX).clamp(1, CHUNK_WINDOW)
     }
 
-    /// When the follower last took a chunk, or the first one was due.
+    /// When the follower last accepted a chunk, or when the transfer started.
     pub(crate) const fn news_at(&self) -> Ticks {
         self.news_at
     }
 
-    /// Whether the follower has taken a chunk.
+    /// Whether the follower has accepted any chunk.
     pub(crate) const fn has_begun(&self) -> bool {
         self.from > 0 || self.taken > 0
     }
 
-    /// Whether the follower has taken all of them.
+    /// Whether the follower has every chunk.
     pub(crate) const fn is_whole(&self) -> bool {
         self.from == self.count
     }
 
-    /// How many chunks left and were not taken, and their bytes.
+    /// The number and total size of the chunks sent but not acknowledged.
     pub(crate) fn in_flight(&self) -> (u64, usize) {
         let lacking = (self.from..self.next).filter(|chunk| self.lacks(*chunk));
         lacking.fold((0, 0), |(count, bytes), chunk| {
@@ -94,7 +94,7 @@ impl ChunkProgress {
         })
     }
 
-    /// The chunk to be sent next, if one may be sent.
+    /// The next chunk to send, if the window allows one.
     pub(crate) fn due(&self) -> Option<u32> {
         if !self.pace.may_send() {
             return None;
@@ -118,13 +118,13 @@ impl ChunkProgress {
         self.next = self.next.max(behind);
     }
 
-    /// Whether all that left was taken and more is to leave: then there is nothing to wait for.
+    /// Whether nothing is in flight although chunks remain, so no timer is needed.
     pub(crate) const fn is_idle(&self) -> bool {
         self.from == self.next && self.next < self.count
     }
 
-    /// Takes an answer to datagram `echo`; `sent` is the number of the last one that left. True if
-    /// it is news.
+    /// Handles a reply to datagram `echo`; `sent` is the last datagram number used. Returns whether
+    /// the follower's state changed.
     pub(crate) fn on_reply(
         &mut self,
         echo: u64,
@@ -145,11 +145,12 @@ impl ChunkProgress {
         if upto < self.from || upto == self.next {
             self.pace.forget();
         }
-        // A follower that has lost its chunks begins anew.
+        // A follower that has lost its chunks starts over.
         self.next = if upto < self.from { upto } else { self.next.max(upto) };
         (self.from, self.taken) = (upto, taken);
         (self.again, self.again_end) = (self.again.max(upto), self.again_end.min(self.next));
-        // The answered chunk left behind all of those; and after a silence all that left is lost.
+        // Gaps below the highest acknowledged chunk are losses. After a timeout, everything in
+        // flight is.
         let top = CHUNK_WINDOW - taken.leading_zeros();
         let lost_end = if is_probing { self.next } else { upto.saturating_add(top) };
         let is_lost = is_probing || top > REORDERED;
@@ -164,8 +165,8 @@ impl ChunkProgress {
         is_news
     }
 
-    /// Nothing was heard: the first missing chunk goes again, alone; or the last one, if it is not
-    /// known what became of the whole.
+    /// Handles a timeout: resends only the first missing chunk, or the last chunk if all have
+    /// arrived and the result of the install is unknown.
     pub(crate) fn start_over(&mut self, sent: u64) {
         let first = self.from.min(self.count.saturating_sub(1));
         (self.again, self.again_end) = (first, first.saturating_add(1));
@@ -173,12 +174,12 @@ impl ChunkProgress {
         self.pace.on_silence();
     }
 
-    /// Where a chunk begins, and how many bytes it has.
+    /// The offset and length of a chunk.
     pub(crate) fn extent(&self, chunk: u32) -> (u64, usize) {
         self.name.chunk_extent(self.chunk_bytes, chunk)
     }
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> impl Iterator<Item = u64> {
         let Self { name, from, taken, next, again, again_end, window, pace, .. } = *self;
         let newest = self.answered.max(self.repeated_at);
@@ -187,8 +188,9 @@ impl ChunkProgress {
     }
 }
 
-/// How many chunks an answer speaks of.
+/// The number of chunks that one reply covers.
 pub(crate) const CHUNK_WINDOW: u32 = u64::BITS;
 
-/// Behind a missing chunk this many may arrive before it counts as lost: datagrams overtake.
+/// Reordering threshold: a missing chunk counts as lost once the acknowledged ones reach further
+/// than this past it.
 const REORDERED: u32 = 3;

@@ -1,16 +1,14 @@
-//! When the log's front is dropped, when a snapshot is taken, and how long that waits for a follower
-//! (section 7).
+//! When to compact the log and take a snapshot, and how long to wait for a follower (section 7).
 //!
-//! The front is dropped up to where every member holds the log, or up to where a kept snapshot covers
-//! it. A snapshot is taken when it makes room in a log that is half full, or when a follower needs one.
+//! The log drops entries that every member holds, or that the stored snapshot covers. A snapshot is
+//! taken when it would free space in a half-full log, or when a follower needs one.
 //!
-//! When commands fill the log faster than a snapshot is sent, the leader's next snapshot replaces
-//! the one on its way, and the follower must begin again. Without a limit this could go on for
-//! ever. So when it has happened once, the next snapshot waits for the follower, and commands find
-//! the log full meanwhile. It waits only while the follower makes progress, and no longer than a
-//! time that is fixed when the follower takes the first chunks. Nor does it wait long for one that
-//! has all chunks and does not install them. Then that follower is not waited for again for eight
-//! times as long.
+//! If commands fill the log faster than a snapshot can be sent, the leader's next snapshot replaces
+//! the one in transfer, and the follower starts over. That could repeat forever. So after it has
+//! happened once, the next snapshot waits for the follower, and commands are refused while the log
+//! is full. The wait lasts only while the follower makes progress, and ends at a deadline set when
+//! it accepts its first chunks. It also ends if the follower has every chunk but does not install
+//! them in time. That follower then gets no other wait for eight times as long.
 
 use rand_core::Rng;
 
@@ -26,12 +24,12 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{Index, Ticks};
 
-/// How long our next snapshot waits for a follower.
+/// The period in which our next snapshot waits for a follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wait {
-    /// Until when our next snapshot waits.
+    /// When the wait ends.
     pub(crate) until: Ticks,
-    /// From when on it may be waited for again. Not before `until`.
+    /// The earliest start of another wait. Not before `until`.
     pub(crate) again_from: Ticks,
 }
 
@@ -40,8 +38,8 @@ impl Wait {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Whether it is time to compact: an entry has found no room, or more than half of the log's
-    /// bytes or slots are taken, and some entries can be dropped.
+    /// Whether it is time to compact: some entries can be dropped, and either an append has failed
+    /// for lack of space or more than half of the log's bytes or slots are in use.
     #[inline]
     #[must_use]
     pub fn needs_compaction(&self) -> bool {
@@ -52,8 +50,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.has_enough_to_drop() || self.may_save_snapshot()
     }
 
-    /// Whether enough entries are held by every member to drop them: a quarter of the log, or a
-    /// single one if an entry has found no room.
+    /// Whether every member holds enough entries to make dropping them worthwhile: a quarter of the
+    /// log, or a single entry if an append has failed for lack of space.
     #[must_use]
     pub fn has_enough_to_drop(&self) -> bool {
         self.is_worth_it(self.compactable())
@@ -71,9 +69,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         everywhere.min(self.applied).min(self.durability.durable_last())
     }
 
-    /// Drops entries up to `upto` from the log and returns the new base. It drops only what every
-    /// member holds ([`compactable`](Self::compactable)) or what the kept snapshot covers, and only
-    /// what is applied and durable. A node with a medium first stores a snapshot that covers it.
+    /// Drops entries up to `upto` and returns the new base.
+    ///
+    /// It drops only entries that are applied and durable, and that every member holds
+    /// ([`compactable`](Self::compactable)) or the stored snapshot covers. A node with durable
+    /// storage must first store a snapshot that covers them.
     pub fn compact(&mut self, upto: Index) -> Index {
         let covered = self.snapshot.map_or(Index::ZERO, |name| name.last.index);
         let covered = covered.min(self.applied).min(self.durability.durable_last());
@@ -89,7 +89,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.log.base().index
     }
 
-    /// Whether a follower needs a snapshot, and none is kept that could be sent.
+    /// Whether a follower needs a snapshot and no suitable one is stored.
     #[inline]
     #[must_use]
     pub fn wants_snapshot(&self) -> bool {
@@ -102,11 +102,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && self.now >= self.snapshot_retry_at
     }
 
-    /// Whether a snapshot of the applied state can be taken now, and would help: all applied
-    /// entries are durable, the snapshot makes room or a follower needs it, there was room for the
-    /// last one, and the storage is not replacing another one. While a snapshot is being sent, the
-    /// next one waits until the log is nearly full, and longer for a follower whose snapshot was
-    /// cut short before.
+    /// Whether a snapshot of the applied state is possible and useful now.
+    ///
+    /// All applied entries must be durable, the snapshot must free space or be needed by a
+    /// follower, the retry delay after a refused snapshot must have passed, and the storage must
+    /// not be replacing another snapshot. During a transfer, the next snapshot waits until the log
+    /// is nearly full, and longer if that follower's previous transfer was cut short.
     #[must_use]
     pub fn may_save_snapshot(&self) -> bool {
         let is_useful = self.wants_snapshot() || self.is_worth_it(self.base_behind_snapshot());
@@ -119,7 +120,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && !self.is_disturbing()
     }
 
-    /// Whether a new snapshot would do more harm than good now.
+    /// Whether a new snapshot would interrupt a transfer that should finish first.
     fn is_disturbing(&self) -> bool {
         if self.is_nearly_full() {
             self.is_waiting_for_follower()
@@ -128,8 +129,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether a snapshot is being sent to a follower that was heard lately. With a new one it
-    /// would have to begin again.
+    /// Whether a snapshot is being sent to a responsive follower. A new snapshot would restart that
+    /// transfer.
     #[must_use]
     pub fn is_sending_snapshot(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
@@ -139,10 +140,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
-    /// The base that the log would have after a snapshot that is taken now. An eighth of the log
-    /// stays for followers that are a little behind, unless an entry has found no room. A leader
-    /// also keeps what the followers that it hears still lack, unless the log is nearly full:
-    /// otherwise a follower that has just received a snapshot would need the next one.
+    /// The base that the log would have after a snapshot taken now.
+    ///
+    /// An eighth of the log is kept for followers that lag slightly, unless an append has failed
+    /// for lack of space. Until the log is nearly full, a leader also keeps the entries that
+    /// responsive followers lack. Otherwise a follower that has just received one snapshot would
+    /// need the next.
     #[must_use]
     pub fn base_behind_snapshot(&self) -> Index {
         let most = self.applied.min(self.durability.durable_last());
@@ -164,7 +167,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         tail.min(most).max(self.log.base().index)
     }
 
-    /// Up to where all followers hold the log that were heard lately and need no snapshot.
+    /// The lowest match index among responsive followers that need no snapshot.
     fn lacked_by_followers(&self, leader: &Leader<N>) -> Option<Index> {
         let peers = leader.progress.iter().enumerate();
         let heard = peers.filter(|(peer, progress)| {
@@ -176,15 +179,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         heard.map(|(_, progress)| progress.matched).min()
     }
 
-    /// Whether fewer eighths than these of the log's bytes or slots are free.
+    /// Whether less than `eighths`/8 of the log's bytes or slots are free.
     #[inline]
     fn has_less_room_than(&self, eighths: usize) -> bool {
         self.log.free_bytes() < self.log.capacity_bytes() / 8 * eighths
             || self.log.free_entries() < self.log.slot_count() / 8 * eighths
     }
 
-    /// Whether an entry has found no room, or less than three eighths of the log are free: commands
-    /// have all but a quarter of the slots.
+    /// Whether an append has failed for lack of space, or less than three eighths of the log are
+    /// free. Commands may use only three quarters of the slots.
     fn is_nearly_full(&self) -> bool {
         self.log.is_pressed() || self.has_less_room_than(3)
     }
@@ -196,9 +199,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         upto.since(base) > if self.log.is_pressed() { 0 } else { held / 4 }
     }
 
-    /// Whether our next snapshot, which the log has need of, waits for a follower: one that is being
-    /// sent the one before, or the entries behind that, and takes them. A leader that has committed
-    /// nothing of its own term does not wait.
+    /// Whether our next snapshot must wait for a follower that is making progress on the previous
+    /// snapshot or the entries after it. A leader that has committed nothing in its term never
+    /// waits.
     pub(super) fn is_waiting_for_follower(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         if self.commit < leader.first {
@@ -210,12 +213,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         awaited.any(|(peer, progress)| {
             let is_late = |heard: Ticks| self.now.since(heard) >= self.options.timing.election_min;
             match &progress.catch_up {
-                // A follower that has all of it installs it, which its medium may never do.
+                // The follower is installing, which may never finish if its storage hangs.
                 CatchUp::Sending(chunks) if chunks.is_whole() => {
                     self.now.since(chunks.news_at()) < self.installing_span(peer, chunks)
                 }
                 CatchUp::Sending(chunks) => chunks.has_begun() && !is_late(chunks.news_at()),
-                // One whose medium is full answers, and takes nothing.
+                // A follower with full storage replies, but accepts nothing.
                 CatchUp::Log => {
                     !is_late(progress.taken_at) && progress.matched < self.base_behind_snapshot()
                 }
@@ -224,7 +227,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
-    /// What is under way to the follower is of no use any more, and it was taking that.
+    /// Records that a transfer was cut short while the follower was making progress.
     pub(super) fn owe_wait(&mut self, peer: usize) {
         count(&mut self.counters.transfers_cut_short);
         let Role::Leader(leader) = &mut self.role else { return };
@@ -233,8 +236,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The follower takes the first chunks of a snapshot: if that is owed, our next snapshot waits
-    /// for it from now on, unless one did lately.
+    /// Called when the follower accepts its first chunks. Starts a wait if it is owed one and has
+    /// not had one recently.
     pub(super) fn wait_for(&mut self, peer: usize, chunks: &ChunkProgress) {
         let (now, span) = (self.now, self.sending_span(peer, chunks));
         let Role::Leader(leader) = &mut self.role else { return };
@@ -248,8 +251,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Twice the time that the snapshot takes at its pace and the whole log at a window for each
-    /// round trip, and the longest election timeout.
+    /// The length of a wait: the longest election timeout, plus twice the expected time to send the
+    /// snapshot and then the whole log at one window per round trip.
     fn sending_span(&self, peer: usize, chunks: &ChunkProgress) -> Ticks {
         let (window, capacity) = (self.options.window_bytes, self.log.capacity_bytes());
         let log = span(wide(capacity), self.round_trip(peer), wide(window));
@@ -257,14 +260,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.options.timing.election_max.plus(Ticks(expected.saturating_mul(2)))
     }
 
-    /// How long a follower may take to install the snapshot: as long as its chunks take, and then as long as
-    /// our own medium may finish nothing before we hand over.
+    /// The time allowed for installing: the expected transfer time, plus the time for which our own
+    /// storage may stall before we transfer leadership.
     fn installing_span(&self, peer: usize, chunks: &ChunkProgress) -> Ticks {
         let patience = self.options.timing.election_max.times(medium::PATIENCE);
         patience.plus(Ticks(self.chunks_span(peer, chunks)))
     }
 
-    /// How long the snapshot takes at its pace.
+    /// The expected time to send the snapshot.
     fn chunks_span(&self, peer: usize, chunks: &ChunkProgress) -> u64 {
         let Role::Leader(leader) = &self.role else { return 0 };
         let behind = |progress: &&Progress| !matches!(progress.catch_up, CatchUp::Log);
@@ -284,7 +287,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// How long it takes to send `amount`, where `at_a_time` of it take `each`.
+/// The time to send `amount`, at a rate of `at_a_time` per `each`.
 fn span(amount: u64, each: u64, at_a_time: u64) -> u64 {
     amount.saturating_mul(each).checked_div(at_a_time).unwrap_or(u64::MAX)
 }
@@ -293,5 +296,5 @@ fn wide(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
-/// After a wait for a follower it is not waited for again for this many times as long.
+/// The pause between two waits for one follower, as a multiple of the wait.
 const PAUSE: u64 = 8;

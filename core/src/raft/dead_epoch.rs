@@ -1,13 +1,12 @@
-//! How a node that hears no leader finds out that its epoch is dead: that it can never elect a
-//! leader again.
+//! Detection of a dead epoch: one that can never elect a leader again.
 //!
-//! In a cluster that stores nothing, a restarted process is another incarnation. When too many
-//! members have lost their data, no majority of the configuration is left to elect a leader.
-//! Silence does not prove this, since the network may be the reason. So a node whose election
-//! timeout has passed in vain asks all others who they are, in rounds with a nonce each. An
-//! incarnation that answers for an id shows that all other incarnations of that id are gone. The
-//! epoch is dead when two rounds have shown the same, and no node in it can find a majority. Then a
-//! node that holds data halts and keeps it, and a node that holds none starts anew, blank.
+//! In a cluster without storage, a restarted process is a new incarnation. Once too many members
+//! have lost their data, the configuration has no majority left. Silence does not prove that,
+//! because the network may be at fault. So after a failed election a node asks every other node for
+//! its incarnation, in rounds that each have a nonce. An answer from one incarnation of an id
+//! proves that all its other incarnations are gone. The epoch is dead when two rounds agree and no
+//! node in it can reach a majority. A node with data then halts and keeps it; a node without data
+//! starts over, blank.
 
 use rand_core::Rng;
 
@@ -22,23 +21,23 @@ use crate::seal::Seal;
 use crate::status::{Condition, count};
 use crate::types::{Epoch, Incarnation, Index, MemberId, Nonce};
 
-/// The rounds of a node in an epoch. What was answered is at the links.
+/// The state of the rounds. The answers are stored in the links.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Inquiry {
-    /// Only answers with this count; zero while none was asked for.
+    /// The current round's nonce; zero before the first round.
     nonce: Nonce,
-    /// How often nodes that have not answered this round are asked again.
+    /// The retries left in this round.
     repeats: u8,
-    /// Whether the round before this one was answered by all.
+    /// Whether every node answered the previous round.
     has_earlier: bool,
-    /// Whether an answer of this round is another one than in the round before.
+    /// Whether any answer differs from the previous round's.
     has_changed: bool,
-    /// Two rounds have shown that no node can find a majority.
+    /// Whether two rounds have shown that no node can reach a majority.
     pub(crate) is_dead: bool,
 }
 
 impl Inquiry {
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(self) -> [u64; 5] {
         let Self { nonce, repeats, has_earlier, has_changed, is_dead } = self;
         let flags = [has_earlier, has_changed, is_dead].map(u64::from);
@@ -47,21 +46,21 @@ impl Inquiry {
     }
 }
 
-/// What the node of an id has answered last.
+/// A node's latest answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seen {
-    /// Its incarnation; zero while it has not answered.
+    /// Zero until it answers.
     pub(crate) incarnation: Incarnation,
-    /// The epoch it is in; zero if it is blank, or would not say.
+    /// Zero if it is blank or has not answered.
     epoch: Epoch,
     /// Whether it cannot help to elect a leader: it is blank, in another epoch, or hopeless.
     has_no_hope: bool,
-    /// Whether it has answered in the current round.
+    /// Whether the answer belongs to the current round.
     is_current: bool,
 }
 
 impl Seen {
-    /// It has not answered.
+    /// No answer yet.
     pub(crate) const NONE: Self = Self {
         incarnation: Incarnation(0),
         epoch: Epoch(0),
@@ -69,7 +68,7 @@ impl Seen {
         is_current: false,
     };
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(self) -> [u64; 4] {
         let Self { incarnation, epoch, has_no_hope, is_current } = self;
         [incarnation.0, epoch.0, has_no_hope.into(), is_current.into()]
@@ -77,8 +76,8 @@ impl Seen {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Asks all others who they are, when an election timeout has passed in vain: a leader that
-    /// hears it may take us in, and the answers show whether any hope is left.
+    /// Sends hellos after a failed election. A leader that receives one may add us, and the answers
+    /// show whether the epoch can still elect a leader.
     pub(super) fn ask_others(&mut self) {
         let is_named = self.configuration.find(self.member()).is_some();
         if self.is_removed() || self.options.is_joining && !is_named {
@@ -112,20 +111,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         links.all(|(peer, link)| link.seen.is_current || !self.is_first_of_id(peer))
     }
 
-    /// Of two incarnations of an id the first link stands for what is known of its node.
+    /// If an id has two links, the first one stores the node's answer.
     fn is_first_of_id(&self, peer: usize) -> bool {
         let mut before = self.links.iter().take(peer);
         self.links.get(peer).is_some_and(|link| before.all(|other| other.id != link.id))
     }
 
-    /// Forgets what was learned: it was of another epoch or of other members, or a leader has none of
-    /// it to act upon.
+    /// Discards the answers, after a change of epoch or members, or on becoming leader.
     pub(super) fn forget_answers(&mut self) {
         self.inquiry = Inquiry::default();
         self.links.iter_mut().for_each(|link| link.seen = Seen::NONE);
     }
 
-    /// Takes an answer of the current round; says whether it was one.
+    /// Handles an answer, and returns whether it belongs to the current round.
     pub(super) fn on_answer(&mut self, from: MemberId, reply: &HelloReply) -> bool {
         let inquiry = &mut self.inquiry;
         if inquiry.nonce.0 == 0 || reply.nonce != inquiry.nonce {
@@ -134,7 +132,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let ours = self.hard.epoch;
         let (epoch, has_no_hope) = match reply.standing {
             Standing::Blank | Standing::FirstStart => (Epoch(0), true),
-            // A witness knows no members, so it cannot judge whom a server in its epoch waits for.
+            // A witness does not know the members, so it cannot judge whom a server in its epoch is
+            // waiting for.
             Standing::In { epoch, hopeless, leader: _ } => {
                 (epoch, epoch != ours || hopeless && !self.is_witness)
             }
@@ -148,7 +147,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         true
     }
 
-    /// Whether two rounds have shown by now that the epoch is dead.
+    /// Decides whether the last two rounds prove that the epoch is dead.
     fn judge(&mut self) {
         let Inquiry { has_earlier, has_changed, .. } = self.inquiry;
         let nobody_hopes = || {
@@ -169,8 +168,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether it is known that this incarnation is gone: another one has answered for its id, or
-    /// it has answered from another epoch. Of our own id we are the one that runs.
+    /// Whether this incarnation is known to be gone: another one has answered for its id, or it has
+    /// answered from another epoch. For our own id, we are the live one.
     fn is_superseded(&self, member: MemberId) -> bool {
         if member.id == self.options.id {
             return member != self.member();
@@ -182,10 +181,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
-    /// Whether the node knows of no majority that could elect a leader: its log has no
-    /// configuration, or the latest one does not name this node, or has a half in which too many
-    /// voters have lost their data. The node may merely be behind, so it goes on following, voting
-    /// and acknowledging.
+    /// Whether the node knows of no majority that could elect a leader.
+    ///
+    /// That is the case if its log has no configuration, if the latest one does not list this node,
+    /// or if too many voters in either half have lost their data. The node may just be behind, so
+    /// it still follows, votes and acknowledges.
     #[must_use]
     pub fn is_hopeless(&self) -> bool {
         !matches!(self.role, Role::Blank(_))
@@ -206,19 +206,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_lost(Part::is_in_new_half) || is_lost(Part::is_in_old_half)
     }
 
-    /// Whether the node takes part in its cluster yet, or cannot any more.
+    /// Whether the node is joining, ready, or unable to continue.
     #[must_use]
     pub fn condition(&self) -> Condition {
         let is_alone = self.leader().is_none();
         let configuration = &self.configuration;
         let is_settled = configuration.index <= self.commit;
-        // Until a recruit has its vote, the incarnation that it replaces is the one that counts.
+        // Until a recruit is promoted, the incarnation that it replaces holds the vote.
         let named = configuration.find(self.member());
         let is_what_it_will_be = named.is_some_and(|named| named.part != Part::Recruit);
         match &self.role {
             Role::Blank(_) => Condition::Blank,
             _ if self.inquiry.is_dead && is_alone => Condition::Halted,
-            // It knows no configuration: that a leader counts on it is all that there is to know.
+            // A witness has no configuration, so having a leader is its only sign of membership.
             _ if self.is_witness && !is_alone => Condition::Ready,
             _ if is_alone && self.has_lost_majority() => Condition::Hopeless,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_)
@@ -232,8 +232,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether a client may have been told of something that is here: a command, or a state that
-    /// entries which are no longer kept have made.
+    /// Whether this node holds data that a client may have seen: a command, or state built from
+    /// compacted entries.
     fn holds_something(&self) -> bool {
         let (mut index, last) = (self.log.base().index, self.log.last().index);
         if self.is_witness {
@@ -251,11 +251,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         false
     }
 
-    /// Leaves a dead epoch if this node holds no data that a client may have been told of, and
-    /// returns that epoch. The node is blank then, under a new incarnation. A node that holds data
-    /// stays as it is until its operator decides, or until a leader is heard after all.
+    /// Leaves a dead epoch and returns it, provided that this node holds no data that a client may
+    /// have seen.
     ///
-    /// If entries are stored (`is_stored`), the log must be empty too.
+    /// The node becomes blank, with a new incarnation. A node that holds data stays as it is until
+    /// its operator intervenes or a leader appears after all.
+    ///
+    /// With durable storage (`is_stored`), the log must also be empty.
     #[inline]
     pub fn leave_dead_epoch(&mut self, is_stored: bool) -> Option<Epoch> {
         if self.inquiry.is_dead { self.leave_if_empty(is_stored) } else { None }
@@ -268,7 +270,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !is_over || is_written || self.is_poisoned() || self.holds_something() {
             return None;
         }
-        // Nodes that have left their storage behind can still come back with it.
+        // Nodes that were started without their storage may still come back with it.
         if self.forgetful().next().is_some() {
             return None;
         }

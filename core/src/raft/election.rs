@@ -1,4 +1,4 @@
-//! Elections (section 5.2) behind a pre-vote (thesis 9.6), with leader stickiness (thesis 4.2.3).
+//! Elections (section 5.2), with pre-votes (thesis 9.6) and leader stickiness (thesis 4.2.3).
 
 use rand_core::Rng;
 
@@ -11,7 +11,7 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, MemberId, Term, Ticks};
 
-/// What a voter has decided and not said yet.
+/// A voter's decision that has not been sent yet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Granted {
     pub(crate) asked: Term,
@@ -20,19 +20,19 @@ pub(crate) struct Granted {
 
 /// One round of pre-votes.
 ///
-/// A voter repeats the term that it is asked for, and changes nothing. So each round asks for a later
-/// term than the one before, and no answer to that is taken for one to this.
+/// A voter echoes the requested term without changing any state. Each round therefore requests a
+/// later term than the previous one, so that replies cannot be confused.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PreVoteRound {
-    /// The term that is asked for.
+    /// The requested term.
     pub(crate) term: Term,
-    /// When it was asked for first.
+    /// When the first request was sent.
     began: Ticks,
-    /// Whether its length is that of the voters' answers, and not of a silence before them.
+    /// Whether the round's duration measures the voters' latency, rather than an earlier outage.
     is_timed: bool,
-    /// Whether a node has asked too, since it began, that is to stand before us.
+    /// Whether a node with precedence over us has requested pre-votes during this round.
     has_rival: bool,
-    /// How many rounds were there to let such a node pass.
+    /// The number of rounds already added to let such a node go first.
     waits: u8,
 }
 
@@ -42,13 +42,14 @@ impl PreVoteRound {
         Self { term, began, is_timed: false, has_rival: false, waits: 0 }
     }
 
-    /// Which round must follow this one, now that a quorum has granted it.
+    /// The extra round needed now that a quorum has granted this one, if any.
     ///
-    /// When the answers took longer than the shortest election timeout, the network may be slow or may
-    /// have been cut: the next round shows how long a broadcast takes now. And of two nodes that ask at
-    /// once one asks again: by then it has the other's request for its vote, however long datagrams
-    /// take. Without that the two would split the votes each time where a datagram takes longer than
-    /// election timeouts differ. It does so a few times at most: the other may have no majority.
+    /// There are two reasons for one. If the replies took longer than the shortest election
+    /// timeout, the network is slow or was partitioned, and another round measures the current
+    /// broadcast time. And if two nodes campaign at once, one of them runs another round, during
+    /// which the other's vote request arrives, whatever the latency. Otherwise they would split the
+    /// vote every time when the latency exceeds the spread of election timeouts. A node yields only
+    /// a few times, because its rival may have no majority.
     fn next(self, now: Ticks, election_min: Ticks) -> Option<Self> {
         let is_timed = self.is_timed || now.since(self.began) < election_min;
         let must_wait = self.has_rival && self.waits < MOST_WAITS;
@@ -63,7 +64,7 @@ impl PreVoteRound {
         (!is_timed || must_wait).then_some(again)
     }
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(self, now: Ticks) -> [u64; 5] {
         let Self { term, began, is_timed, has_rival, waits } = self;
         [term.0, now.since(began).0, is_timed.into(), has_rival.into(), waits.into()]
@@ -71,7 +72,7 @@ impl PreVoteRound {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Answers whether we would vote; nothing changes, not even the term.
+    /// Replies whether we would vote, without changing the term or the vote.
     pub(super) fn on_pre_vote(&mut self, peer: usize, request: VoteRequest) {
         let granted = request.term > self.hard.term
             && self.is_up_to_date(request.last)
@@ -84,11 +85,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::PreVote(Granted { asked: request.term, granted }));
     }
 
-    /// Takes a vote request of our own term or an earlier one, and owes the candidate an answer. No leader is
-    /// heard, or it has told the candidate to stand.
+    /// Handles a vote request of our term or an earlier one, and queues the reply. The caller has
+    /// checked that we hear no leader, or that the leader told the candidate to campaign.
     ///
-    /// Grants at most one vote a term (section 5.2), and only to a log at least as new as ours
-    /// (section 5.4.1). A grant restarts the election timeout, which is in ticks.
+    /// Grants at most one vote per term (section 5.2), and only to a log at least as new as ours
+    /// (section 5.4.1). Granting restarts the election timer.
     pub(super) fn on_vote(&mut self, peer: usize, request: VoteRequest) {
         let Some(candidate) = self.member_of(peer) else { return };
         let granted = request.term == self.hard.term
@@ -107,7 +108,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted }));
     }
 
-    /// Refuses a vote request, and says which term is ours.
+    /// Refuses a vote request. The reply carries our term.
     pub(super) fn refuse_vote(&mut self, peer: usize, request: VoteRequest) {
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted: false }));
     }
@@ -138,7 +139,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let refused = campaign.answered.without(campaign.granted);
         if !self.quorums.has_quorum(self.quorums.peers().without(refused)) {
-            // Whatever the others answer, it is not elected: there is nothing to wait for.
+            // We cannot win any more, so stop waiting for slow replies.
             campaign.patience = Ticks(0);
             let ends_at = campaign.ends_at(self.timeout);
             self.arm(ends_at);
@@ -152,7 +153,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return;
         }
         let timing = self.options.timing;
-        // A single voter elects itself, and asks no other.
+        // A single voter elects itself without asking.
         let is_alone = granted == PeerSet::EMPTY;
         if let Some(next) = round.next(self.now, timing.election_min).filter(|_| !is_alone) {
             return self.ask_again(next);
@@ -161,7 +162,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.become_candidate(false);
     }
 
-    /// Begins another round of pre-votes.
+    /// Starts another round of pre-votes.
     fn ask_again(&mut self, round: PreVoteRound) {
         self.surveyed = round.term;
         self.draw_timeout();
@@ -185,14 +186,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.arm(self.now.plus(self.timeout));
     }
 
-    /// Our own vote counts once it is durable: a crash before that would let us give another one.
+    /// Our own vote counts only once it is durable; after an earlier crash we could vote again.
     pub(super) fn count_votes(&mut self) {
         if let Role::Candidate(campaign) = &self.role
             && self.durability.is_hard_durable()
             && self.quorums.has_quorum(campaign.granted)
         {
-            // Either round may have been held up; a broadcast takes no longer than the shorter one. Who was told
-            // to stand has had only this one.
+            // Either round may have been delayed, so the shorter one bounds the broadcast time.
+            // After a leadership transfer there was no pre-vote round.
             let longest = self.options.timing.longest_broadcast();
             let before = if campaign.is_handover { longest } else { self.broadcast };
             self.broadcast = before.min(self.now.since(campaign.since));
@@ -200,17 +201,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Section 5.4.1: a later last term, or the same and no shorter.
+    /// Section 5.4.1: a later last term, or the same term and a log at least as long.
     fn is_up_to_date(&self, last: EntryId) -> bool {
         last >= self.log.last()
     }
 
-    /// Whether a leader is alive as far as we know: then we vote for no other node.
+    /// Whether we believe that a leader is alive, in which case we vote for no other node.
     pub(super) fn hears_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_)) || self.now < self.loyal_until
     }
 
-    /// The incarnation of the peer that belongs to the epoch.
+    /// The peer's incarnation in this epoch.
     fn member_of(&self, peer: usize) -> Option<MemberId> {
         let link = self.links.get(peer)?;
         Some(MemberId { id: link.id, incarnation: link.incarnation })
@@ -221,5 +222,5 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// How many rounds of pre-votes a node adds while another asks that is to stand before it.
+/// The most pre-vote rounds that a node adds to let a rival go first.
 const MOST_WAITS: u8 = 3;

@@ -1,5 +1,5 @@
-//! What has become of a proposed command. An entry that is no longer kept says so by the ends of the last
-//! terms that were applied.
+//! The outcome of a proposal. For compacted entries, it is derived from where the last few applied
+//! terms ended.
 
 use rand_core::Rng;
 
@@ -9,32 +9,32 @@ use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::{EntryId, Index, Term};
 
-/// What has become of an entry that [`Node::propose`](crate::Node::propose) has returned.
+/// The outcome of an entry returned by [`Node::propose`](crate::Node::propose).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum ProposalFate {
-    /// It may be committed yet, or be lost. Ask again later; while there is a leader, this ends.
+    /// It may still be committed or lost. Ask again later; this resolves once there is a leader.
     Pending,
     /// It has taken effect.
     Applied,
-    /// Another entry has taken its place. It will never take effect: propose it again.
+    /// Another entry has replaced it. It will never take effect, so propose it again.
     Lost,
-    /// This node cannot tell any more: it got a snapshot of a leader, or was started again, since the
-    /// entry was proposed, or the members have changed leaders often. The state machine may tell.
+    /// This node can no longer tell: since the proposal it has installed a snapshot, restarted, or
+    /// seen several leader changes. The state machine may know.
     Unknown,
 }
 
-/// Which terms the applied entries are of, as far as that is remembered.
+/// The terms of recently applied entries.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct AppliedTerms {
-    /// The last applied entry of each of the last terms but the present one, the oldest first.
+    /// The last applied entry of each recent term except the current one, oldest first.
     ends: [EntryId; ENDS],
-    /// Of the entries up to here it is not known.
+    /// The terms of entries up to here are unknown.
     forgotten: Index,
 }
 
 impl AppliedTerms {
-    /// The entry behind this one is of a later term.
+    /// Records that `last` is the final entry of its term.
     fn end(&mut self, last: EntryId) {
         let [oldest, ..] = self.ends;
         self.forgotten = self.forgotten.max(oldest.index);
@@ -44,12 +44,12 @@ impl AppliedTerms {
         }
     }
 
-    /// Nothing is known of the entries up to here, since others have applied them.
+    /// Starts after `upto`, for state that came from a snapshot or an image.
     pub(crate) fn skip(upto: Index) -> Self {
         Self { forgotten: upto, ..Self::default() }
     }
 
-    /// The term of an applied entry, where `present` is that of the last one.
+    /// The term of an applied entry. `present` is the term of the last applied one.
     fn term_of(&self, index: Index, present: Term) -> Option<Term> {
         if index <= self.forgotten {
             return None;
@@ -59,17 +59,17 @@ impl AppliedTerms {
     }
 }
 
-/// How many leaders may follow one another before the proposals of the first one are forgotten.
+/// How many leader changes a proposal's outcome is remembered for.
 const ENDS: usize = 2;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// What has become of an entry that [`propose`](Self::propose) has returned, on this node or on another
-    /// one of its epoch.
+    /// The outcome of an entry that [`propose`](Self::propose) returned, on this node or another in
+    /// the same epoch.
     ///
-    /// A leader that loses office does not know whether the commands are committed that it has proposed last. Its
-    /// successor decides that, and this node learns it once it has applied an entry of that one. After
-    /// [`Event::LeftEpoch`](crate::Event::LeftEpoch) nothing is left of what was proposed before; do not ask
-    /// for it any more, since entries are numbered anew.
+    /// A deposed leader does not know whether its last proposals were committed. Its successor
+    /// decides that, and this node finds out when it applies one of the successor's entries. After
+    /// [`Event::LeftEpoch`](crate::Event::LeftEpoch) all earlier proposals are gone. Do not ask
+    /// about them, because indices start over.
     #[must_use]
     pub fn fate(&self, entry: EntryId) -> ProposalFate {
         if matches!(self.role, Role::Blank(_)) {
@@ -80,20 +80,21 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return if entry.term < present { ProposalFate::Lost } else { ProposalFate::Pending };
         }
         if entry.term == present {
-            // The leader of a term has the log up to its last entry, and nobody else made one of that term.
+            // Only that term's leader creates its entries, so the logs match up to the last applied
+            // one.
             return ProposalFate::Applied;
         }
         let kept = self.log.term_at(entry.index);
         match kept.or_else(|| self.applied_terms.term_of(entry.index, present)) {
             Some(term) if term == entry.term => ProposalFate::Applied,
             Some(_) => ProposalFate::Lost,
-            // Terms never fall, so an entry of a later one stands nowhere below.
+            // Terms never decrease, so an entry of a later term cannot be among the applied ones.
             None if entry.term > present => ProposalFate::Lost,
             None => ProposalFate::Unknown,
         }
     }
 
-    /// An entry that is not a command is applied next: each term begins with one.
+    /// Called before skipping an entry that is not a command. Every term starts with one.
     #[cold]
     pub(super) fn note_term(&mut self, next: Term) {
         let index = self.applied;

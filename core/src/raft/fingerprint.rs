@@ -1,5 +1,5 @@
-//! One number for everything that decides what a node will do: two nodes with the same fingerprint
-//! behave alike. Model checkers compare states by it.
+//! A hash of all state that determines a node's behaviour. Model checkers use it to compare states:
+//! two nodes with the same fingerprint behave alike.
 
 use rand_core::Rng;
 
@@ -16,10 +16,10 @@ use crate::seal::Seal;
 use crate::types::{MemberId, Ticks};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// A hash of the protocol's state, the same on every machine.
+    /// A hash of the protocol state, identical on every platform.
     ///
-    /// Times count relative to now, and a deadline that is past counts as now. Counters, round-trip
-    /// estimates and the random generator are left out.
+    /// Times are relative to now, and expired deadlines count as now. Counters, round-trip
+    /// estimates and the random generator are excluded.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         let mut hash = Hash::new(u64::from(self.options.id.0));
@@ -192,7 +192,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         words.into_iter().for_each(|word| hash.add(word));
     }
 
-    /// How long until then.
+    /// Hashes the time remaining until `at`.
     fn add_time(&self, hash: &mut Hash, at: Ticks) {
         hash.add(if at == Ticks::NEVER { u64::MAX } else { at.since(self.now).0 });
     }

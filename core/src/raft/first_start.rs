@@ -1,15 +1,15 @@
-//! How a majority forms a cluster when its operators state that this is the first start.
+//! Formation by a majority, when the operators declare that this is the cluster's first start.
 //!
-//! A blank node is either new or has lost its data. So a majority of blank nodes proves nothing by
-//! itself: some may have been in a cluster whose other part is cut off. Only nodes whose operators
-//! state that this is the first start count here. A majority of all ids names itself with its
-//! incarnations, and the absent ones without. These join later, as incarnations that replace silent
-//! ones (`replace`).
+//! A blank node is either new or has lost its data. So a majority of blank nodes proves nothing:
+//! some may have belonged to a cluster whose other members are unreachable. Only nodes that are
+//! configured for a first start count here. The first configuration lists a majority of all ids
+//! with their incarnations, and the absent ids without. Those join later, like incarnations that
+//! replace silent ones (`replace`).
 //!
-//! The epoch is what binds a node. Its coordinator stores it before it tells the others, and a node
-//! that takes the first append stores it before it answers. An incarnation joins one epoch only,
-//! and quorums are counted of all ids, so at most one of two epochs that were begun at the same
-//! time ever commits anything.
+//! The epoch is what binds a node. The coordinator stores it before announcing it, and a node that
+//! receives the first append stores it before replying. An incarnation joins only one epoch, and
+//! quorums are counted over all ids. So of two epochs formed concurrently, at most one ever commits
+//! anything.
 
 use rand_core::Rng;
 
@@ -21,12 +21,13 @@ use crate::log::Memory;
 use crate::seal::Seal;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The nodes with which we start the cluster now, if we may do so without the silent ones.
+    /// The peers to form the cluster with, if we may start without the silent ones.
     ///
-    /// They have had half a round to answer; if all nodes are there and blank, no cluster can count on a
-    /// lost disk, and all form the epoch. A node that is in an epoch, or was started with other ids,
-    /// shows that this is not a first start. One that is blank, and does not say that this is its first
-    /// start, may have lost its disk, and counts as absent. Of the others the lowest id coordinates.
+    /// The silent ones get half a round to answer. If every node is present and blank, no cluster
+    /// can depend on a lost disk, and normal formation applies. A node that is in an epoch, or has
+    /// a different id list, proves that this is not a first start. A blank node that does not
+    /// declare a first start may have lost its disk, and counts as absent. Among the rest, the
+    /// lowest id coordinates.
     pub(super) fn first_start(&self) -> Option<PeerSet> {
         let Role::Blank(formation) = &self.role else { return None };
         let has_waited = formation.round_ends.since(self.now).times(2) <= formation.span;
@@ -39,8 +40,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (may_start && self.coordinates(formation.starting)).then_some(formation.starting)
     }
 
-    /// Whether the others have started the cluster without us, or can at any moment. Until a leader
-    /// takes us in, the cluster tolerates one failure less, so we ask with every heartbeat.
+    /// Whether the others have formed the cluster without us, or could at any moment. Until a
+    /// leader adds us, the cluster tolerates one failure fewer, so we send a hello every heartbeat.
     pub(super) fn may_be_left_out(&self) -> bool {
         let Role::Blank(formation) = &self.role else { return false };
         let can_start =
@@ -48,8 +49,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.options.is_first_start && (formation.answered != formation.blank || can_start)
     }
 
-    /// Whether a proposal that leaves some out is of a majority of our ids, while all that we have
-    /// heard in this round is blank and our operator says that this is the first start.
+    /// Whether to accept a proposal with absent members. It must name a majority of our ids, every
+    /// answer in this round must have been blank, and we must be configured for a first start.
     pub(super) fn accepts_first_start(&self, members: Members<'_>) -> bool {
         let Role::Blank(formation) = &self.role else { return false };
         let present = members.iter().filter(|member| member.member.has_incarnation()).count();
@@ -63,13 +64,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && is_ours
     }
 
-    /// Whether `count` nodes are more than half of the ids that we were started with.
+    /// Whether `count` nodes are a majority of the initial id list.
     fn is_majority(&self, count: usize) -> bool {
         count > self.links.len().div_ceil(2)
     }
 
-    /// Says no longer that this is the first start: a node that forgets everything when it stops
-    /// cannot know.
+    /// Clears the first-start flag: a node without storage cannot know that this is its first
+    /// start.
     pub(crate) fn waive_first_start(&mut self) {
         self.options.is_first_start = false;
     }

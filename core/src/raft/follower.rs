@@ -1,4 +1,4 @@
-//! How a follower takes an append (figure 2, "receiver implementation").
+//! How a follower handles an append (figure 2, "receiver implementation").
 
 use rand_core::Rng;
 
@@ -13,7 +13,7 @@ use crate::status::count;
 use crate::types::{Index, Term};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Takes an append of our own term and owes its leader an answer.
+    /// Handles an append of the current term and queues the reply.
     pub(super) fn on_append(&mut self, peer: usize, number: u64, append: &Append<'_>) {
         if !self.hear_leader(peer) {
             return count(&mut self.counters.impossible);
@@ -21,18 +21,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_witness {
             return self.on_shown(peer, number, append);
         }
-        // What states less than we know is late, or of a leader that does not know it yet.
+        // A lower commit index comes from a delayed append, or from a leader that does not know it
+        // yet.
         if append.commit >= self.commit {
             self.note_stated(append.commit);
         }
         match self.log.term_at(append.prev.index) {
             Some(term) if term == append.prev.term => {}
-            // Before what we keep everything is committed, so it matches.
+            // Entries before our base are committed, so they match.
             None if append.prev.index < self.log.base().index => {}
             Some(_) if append.prev.index <= self.commit => {
                 return count(&mut self.counters.impossible);
             }
-            // Otherwise the answer to the chunk that came with this heartbeat would be replaced.
+            // A mismatch reply would replace the pending reply to the chunk sent with this
+            // heartbeat.
             Some(_) | None if append.run.is_empty() && self.is_gathering() => {
                 return self.owe_chunk_reply(peer, number);
             }
@@ -42,7 +44,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
         }
         let had = self.verified();
-        // After a restart some may be very late, and of a time when we were a member still. Those do not come in a row.
+        // After a restart, an append may be a very late one from when we were still a member. Such
+        // appends do not arrive with consecutive numbers.
         let is_of_now = !self.is_restarted
             || matches!(&self.role, Role::Follower(it) if it.newest > 0 && it.newest + 1 == number);
         let Some(verified) = self.extend(number, append) else {
@@ -57,20 +60,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if verified > had && !append.run.is_empty() {
             self.owe_matched(peer, number, verified);
         } else if !append.run.is_empty() || !self.owes_refusal(peer) {
-            // Entries that come again say that the leader hears nothing. While the storage is slow they
-            // may come with each heartbeat, and it must know that we are there.
+            // Retransmitted entries mean that the leader has had no reply. With slow storage every
+            // heartbeat may carry them, so reply at once to show that we are alive.
             self.owe_matched(peer, number, Index::ZERO);
         }
     }
 
-    /// Whether the leader has yet to hear that we lack what comes before its entries. The answer to a
-    /// heartbeat, which it sends with each of its attempts, would take the place of that every time.
+    /// Whether a mismatch reply is still unsent. The leader sends a heartbeat with each attempt,
+    /// and the reply to that would replace the mismatch every time.
     fn owes_refusal(&self, peer: usize) -> bool {
         let waiting = self.links.get(peer).and_then(|link| link.reply);
         matches!(waiting, Some(Owed::Mismatch { .. }))
     }
 
-    /// Owes an acknowledgement. One that waits already is not put off by what comes behind it.
+    /// Queues an acknowledgement. Later entries never delay one that is already pending.
     pub(super) fn owe_matched(&mut self, peer: usize, echo: u64, ready_at: Index) {
         let waiting = self.links.get(peer).and_then(|link| link.reply);
         let ready_at = match waiting {
@@ -80,7 +83,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::Matched { echo, ready_at });
     }
 
-    /// Follows this leader of the term. False if that cannot be: we lead it, or another does.
+    /// Accepts `peer` as this term's leader. Returns false if the term has another leader, which
+    /// may be us.
     pub(super) fn hear_leader(&mut self, peer: usize) -> bool {
         let is_leader = self.is_our_leader(peer);
         if is_leader {
@@ -109,8 +113,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes the entries into the log and returns up to where it now equals the leader's. `None` if
-    /// no leader can have sent them; then nothing has changed.
+    /// Appends the entries and returns the index up to which our log matches the leader's. `None`,
+    /// with nothing changed, if no correct leader could have sent them.
     fn extend(&mut self, number: u64, append: &Append<'_>) -> Option<Index> {
         let prev = append.prev.index;
         let mut upto = prev;
@@ -138,7 +142,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(extended.verified)
     }
 
-    /// A conflicting suffix is gone (section 5.3), and with it what was known of its durability.
+    /// Cleans up after a conflicting suffix was removed (section 5.3).
     fn on_truncated(&mut self, from: Index) {
         count(&mut self.counters.truncations);
         invariant!(self, from > self.commit, Violation::Truncate);
@@ -151,7 +155,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Raises the commit index, never lowers it.
+    /// Raises the commit index; it never decreases.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn advance_commit(&mut self, commit: Index) {
         if commit > self.commit {
@@ -160,7 +164,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Skips entries that are not commands: they are not applied.
+    /// Skips committed entries that are not commands, since the state machine does not see them.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn pass_internal_entries(&mut self) {
         if !self.log.has_only_commands_behind(self.applied) {
@@ -175,8 +179,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 Some((kind @ (EntryKind::Noop | EntryKind::Configuration), term)) => {
                     self.note_term(term);
                     self.applied = self.applied.next();
-                    // Each restart may need room for the first entry of another term. In a log that is nearly
-                    // full there is more only when what is committed is known at the next start.
+                    // Each restart may need space for another term's first entry. A nearly full log
+                    // can free that space only if the commit index survives the restart.
                     let is_known = self.applied <= self.hard.commit;
                     if kind == EntryKind::Noop && !is_known && !self.log.leaves_reserve() {
                         self.hard_changed();

@@ -1,10 +1,10 @@
-//! How blank nodes find each other and form an epoch, all of them together.
+//! Formation: how blank nodes find each other and start an epoch together.
 //!
-//! Every blank node asks all others who they are, in rounds; only answers with the round's nonce
-//! count. The node with the lowest id coordinates. When all have answered blank it proposes the
-//! members, and each accepts, which binds none of them. Then it forms the epoch, whose log begins
-//! with the members. A blank node joins an epoch with the first append or vote request that it
-//! receives. How a majority may form one in a first start: `first_start`.
+//! Every blank node sends hellos to all others, in rounds; only answers with the round's nonce
+//! count. The lowest id coordinates. Once all nodes have answered as blank, it proposes the member
+//! list. Accepting the proposal commits a node to nothing. When all have accepted, the coordinator
+//! forms the epoch, whose first entry is that list. A blank node joins an epoch with the first
+//! append or vote request that it receives. `first_start` covers formation by a majority.
 
 use heapless::Vec;
 use rand_core::Rng;
@@ -24,43 +24,45 @@ use crate::status::count;
 use crate::types::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, Nonce, Term, Ticks};
 use crate::wire::Introduction;
 
-/// A blank node's own state.
+/// The state of a blank node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Formation {
-    /// The current round's.
+    /// Identifies the current round.
     nonce: Nonce,
-    /// The nodes that answered it.
+    /// The peers that have answered in this round.
     pub(crate) answered: PeerSet,
-    /// Those that answered blank, in a first start or not.
+    /// Those that answered as blank, with or without a first start.
     pub(super) blank: PeerSet,
-    /// Those of them that said that they are in a first start.
+    /// Those that declared a first start.
     pub(super) starting: PeerSet,
-    /// The nodes that have answered this process from an epoch, in an incarnation that stores its
-    /// state, and have not lost their storage since.
+    /// The peers that have answered this process from an epoch with a durable incarnation, and have
+    /// not lost their storage since.
     pub(super) stored: PeerSet,
-    /// The nodes that were asked again in this round, since they said hello themselves.
+    /// The peers that were asked again in this round because they sent a hello themselves.
     asked_back: PeerSet,
-    /// The epoch that the coordinator has proposed in this round.
+    /// The epoch that we have proposed in this round, as coordinator.
     pub(super) booting: Option<Epoch>,
-    /// When that was.
+    /// When we proposed it.
     proposed_at: Ticks,
-    /// Whom it names with their incarnations.
+    /// The peers that the proposal lists with an incarnation.
     named: PeerSet,
     accepted: PeerSet,
-    /// When the nodes that have not answered are asked again.
+    /// When to retry the peers that have not answered.
     pub(crate) resend_at: Ticks,
-    /// When the round is over: what was learned in it is too old to act upon.
+    /// When the round ends, and its answers become too old to act on.
     pub(crate) round_ends: Ticks,
-    /// How long it lasts.
+    /// The round's duration.
     pub(super) span: Ticks,
-    /// When all nodes are asked again: a leader that could not take us in before may be able to now.
+    /// When to ask every peer again, since a leader that could not add us before may be able to
+    /// now.
     all_again_at: Ticks,
-    /// Whether an answer to an earlier round has come in it: then rounds are too short for the network.
+    /// Whether an answer to an earlier round has arrived, which means that rounds are too short for
+    /// the network.
     has_late_answer: bool,
 }
 
 impl Formation {
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> impl Iterator<Item = u64> {
         let Self { answered, blank, starting, stored, asked_back, named, accepted, .. } = *self;
         let peers = [answered, blank, starting, stored, asked_back, named, accepted];
@@ -69,8 +71,7 @@ impl Formation {
         ids.into_iter().chain(peers.map(|peers| peers.bits().into()))
     }
 
-    /// Takes note of how a peer has answered, and says whether it has come back without the storage
-    /// that it had.
+    /// Records a peer's answer, and returns whether it has come back without its storage.
     fn has_forgotten(&mut self, peer: usize, from: Incarnation, standing: Standing) -> bool {
         match standing {
             Standing::Blank | Standing::FirstStart if !from.is_stored() => {
@@ -87,24 +88,23 @@ impl Formation {
     }
 }
 
-/// How many times the questions of a round are repeated before it is given up, where the network
-/// answers in time.
+/// The retries per round, on a network that answers in time.
 pub(super) const REPEATS: u8 = 8;
 
-/// A round that answers came too late for is followed by one this much longer, up to a limit, and any
-/// other by one that is as much shorter.
+/// The factor by which the next round grows after late answers, up to a limit, and shrinks
+/// otherwise.
 const LENGTHENING: u64 = 4;
 const LONGEST_ROUND_HEARTBEATS: u64 = 2048;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Begins a round of hellos with a new nonce; all earlier answers are forgotten.
+    /// Starts a round of hellos with a new nonce, discarding earlier answers.
     pub(super) fn start_hello_round(&mut self) {
         let nonce = Nonce(nonzero(&mut self.random));
         let interval = self.options.timing.heartbeat;
         let Role::Blank(before) = &self.role else { return };
         let shortest = interval.times(u64::from(REPEATS));
         let span = before.span.max(shortest);
-        // A single node waits for no other; one that waits to be added asks none.
+        // A single node has nobody to wait for, and a joining node sends no hellos.
         let resend_at = match self.options.is_joining {
             true => Ticks::NEVER,
             false if self.links.is_empty() => self.now,
@@ -127,7 +127,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         everybody
     }
 
-    /// Asks the nodes again that have not answered, or begins a new round.
+    /// Retries the peers that have not answered, or starts a new round.
     pub(super) fn on_hello_time(&mut self) {
         if self.options.is_joining {
             return;
@@ -165,7 +165,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Proposes an epoch of all nodes, if all have answered blank and we coordinate.
+    /// Proposes an epoch of all nodes, if all have answered as blank and we coordinate.
     fn boot_if_whole(&mut self) {
         let everybody = self.everybody();
         let Role::Blank(formation) = &self.role else { return };
@@ -175,7 +175,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether we have the lowest id of these and us, but for witnesses.
+    /// Whether we have the lowest id among `present` and ourselves, ignoring witnesses.
     pub(super) fn coordinates(&self, present: PeerSet) -> bool {
         let mut others = self.links.iter().enumerate().filter(|(peer, _)| present.contains(*peer));
         !self.is_witness
@@ -198,14 +198,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_to(peer, route, &Message::Boot(members), buffer)
     }
 
-    /// A question under this nonce.
+    /// A hello with this nonce.
     pub(super) fn hello(&self, nonce: Nonce) -> Message<'static> {
         let (ids, sizes) = (self.ids, self.sizes());
         Message::Hello(Hello { nonce, ids, sizes, padding: [0; HELLO_PADDING] })
     }
 
-    /// We and all others, by ascending id: those that are `named` with the incarnation that has
-    /// answered this round blank, and those that are absent with none.
+    /// The proposed members, including us, by ascending id. Peers in `named` have the incarnation
+    /// that answered this round as blank; absent ones have none.
     fn candidates(&self, named: PeerSet) -> Vec<Member, N> {
         let us =
             Member { address: self.options.address, ..Member::voter(self.member(), self.sizes()) };
@@ -214,7 +214,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 address: link.address,
                 ..Member::voter(MemberId { id: link.id, incarnation: link.blank }, link.sizes)
             },
-            // How much it takes is not known: that it makes no difference is assumed.
+            // Its sizes are unknown, so assume that they equal ours.
             false => {
                 Member::voter(MemberId { id: link.id, incarnation: Incarnation(0) }, self.sizes())
             }
@@ -224,7 +224,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let above = links().filter(|(_, link)| link.id > self.options.id).map(them);
         let mut candidates = Vec::new();
         for member in below.chain([us]).chain(above) {
-            // There is room: that was checked when the node was set up.
+            // Cannot fail: the capacity was checked at setup.
             let _room = candidates.push(member);
         }
         candidates
@@ -238,15 +238,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         space.write(&self.candidates(named))
     }
 
-    /// Answers a node that asks, blank or not; the answer is never longer than the question.
+    /// Answers a hello, in any role. The reply is never longer than the hello.
     pub(super) fn on_hello(&mut self, peer: usize, introduction: &Introduction, hello: &Hello) {
         let same_ids = hello.ids == self.ids;
         if !same_ids {
             count(&mut self.counters.other_ids);
         }
         self.doubt(peer, introduction.from);
-        // Only a leader names the incarnation that it asks, and takes it in if it answers. On the way to that
-        // entry this process passes the one that took it out, whatever late appends have made it believe.
+        // Only a leader addresses a hello to a specific incarnation, and it adds us if we answer.
+        // Before that entry we will replay the one that removed us, so forget whatever delayed
+        // appends suggested about our membership.
         if introduction.to.has_incarnation() {
             (self.has_taken_part, self.is_asked_back) = (false, true);
         }
@@ -257,9 +258,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::Hello { to, nonce: hello.nonce, same_ids });
     }
 
-    /// This incarnation says hello. Unless it has answered the round blank, its node is asked
-    /// again: at once by the node that may have to propose something, since ours may have come before
-    /// it was there. A proposal that names another incarnation of the node will never be accepted.
+    /// Invalidates a peer's answer when it sends a hello, unless that same incarnation has answered
+    /// this round as blank.
+    ///
+    /// The would-be coordinator asks again at once, because its own hello may have arrived before
+    /// the peer started. A proposal that lists another incarnation of the peer would never be
+    /// accepted, so the round restarts.
     fn doubt(&mut self, peer: usize, member: MemberId) {
         let is_lowest = self.coordinates(self.everybody());
         let Role::Blank(formation) = &mut self.role else { return };
@@ -280,7 +284,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Where we stand, for an answer.
+    /// The standing to report in a hello reply.
     pub(super) fn standing(&self, same_ids: bool) -> Standing {
         match &self.role {
             _ if !same_ids => Standing::OtherIds,
@@ -314,7 +318,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         formation.answered.insert(peer);
         if formation.has_forgotten(peer, introduction.from.incarnation, reply.standing) {
-            // An empty cluster would begin, while the state of the old one is still stored.
+            // Forming now would start an empty cluster while the old one's state is still on disk.
             link.blank = introduction.from.incarnation;
             formation.blank.remove(peer);
             formation.starting.remove(peer);
@@ -336,7 +340,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             Standing::Blank | Standing::FirstStart
                 if link.blank == introduction.from.incarnation => {}
-            // A member was restarted, has joined another epoch, or was absent: choose anew.
+            // A proposed member has restarted, joined another epoch, or was absent: choose again.
             Standing::Blank | Standing::FirstStart | Standing::In { .. } => {
                 link.blank = Incarnation(0);
                 if formation.booting.is_some() {
@@ -352,8 +356,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.boot_if_whole();
     }
 
-    /// Proposes the members of an epoch: us and these, which are there and blank, and the other ids as
-    /// absent.
+    /// Proposes an epoch of us and the blank peers in `named`, listing the other ids as absent.
     fn start_boot(&mut self, named: PeerSet) {
         if !self.may_form() {
             return;
@@ -369,7 +372,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Accepts a proposal that names us, if we are blank still. That binds us to nothing.
+    /// Accepts a proposal that lists us, if we are still blank. That commits us to nothing.
     pub(super) fn on_boot(
         &mut self,
         peer: usize,
@@ -378,7 +381,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ) {
         let is_listening = matches!(self.role, Role::Blank(_)) && !self.may_form();
         if is_listening || members.iter().any(|member| self.is_forgetful(member.member)) {
-            // A refusal would be followed by the next proposal at once, without an end.
+            // Stay silent: a refusal would trigger the next proposal at once, in an endless loop.
             return;
         }
         let present = || members.iter().filter(|member| member.member.has_incarnation());
@@ -393,7 +396,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && (is_of_all || self.accepts_first_start(members));
         let epoch = members.epoch(self.options.cluster);
         if accepted && self.options.is_first_start {
-            // It has half a round's time before we would propose anything ourselves.
+            // This gives the coordinator half a round before we would propose anything ourselves.
             self.start_hello_round();
         }
         self.owe(peer, Owed::Boot { to: introduction.from.incarnation, epoch, accepted });
@@ -416,7 +419,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return self.count_stale();
         }
         if number <= link.blank_at {
-            // It is late, or its sender counts anew since it was restarted: another round will tell.
+            // The reply is late, or its sender has restarted its numbering. Another round will
+            // tell.
             (formation.has_late_answer, formation.round_ends) = (true, self.now);
             return self.count_stale();
         }
@@ -429,13 +433,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Forms the epoch: its first entry names the members, and we lead its first term.
+    /// Forms the epoch: appends the member list as the first entry, and leads term 1.
     fn form(&mut self) {
         let Role::Blank(Formation { named, proposed_at, .. }) = self.role else { return };
         let mut space = MembersBuffer::<N>::new();
         let Some(members) = self.write_candidates(named, &mut space) else { return };
         let first = Term(1);
-        // An empty log has room for it: that was checked when the node was set up.
+        // It fits an empty log, which was checked at setup.
         let tag = Tag::members(members.iter().any(|member| member.is_witness()));
         let Ok(entry) = self.log.append(first, tag, members.bytes()) else {
             return self.start_hello_round();
@@ -451,31 +455,31 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.lead_from(entry.index, entry.index);
     }
 
-    /// Whether a crash let the hard state of [`form`](Self::form) reach the medium, but not the entry
-    /// that was written with it. Only the coordinator votes for itself in term 1. A candidate of a later
-    /// term can lose its first entries in the same way, but must remember its term.
+    /// Whether a crash left the hard state written by [`form`](Self::form) without its entry. Only
+    /// the coordinator votes for itself in term 1. A candidate of a later term can lose its first
+    /// entries in the same way, but must remember its term.
     pub(super) fn was_cut_off_forming(&self) -> bool {
         self.hard.term == Term(1)
             && self.hard.vote == Some(self.member())
             && self.log.last() == EntryId::default()
     }
 
-    /// Says in a new incarnation whether its node stores its state. No other node has heard of it yet.
+    /// Marks a new incarnation as durable or not, before any other node has seen it.
     pub(crate) fn say_whether_stored(&mut self, is_stored: bool) {
         let is_new = matches!(self.role, Role::Blank(_)) && self.now == Ticks(0);
-        // One that was recovered is on the medium already.
+        // A recovered incarnation is already stored, and must not change.
         if is_new && !self.durability.is_hard_submitted() {
             self.hard.incarnation = self.hard.incarnation.of_kind(is_stored);
         }
     }
 
-    /// Goes back to being blank, in the same incarnation. No other node has heard of the epoch: its first
-    /// append would have left when both were on the medium.
+    /// Becomes blank again, with the same incarnation. No other node knows the epoch, because the
+    /// first append is sent only once both the hard state and the entry are durable.
     pub(super) fn forget_epoch(&mut self) {
         self.begin_anew(self.hard.incarnation);
     }
 
-    /// Is blank from now on, as this incarnation, and knows only the nodes that it was started with.
+    /// Becomes blank as `incarnation`, knowing only the initial id list.
     pub(super) fn begin_anew(&mut self, incarnation: Incarnation) {
         self.hard = HardState { incarnation, ..HardState::default() };
         self.fail_reads();
@@ -498,7 +502,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.forget_other_cluster();
         self.links.clear();
         for id in &self.others {
-            // There is room: there was at the start.
+            // Cannot fail: these links fitted at setup.
             let _room = self.links.push(Link::new(*id));
         }
         (self.replies, self.chunks) = (PeerSet::EMPTY, PeerSet::EMPTY);
@@ -506,7 +510,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.start_hello_round();
     }
 
-    /// A blank node's answer to a pre-vote of an epoch that it is not in: yes, and nothing changes.
+    /// Grants a pre-vote while blank, without joining the sender's epoch.
     pub(super) fn on_blank_pre_vote(
         &mut self,
         peer: usize,
@@ -518,7 +522,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::BlankPreVote { to, epoch, request });
     }
 
-    /// The first append or vote request takes a blank node into its epoch, with an empty log.
+    /// Joins an epoch with an empty log, on the first append or vote request.
     pub(super) fn join(&mut self, epoch: Epoch) {
         self.forget_other_cluster();
         self.hard.epoch = epoch;

@@ -1,5 +1,4 @@
-//! The protocol's part of an image: what a node that ends on purpose leaves, and how the next
-//! process continues with it.
+//! The protocol's part of an image: the state that a retiring node leaves for the next process.
 
 use rand_core::Rng;
 
@@ -13,49 +12,51 @@ use crate::seal::Seal;
 use crate::sizes::Sizes;
 use crate::types::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term};
 
-/// Everything of the protocol that must outlive a process but for members and entries, as words.
+/// The protocol state that outlives a process, except members and entries. Encoded as 64-bit words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Retained {
     cluster: u64,
     id: u64,
-    /// The hash of the ids that the node was started with.
+    /// The hash of the initial id list.
     ids: u64,
-    /// What others were told that there is room for.
+    /// The sizes announced to the other members.
     sizes: Sizes,
     hard: HardState,
     base: EntryId,
     last: EntryId,
     commit: Index,
     applied: Index,
-    /// The entry that names the members at the base; zero where the log begins.
+    /// The index of the configuration at the base; zero if the log was never compacted.
     configuration: Index,
     pub(crate) members_bytes: u64,
     pub(crate) log_bytes: u64,
 }
 
-/// Why a node does not continue from an image. The image is void. The node is still blank, under a
-/// new incarnation, except after [`State`](Self::State).
+/// Why a node cannot resume from an image.
+///
+/// The image is invalidated. Except after [`State`](Self::State), the node is still blank, with a
+/// new incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum ResumeError {
-    /// There is no image, or it has been read before.
+    /// There is no image, or it has already been read.
     NoImage,
-    /// It was written by another version, in another form.
+    /// Another version wrote it, in a different format.
     Version,
     /// It is damaged or incomplete.
     Damaged,
-    /// It is of another cluster or node, or of one that was started with other ids or had more
-    /// room.
+    /// It belongs to another cluster or node, or to a node with a different id list or larger
+    /// sizes.
     Other,
-    /// It has more members or entries than this node has room for.
+    /// Its members or entries exceed this node's capacity.
     TooSmall,
-    /// Its sessions or its state do not belong to this state machine, or there is no room for them.
-    /// The state machine may have changed, so the node has stopped for good: make another one.
+    /// Its sessions or state do not belong to this state machine, or do not fit. The state machine
+    /// may have been modified, so the node has stopped permanently. Create a new one.
     State,
     /// The storage is durable: recover the node from it instead.
     Durable,
-    /// The node has run already.
+    /// The node has already run.
     Running,
 }
 
@@ -78,12 +79,12 @@ impl core::error::Error for ResumeError {}
 
 impl Retained {
     const WORDS: usize = 18;
-    /// How many bytes it takes.
+    /// The encoded size.
     pub(crate) const BYTES: usize = Self::WORDS * 8;
 
     fn write(&self, sink: &mut impl Sink) -> Result<(), Full> {
         let HardState { incarnation, epoch, term, vote, commit: _ } = self.hard;
-        // No incarnation is zero, so zero stands for no vote.
+        // No incarnation is zero, so zero means no vote.
         let vote = vote.unwrap_or_default();
         let words: [u64; Self::WORDS] = [
             self.cluster,
@@ -108,7 +109,7 @@ impl Retained {
         words.iter().try_for_each(|word| sink.write(&word.to_le_bytes()))
     }
 
-    /// Reads what was written. `None` if no node has written it.
+    /// Decodes the words. `None` if no node could have written them.
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         let mut words = [0; Self::WORDS];
         for (word, eight) in words.iter_mut().zip(bytes.chunks_exact(8)) {
@@ -144,7 +145,7 @@ impl Retained {
         retained.is_sound().then_some(retained)
     }
 
-    /// Whether a node can be in such a state.
+    /// Whether this state is reachable.
     fn is_sound(&self) -> bool {
         let Self { hard, base, last, commit, applied, configuration, .. } = *self;
         let is_blank = hard.epoch.0 == 0;
@@ -165,7 +166,7 @@ impl Retained {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Writes what must outlive the process: words, the members at the log's base, and the entries.
+    /// Writes the fixed fields, the members at the log's base, and the entries.
     pub(crate) fn retain(&self, sink: &mut impl Sink) -> Result<(), Full> {
         let base = self.log.base();
         let mut space = MembersBuffer::<N>::new();
@@ -191,8 +192,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         runs.iter().try_for_each(|run| sink.write(run))
     }
 
-    /// Takes the entries of what another process of this node has left into the log, and gives the
-    /// members at its base. Nothing else changes; [`drop_retained`](Self::drop_retained) undoes it.
+    /// Loads an image's entries into the log, and returns the configuration at its base. Nothing
+    /// else changes, and [`drop_retained`](Self::drop_retained) undoes it.
     pub(crate) fn take_retained(
         &mut self,
         retained: &Retained,
@@ -231,12 +232,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         outcome
     }
 
-    /// The log is empty again.
+    /// Empties the log.
     pub(crate) fn drop_retained(&mut self) {
         self.log.reset(EntryId::default());
     }
 
-    /// Goes on as the incarnation that has left this, whose entries were taken.
+    /// Continues as the image's incarnation, once its entries are loaded.
     pub(crate) fn resume(&mut self, retained: &Retained, configuration: Configuration<N>) {
         self.hard = retained.hard;
         self.commit = retained.commit;
@@ -244,7 +245,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.applied_terms = AppliedTerms::skip(retained.applied);
         self.everywhere = retained.base.index;
         self.base_configuration = configuration;
-        // There is no medium: what is in the log is all that there is.
+        // Without storage, the whole log counts as durable.
         self.durability.all_durable(self.log.last().index);
         self.adopt_configuration();
         if self.hard.epoch.0 != 0 {

@@ -1,5 +1,5 @@
-//! How a follower takes a leader's snapshot (section 7). Its storage stages the chunks beside the
-//! snapshot that it keeps, which is replaced once all of them are there.
+//! How a follower receives a snapshot (section 7). The storage stages the chunks next to its
+//! current snapshot, and replaces that once all have arrived.
 
 use rand_core::Rng;
 
@@ -21,18 +21,18 @@ use crate::types::{Index, Term};
 /// A snapshot that is being received.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Incoming {
-    /// The term of the leader that sends it: chunks that two leaders send never mix.
+    /// The sender's term, so that chunks from different leaders never mix.
     term: Term,
     name: SnapshotName,
     chunk_bytes: u16,
-    /// The sender, by link, and the number of the last chunk's datagram.
+    /// The sender's link, and the number of its latest datagram.
     peer: usize,
     echo: u64,
-    /// The first chunk that is missing.
+    /// The first missing chunk.
     upto: u32,
-    /// Which of those from there on are there, the first one in the lowest bit.
+    /// A bitmap of the chunks received, with `upto` in the lowest bit.
     taken: u64,
-    /// This node cannot take it: it is not gathered any further, nor again.
+    /// Whether this node cannot use the snapshot, and refuses any more of its chunks.
     is_refused: bool,
 }
 
@@ -57,17 +57,17 @@ impl Incoming {
         self.upto = self.upto.saturating_add(whole);
     }
 
-    /// Whether it is there whole and was not refused.
+    /// Whether it is complete and was not refused.
     fn is_whole(&self) -> bool {
         self.has_bytes(self.name.length) && !self.is_refused
     }
 
-    /// Whether the first `bytes` bytes are there.
+    /// Whether the first `bytes` bytes have arrived.
     fn has_bytes(&self, bytes: u64) -> bool {
         u64::from(self.upto) * u64::from(self.chunk_bytes) >= bytes
     }
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> [u64; 8] {
         let Self { term, name, chunk_bytes, peer, echo, upto, taken, is_refused } = *self;
         let peer = u64::try_from(peer).unwrap_or(u64::MAX);
@@ -76,16 +76,16 @@ impl Incoming {
     }
 }
 
-/// A piece of a leader's snapshot, to be staged beside the kept one.
+/// A piece of a leader's snapshot, to be staged next to the stored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Piece<'d> {
-    /// The snapshot that it is part of. A piece of another snapshot than the piece before replaces
-    /// all that was staged.
+    /// The snapshot that it belongs to. If this differs from the previous piece's, discard
+    /// everything staged.
     pub name: SnapshotName,
-    /// The offset of its bytes in the snapshot. Pieces come in any order.
+    /// Its offset in the snapshot. Pieces arrive in any order.
     pub offset: u64,
-    /// The bytes.
+    /// The data.
     pub bytes: &'d [u8],
     number: u32,
     chunk_bytes: u16,
@@ -93,7 +93,7 @@ pub struct Piece<'d> {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Takes a chunk of whatever term. What is new is handed out to be kept.
+    /// Handles a chunk of any term. A new chunk is returned to the caller for staging.
     pub(super) fn step_chunk<'d>(
         &mut self,
         peer: usize,
@@ -121,7 +121,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return Ok(Received::Peer);
         }
         if self.durability.is_installing() {
-            // The medium has one place to gather in, and is still at work there: a lost datagram.
+            // The storage's only staging area is still busy, so treat the chunk as lost.
             self.count_stale();
             return Ok(Received::Peer);
         }
@@ -170,12 +170,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }))
     }
 
-    /// Whether we hold all that the snapshot covers.
+    /// Whether we already hold everything that the snapshot covers.
     fn has_no_use_for(&self, name: SnapshotName) -> bool {
         name.last.index <= self.commit || self.log.term_at(name.last.index) == Some(name.last.term)
     }
 
-    /// Our log equals the leader's up to this entry, which is committed.
+    /// Acknowledges that our log matches the leader's up to `index`, which is committed.
     fn agree_upto(&mut self, peer: usize, number: u64, index: Index) {
         let Role::Follower(follower) = &mut self.role else { return };
         follower.verified = follower.verified.max(index);
@@ -183,11 +183,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe_matched(peer, number, index);
     }
 
-    /// Tells whether the piece was staged, or there is no room for the snapshot. A piece for which
-    /// this is not called counts as lost.
+    /// Reports whether the piece was staged (`is_kept`), or the snapshot does not fit. A piece that
+    /// is never reported counts as lost.
     ///
-    /// True once all bytes are staged that [`Head::read`] needs. Then read the head, and call
-    /// [`refuse_head`](Self::refuse_head) if that fails.
+    /// Returns true when the bytes that [`Head::read`] needs have just become complete. Read the
+    /// head then, and call [`refuse_head`](Self::refuse_head) if that fails.
     #[must_use]
     pub fn on_piece(&mut self, piece: &Piece<'_>, is_kept: bool) -> bool {
         let Some(incoming) = &mut self.incoming else { return false };
@@ -210,9 +210,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         has_head && !had_head
     }
 
-    /// Tells that [`Head::read`] has failed on the staged bytes: the snapshot names more members
-    /// than there is room for, or has a later form. Nothing has changed. The leader is told, and no
-    /// more of the snapshot is staged in this term.
+    /// Reports that [`Head::read`] failed on the staged bytes, because the snapshot has too many
+    /// members or a newer format.
+    ///
+    /// Nothing has changed. The leader is notified, and no more of this snapshot is staged in this
+    /// term.
     pub fn refuse_head(&mut self) {
         if let Some(incoming) = &mut self.incoming {
             incoming.is_refused = true;
@@ -220,20 +222,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.refuse_snapshot();
     }
 
-    /// Whether the staged pieces of a leader's snapshot may still be needed. Otherwise the storage
-    /// can free them.
+    /// Whether the staged pieces may still be needed. If not, the storage can free them.
     #[must_use]
     pub fn is_receiving_snapshot(&self) -> bool {
         self.is_gathering() && self.incoming.is_some_and(|it| !self.has_no_use_for(it.name))
     }
 
-    /// Whether the leader of our term is sending us a snapshot.
+    /// Whether the current leader is sending us a snapshot.
     pub(super) fn is_gathering(&self) -> bool {
         self.incoming
             .is_some_and(|incoming| incoming.term == self.hard.term && !incoming.is_refused)
     }
 
-    /// Owes the leader how far the snapshot is here, in answer to its newest datagram.
+    /// Queues a progress report that answers the leader's newest datagram.
     pub(super) fn owe_chunk_reply(&mut self, peer: usize, number: u64) {
         let Some(incoming) = &mut self.incoming else { return };
         incoming.peer = peer;
@@ -242,9 +243,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.owe(peer, Owed::Chunk { echo, last: name.last.index, upto, taken });
     }
 
-    /// The snapshot that is there whole, and can be installed: what its last entry is has not come in
-    /// another way since, and with it perhaps others that we have acknowledged. The medium replaces one snapshot
-    /// at a time.
+    /// The complete snapshot, if it can be installed now.
+    ///
+    /// It cannot if its last entry has meanwhile arrived by replication, because we may have
+    /// acknowledged later entries too. The storage also replaces only one snapshot at a time.
     pub(super) fn whole_snapshot(&self) -> Option<SnapshotName> {
         if self.is_replacing_snapshot() {
             return None;
@@ -255,14 +257,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (is_current && !self.has_no_use_for(incoming.name)).then_some(incoming.name)
     }
 
-    /// The snapshot has taken the place of the log and of the applied state; on the medium too, or
-    /// it is on its way there.
+    /// Replaces the log and the applied state with the snapshot, which is durable or being written.
     pub(super) fn on_installed(&mut self, head: Head<N>, persisted: Persisted) {
         let Some(incoming) = self.incoming.take() else { return };
         let last = incoming.name.last;
         invariant!(self, head.last == last && last.index > self.commit, Violation::Install);
         count(&mut self.counters.snapshots_installed);
-        // What was never known to be the leader's is taken back, and what it said of us.
+        // Unverified entries are discarded, including any configuration that listed us.
         if self.named_at > self.verified() {
             self.named_at = Index::ZERO;
         }
@@ -284,14 +285,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.check_invariants();
     }
 
-    /// Counts and tells the leader that there is no room for its snapshot.
+    /// Tells the leader that its snapshot does not fit.
     fn refuse_snapshot(&mut self) {
         let Some(Incoming { name, peer, echo, .. }) = self.incoming else { return };
         count(&mut self.counters.snapshots_too_large);
         self.owe(peer, Owed::ChunkRefused { echo, last: name.last.index });
     }
 
-    /// What was gathered is not what its name says: it is gathered anew.
+    /// Restarts the transfer, because the staged bytes do not match the snapshot's name.
     pub(super) fn on_damaged(&mut self) {
         if let Some(incoming) = self.incoming.take() {
             count(&mut self.counters.snapshots_damaged);

@@ -1,39 +1,38 @@
-//! The invariants that hold whatever peers, disks and callers do, and what happens when one is
-//! broken.
+//! Invariants that hold whatever peers, disks and callers do, and what happens when one breaks.
 
 use super::Raft;
 use crate::log::Memory;
 use crate::seal::Seal;
 use rand_core::Rng;
 
-/// A broken invariant of our own: the node says so once and never sends again.
+/// A broken internal invariant. The node reports it once and never sends again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Violation {
-    /// The commit index would fall or pass the end of the log.
+    /// The commit index would decrease, or pass the end of the log.
     Commit,
     /// An entry would be applied out of order, or before it is committed.
     Apply,
-    /// More would be durable than exists.
+    /// The durable index is past the end of the log.
     Durable,
     /// A follower's `matched` reached its `next`.
     Progress,
-    /// A committed entry would be removed, or a leader's own.
+    /// A committed entry would be removed, or a leader would truncate its own log.
     Truncate,
     /// A link has used up its datagram numbers.
     NumbersExhausted,
-    /// A snapshot would be installed that is not the one that was gathered, or is not needed.
+    /// The snapshot being installed is not the one that was received, or is not needed.
     Install,
     /// The log lacks an entry that it must hold.
     MissingEntry,
-    /// The next command is of a level that this program's state machine does not know. Nothing is wrong
-    /// with what is stored: a later version of the program can go on from it.
+    /// The next command has a level that this state machine does not support. The stored data is
+    /// intact, and a newer version of the program can continue from it.
     Level,
-    /// A configuration would be appended whose old half is not the present voters.
+    /// The old half of a new configuration differs from the current voters.
     Configuration,
-    /// The state machine cannot decode the next committed command, which its leader could. Nothing is
-    /// wrong with what is stored: a program that knows the command can go on from it.
+    /// The state machine cannot decode the next committed command, although the leader could. The
+    /// stored data is intact, and a program that knows the command can continue from it.
     Undecodable,
     /// The log lacks a committed entry that this incarnation has acknowledged: the storage was restored from
     /// an earlier copy, or cloned. The node may have forgotten votes too. Start it with empty storage, and the
@@ -41,7 +40,7 @@ pub enum Violation {
     RolledBack,
 }
 
-/// Whether an invariant broke, and whether that has been said.
+/// Whether an invariant has broken, and whether that has been reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
@@ -60,7 +59,7 @@ macro_rules! invariant {
 pub(super) use invariant;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The invariant that was broken, if any was.
+    /// The broken invariant, if any.
     #[must_use]
     pub const fn violation(&self) -> Option<Violation> {
         match self.fault {
@@ -73,7 +72,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         !matches!(self.fault, Fault::None)
     }
 
-    /// Stops the node for good. The first violation is the one that is told.
+    /// Stops the node permanently. Only the first violation is reported.
     #[cold]
     pub(crate) fn poison(&mut self, violation: Violation) {
         if !self.is_poisoned() {
@@ -83,7 +82,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         panic!("invariant broken: {violation:?}");
     }
 
-    /// The relations between indices that hold between any two calls.
+    /// Checks the relations between indices that must hold between calls.
     pub(super) fn check_invariants(&mut self) {
         let last = self.log.last().index;
         invariant!(self, self.applied <= self.commit, Violation::Apply);

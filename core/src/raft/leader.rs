@@ -19,35 +19,35 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, Index, Ticks};
 
-/// A leader's own state (figure 2, "volatile state on leaders").
+/// The state of a leader (figure 2, "volatile state on leaders").
 #[derive(Clone, Debug)]
 pub(crate) struct Leader<const N: usize> {
-    /// By link, in the same order.
+    /// Indexed like the links.
     pub(crate) progress: Vec<Progress, N>,
-    /// The first entry of our own term: only from here on a quorum's word commits anything.
-    /// `NO_ENTRY` while the log has no room for it.
+    /// The first entry of our term. A quorum commits only from this index on. `NO_ENTRY` while the
+    /// log has no space for it.
     pub(crate) first: Index,
     pub(crate) heartbeat_at: Ticks,
-    /// When to look whether a quorum still answers.
+    /// When to check that a quorum still responds.
     pub(crate) quorum_at: Ticks,
-    /// The read round under way.
+    /// The read round in progress.
     pub(crate) round: Option<Round>,
-    /// How many chunks of snapshots may still leave before the next heartbeat.
+    /// The snapshot chunks that may still be sent before the next heartbeat.
     pub(crate) chunks_left: u16,
-    /// The voters that are to be asked for a promise.
+    /// The voters due a promise request.
     pub(crate) asks_promise: PeerSet,
-    /// Whether this leadership was never handed over.
+    /// Whether no transfer was ever started in this leadership.
     pub(crate) may_lease: bool,
-    /// The transfer of leadership under way.
+    /// The leadership transfer in progress.
     pub(crate) transfer: Option<Transfer>,
-    /// Asked of an incarnation that may replace a member.
+    /// The latest challenge to an incarnation that may replace a member.
     pub(crate) question: Option<Question>,
-    /// The servers that witnesses stand in for; looked for only where there are witnesses.
+    /// The unresponsive servers that witnesses substitute for. Tracked only with witnesses.
     pub(crate) gone: PeerSet,
 }
 
 impl<const N: usize> Leader<N> {
-    /// A leader without followers yet: see `watch`.
+    /// A leader that tracks no followers yet; see `track_followers`.
     #[inline]
     pub(crate) fn new(first: Index, now: Ticks, timing: &Timing, chunks: u16) -> Self {
         Self {
@@ -65,22 +65,22 @@ impl<const N: usize> Leader<N> {
         }
     }
 
-    /// Begins to keep account of `links` followers. This is done in place: a leader that is moved with
-    /// them would be on the stack twice, where a small machine uses most of it.
+    /// Adds progress for `links` followers. Done in place, because moving a full `Leader` would put
+    /// it on the stack twice, and a microcontroller has little to spare.
     pub(crate) fn watch(&mut self, links: usize, next: Index, now: Ticks) {
         for _link in 0..links {
-            // There is room: the links are in a vector of the same capacity.
+            // Cannot fail: the links have the same capacity.
             let _room = self.progress.push(Progress::new(next, now));
         }
     }
 
-    /// Whether it has no entry of its own term, for want of room.
+    /// Whether the log has had no space yet for an entry of this term.
     #[inline]
     pub(crate) fn is_without_entry(&self) -> bool {
         self.first == NO_ENTRY
     }
 
-    /// When the next timer runs out.
+    /// When the next timer expires.
     pub(crate) fn deadline(&self) -> Ticks {
         let timers = self.progress.iter().map(|progress| progress.timer.at());
         let transfer = self.transfer.map_or(Ticks::NEVER, |transfer| transfer.ends_at);
@@ -92,7 +92,7 @@ impl<const N: usize> Leader<N> {
         self.progress.iter().filter_map(|progress| progress.timer.round_trip()).max()
     }
 
-    /// The followers that were heard at or after `since`.
+    /// The followers heard at or after `since`.
     pub(crate) fn heard_since(&self, since: Ticks) -> PeerSet {
         let mut heard = PeerSet::EMPTY;
         for (peer, progress) in self.progress.iter().enumerate() {
@@ -104,19 +104,19 @@ impl<const N: usize> Leader<N> {
     }
 }
 
-/// Stands for the first entry of a term while the log has no room for it: no index reaches it.
+/// A sentinel above every index, for a term whose first entry does not fit the log yet.
 pub(crate) const NO_ENTRY: Index = Index(u64::MAX);
 
-/// The entry that names the members that a cluster begins with.
+/// The index of a cluster's initial configuration.
 const FOUNDERS: Index = Index(1);
 
-/// For how many heartbeats after a loss every datagram repeats the one before, or for how many
-/// broadcasts, where these are longer.
+/// After a loss, each datagram repeats the previous run for this many heartbeats or broadcast
+/// times, whichever is longer.
 const LOSSY_HEARTBEATS: u64 = 20;
 const LOSSY_BROADCASTS: u64 = 4;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Takes a follower's answer of our own term.
+    /// Handles an append reply of the current term.
     pub(super) fn on_append_reply(&mut self, peer: usize, reply: &AppendReply) {
         let last = self.log.last().index;
         let now = self.now;
@@ -126,7 +126,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return self.count_stale();
         };
         let Some(progress) = leader.progress.get_mut(peer) else { return };
-        // A removed follower does not count any more.
+        // A removed follower no longer counts.
         if !self.followers.contains(peer) {
             return self.count_stale();
         }
@@ -154,7 +154,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 }
                 self.on_matched(peer, is_news);
                 if let AppendOutcome::Committed { committed, .. } = reply.outcome {
-                    // Whatever is committed we have (section 5.4.3).
+                    // A leader holds every committed entry (section 5.4.3).
                     self.advance_commit(committed);
                 }
             }
@@ -177,8 +177,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether this follower was heard lately and lacks at most `bytes` of what it gets, and
-    /// nothing that the log has dropped.
+    /// Whether this follower was heard recently, needs no compacted entry, and lags by at most
+    /// `bytes`.
     pub(super) fn keeps_up(&self, peer: usize, bytes: usize) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let Some(progress) = leader.progress.get(peer) else { return false };
@@ -191,13 +191,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && lacking <= bytes
     }
 
-    /// The follower has taken something, or at least agrees so far.
+    /// Handles an acknowledgement. `is_news` says whether it raised `matched`.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     fn on_matched(&mut self, peer: usize, is_news: bool) {
         let last = self.log.last().index;
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(peer) else { return };
-        // While a snapshot is on its way the timer is that of its chunks.
+        // During a snapshot transfer, the timer belongs to the chunks.
         let has_log = matches!(progress.catch_up, CatchUp::Log);
         if has_log && !progress.has_in_flight() {
             progress.timer.settle();
@@ -209,13 +209,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if progress.next <= last || leader.transfer.is_some() {
             self.sends.insert(peer);
         }
-        // A leader that waits with its first entry waits for this, though all may be committed.
+        // A leader that has delayed its first entry needs this even if everything is committed.
         if is_news && (progress.matched > self.commit || leader.is_without_entry()) {
             self.maybe_commit();
         }
     }
 
-    /// The entry before was not there: go back by whole terms (section 5.3, the faster way).
+    /// Handles a failed consistency check by backing up whole terms (the optimisation in section
+    /// 5.3).
     fn on_mismatch(&mut self, peer: usize, echo: u64, hint: EntryId) {
         count(&mut self.counters.mismatches);
         let agreed = self.log.last_index_at_or_below(hint.index, hint.term);
@@ -229,24 +230,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !matches!(progress.catch_up, CatchUp::Log) {
             return;
         }
-        // What it holds at our base, if anything, is of an earlier term.
+        // Its entry at our base, if it has one, is from an earlier term.
         let lacks_base = hint.index < base || hint.term < base_term;
         if lacks_base && progress.matched < base {
             count(&mut self.counters.too_far_behind);
             return self.begin_sending(peer);
         }
         let from = agreed.index.max(progress.matched).max(base).next();
-        // Where the follower's entry is ours too, the logs agree up to it and entries may flow.
+        // If we have the hinted entry too, the logs match up to it and no probe is needed.
         let probe = if agreed == hint { Probe::No } else { Probe::Ready };
         if from == progress.resent_from && agreed == hint {
             if echo > progress.resent_at.saturating_add(1) {
-                // That was sent already, and what followed it is refused: it may be lost again. Alone
-                // it has an answer of its own.
+                // We already resent from here, and a later datagram was rejected, so the resend may
+                // have been lost too. Send it alone, to get a reply of its own.
                 progress.go_back(from, Probe::Ready, link.number);
                 self.sends.insert(peer);
                 return;
             }
-            // That has arrived and was not taken: the timer sends it next.
+            // The resend arrived and was rejected. Leave the next attempt to the timer.
             progress.go_back(from, Probe::Sent, link.number);
             progress.timer.start(self.now, progress.patience(self.now, limits));
             self.wake = self.wake.min(progress.timer.at());
@@ -256,14 +257,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.sends.insert(peer);
     }
 
-    /// Commits what a quorum holds durably, if it is of our own term (section 5.4.2); what lies
-    /// before it is committed with it.
+    /// Commits the last entry of our term that a quorum holds durably (section 5.4.2), and with it
+    /// all earlier entries.
     ///
-    /// Unlike section 5.4.2, a leader whose log has no room for an entry of its own also commits
-    /// what **every** member has acknowledged in this term, if they are those that the cluster
-    /// began with: a leader of a later term is one of them, and had the entries before it went
-    /// there. Without this, logs that are full of uncommitted entries would stay full. Where
-    /// members have changed it would not be safe: one that has lost its vote may still be elected.
+    /// Unlike section 5.4.2, a leader with no space for an entry of its own also commits what
+    /// **every** member has acknowledged in this term, provided that the members are still the
+    /// initial ones. Any later leader is one of them, and held those entries before it entered its
+    /// term. Without this rule, logs full of uncommitted entries would stay full. It would be
+    /// unsafe after a membership change, because a node that has lost its vote may still be
+    /// elected.
     pub(super) fn maybe_commit(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         let by_quorum = self.held_by(leader, Half::quorum);
@@ -271,7 +273,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let commit = if by_quorum >= leader.first {
             by_quorum
         } else if leader.is_without_entry() && has_founders {
-            // Of all copies those of the servers are meant.
+            // "Every member" excludes witnesses, which hold no copies.
             let witnesses = |half: Half| half.peers.both(self.witnesses).len();
             self.held_by(leader, |half| half.voters.saturating_sub(witnesses(half)))
         } else {
@@ -281,7 +283,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let is_settled = self.configuration.index <= self.commit;
             self.advance_commit(commit);
             self.take_stock(true);
-            // They get what is committed.
+            // Non-voters receive only committed entries.
             self.sends = self.sends.with(self.followers.without(self.quorums.peers()));
             if !is_settled {
                 self.tend_configuration();
@@ -291,11 +293,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if by_quorum >= self.log.last().index {
             self.begin_term();
         }
-        // What they are shown may be another entry now.
+        // The entry to show the witnesses may have changed.
         self.sends = self.sends.with(self.witnesses);
     }
 
-    /// How far so many voters of each half hold the log durably.
+    /// The highest index that is durable on `voters(half)` voters of each half.
     #[inline]
     fn held_by(&self, leader: &Leader<N>, voters: impl Fn(Half) -> usize) -> Index {
         let Quorums { new, old, is_joint } = self.quorums;
@@ -303,7 +305,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if is_joint { held.min(self.held_by_half(leader, old, voters(old))) } else { held }
     }
 
-    /// Voters are few: to count for each how many hold as much takes less than to sort them.
+    /// Quadratic, but with so few voters counting is cheaper than sorting.
     fn held_by_half(&self, leader: &Leader<N>, half: Half, voters: usize) -> Index {
         let own = if half.has_us { self.durability.durable_last() } else { Index::ZERO };
         let peers = || {
@@ -321,7 +323,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         held
     }
 
-    /// What every member holds, as the leader sees it.
+    /// The highest committed index that every member is known to hold.
     #[inline]
     pub(super) fn held_everywhere(&self, leader: &Leader<N>) -> Index {
         let peers = leader.progress.iter().zip(&self.links);
@@ -330,19 +332,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         matched.fold(self.durability.durable_last().min(self.commit), Index::min)
     }
 
-    /// Until when datagrams repeat the run before them, where one was lost now.
+    /// Until when datagrams repeat the previous run, after a loss now.
     fn lossy_until(&self) -> Ticks {
         let heartbeats = self.options.timing.heartbeat.times(LOSSY_HEARTBEATS);
         self.now.plus(heartbeats.max(self.broadcast.times(LOSSY_BROADCASTS)))
     }
 
-    /// Between which spans an append or a chunk is sent again.
+    /// The bounds of the retransmission timeout for appends and chunks.
     #[inline]
     pub(super) fn retransmission(&self) -> Limits {
         Limits::new(&self.options.timing, self.broadcast)
     }
 
-    /// Heartbeats that are due, and appends that were not answered in time.
+    /// Queues due heartbeats and retransmissions.
     pub(super) fn on_replication_time(&mut self) {
         let (now, lossy_until) = (self.now, self.lossy_until());
         let heartbeat = self.options.timing.heartbeat;
@@ -404,7 +406,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// Whether an answer speaks of entries that we have not got.
+/// Whether a reply acknowledges entries that we do not have.
 fn is_beyond(outcome: AppendOutcome, last: Index) -> bool {
     match outcome {
         AppendOutcome::Matched(matched) | AppendOutcome::Committed { matched, .. } => {

@@ -1,14 +1,13 @@
-//! Reads under a lease (thesis 6.4.1), for clusters whose operators state how far clocks may drift
-//! apart.
+//! Lease reads (thesis 6.4.1), for clusters with a configured bound on clock drift.
 //!
-//! With each heartbeat the leader asks the voters to promise that they elect no other node for three
-//! heartbeats. While the promises of a quorum last, less the drift of the clocks, it answers reads at
-//! once. A voter keeps its promise whatever its own options are, and across a restart. One that cannot
-//! make it does not answer and is not counted: its heartbeat is shorter than the leader's, or it runs
-//! release 78343af.
+//! With each heartbeat the leader asks the voters to promise not to elect another node for three
+//! heartbeats. While a quorum's promises last, minus the clock drift, it answers reads immediately.
+//! A voter keeps its promise regardless of its own options, and across a restart. A voter that
+//! cannot promise does not reply and is not counted: its heartbeat is shorter than the leader's, or
+//! it runs release 78343af.
 //!
-//! A lease ends with the leadership, and with the first transfer: voters do not refuse a successor
-//! that was told to campaign, however late its requests arrive.
+//! A lease ends with the leadership, or when the first transfer starts, because voters never refuse
+//! a successor that was told to campaign, however late its requests arrive.
 
 use rand_core::Rng;
 
@@ -22,7 +21,7 @@ use crate::status::count;
 use crate::types::{Term, Ticks};
 use crate::wire::body::{self, Kind};
 
-/// A leader's request for a promise, or a voter's grant, which repeats the request.
+/// A leader's request for a promise, or a voter's grant, which echoes the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Promise {
     pub(crate) is_grant: bool,
@@ -34,27 +33,28 @@ pub(crate) struct Promise {
 }
 
 impl Promise {
-    /// The grant of a voter whose promises last this long, if that is long enough.
+    /// The grant, if a voter whose promises last `microseconds` can meet the request.
     pub(crate) fn grant(self, microseconds: u64) -> Option<Self> {
         (microseconds >= self.microseconds).then_some(Self { is_grant: true, ..self })
     }
 }
 
-/// How many microseconds a promise lasts; zero if `millisecond` is.
+/// The duration of a promise; zero if `millisecond` is zero.
 pub(crate) fn promise_microseconds(timing: &Timing, millisecond: Ticks) -> u64 {
     timing.loyalty().times(1000).0.checked_div(millisecond.0).unwrap_or(0)
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// States how many ticks are a millisecond, so that members can compare their heartbeats.
+    /// Sets the number of ticks per millisecond, so that members can compare their heartbeats.
     ///
-    /// A leader that knows this bases its [`Lease`] only on voters that know it too and whose heartbeat is
-    /// at least as long as its own. `coracle-server` always states it.
+    /// With this set, a leader bases its [`Lease`] only on voters that have set it too and whose
+    /// heartbeat is at least as long as its own. `coracle-server` always sets it.
     pub fn set_millisecond(&mut self, millisecond: Ticks) {
         self.promise_microseconds = promise_microseconds(&self.options.timing, millisecond);
     }
 
-    /// States that a recovered node was down for at least this long. Call it before the first tick.
+    /// Declares that a recovered node was down for at least `downtime`. Call it before the first
+    /// tick.
     ///
     /// A restarted voter elects nobody for three heartbeats, because a leader's [`Lease`] may rely on a
     /// promise that it made before. The downtime counts towards that wait.
@@ -64,13 +64,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether reads may be answered without a round now.
+    /// Whether reads may currently skip the confirmation round.
     #[inline]
     pub(super) fn has_lease(&self) -> bool {
         self.options.lease.is_some() && self.has_promises()
     }
 
-    /// Promises are counted against the current voters, so a lease follows every change of the members.
+    /// Promises are counted against the current voters, so a lease follows membership changes.
     fn has_promises(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let mut promised = PeerSet::EMPTY;
@@ -120,7 +120,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_body(peer, Kind::Promise, buffer, |writer| body::write_promise(&grant, writer))
     }
 
-    /// Takes a request or a grant. Neither raises the term: the heartbeat beside it does.
+    /// Handles a request or a grant. Neither raises the term; the accompanying heartbeat does.
     #[cold]
     pub(super) fn on_promise(&mut self, peer: usize, number: u64, promise: Promise) {
         if promise.term != self.hard.term {
@@ -137,7 +137,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return count(&mut self.counters.impossible);
         }
         let Role::Follower(follower) = &mut self.role else { return };
-        // The request is no gap between two consecutive appends.
+        // The request must not look like a gap between consecutive appends.
         if follower.newest > 0 && follower.newest + 1 == number {
             follower.newest = number;
         }
@@ -159,13 +159,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         progress.promised_until = progress.promised_until.max(until);
     }
 
-    /// For how long we vote for no other node after a leader was heard (thesis 4.2.3).
+    /// How long we refuse to vote for others after hearing a leader (thesis 4.2.3).
     #[inline]
     pub(super) fn loyalty(&self) -> Ticks {
         self.options.loyalty()
     }
 
-    /// No reads are answered under a lease any more in this leadership.
+    /// Disables lease reads for the rest of this leadership.
     pub(super) fn end_lease(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             leader.may_lease = false;
@@ -175,17 +175,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 }
 
 impl Lease {
-    /// How long a lease lasts, where voters are loyal for `loyalty` by clocks of their own.
+    /// The duration of a lease, given that voters promise `loyalty` on their own clocks.
     ///
-    /// Clocks show whole ticks: the voter's loyalty may be one shorter, and the leader's lease one longer.
+    /// Clocks count whole ticks, so a promise may be one tick shorter and the lease one tick
+    /// longer.
     pub(crate) fn span(self, loyalty: Ticks) -> Ticks {
         self.shortened(loyalty.since(Ticks(1))).since(Ticks(1))
     }
 
-    /// What is left of a span, if it is counted by the slowest clock instead of the quickest.
+    /// Converts a duration on the fastest clock to the slowest.
     pub(crate) fn shortened(self, span: Ticks) -> Ticks {
         let drift = u64::from(self.drift_permille.min(1000));
-        // The largest quotient of two clocks' rates is (1000 + drift) / (1000 - drift).
+        // The largest ratio of two clock rates is (1000 + drift) / (1000 - drift).
         let (whole, part) = (span.0 / (1000 + drift), span.0 % (1000 + drift));
         Ticks(whole * (1000 - drift) + part * (1000 - drift) / (1000 + drift))
     }

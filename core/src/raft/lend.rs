@@ -1,13 +1,13 @@
-//! Entries that a voter lends to a candidate which it cannot elect for want of them.
+//! Lending: a voter sends a lagging candidate its missing entries, so that it can vote for it.
 //!
-//! The only node that reaches a majority may lack an entry that others hold. The paper has no way out:
-//! nobody leads until the network heals. Here a voter that refuses a candidate for its log lends it what it
-//! lacks, and votes for it then. That is only asked for when an election has come to nothing: else a node
-//! with a newer log is elected sooner.
+//! The only node that can reach a majority may lack an entry that others hold. In the paper, nobody
+//! leads then until the network heals. Here a voter that rejects a candidate's log lends it the
+//! missing entries, and then votes for it. A candidate asks only after a failed election, because a
+//! node with a newer log would otherwise be elected sooner.
 //!
-//! That is safe since the newer of two logs has all that is committed, or may still be, and that the older one
-//! has. So what a candidate gives up for lent entries is neither. It acknowledges nothing of them, and commits
-//! nothing before it leads.
+//! This is safe because the newer of two logs contains every entry of the older one that is
+//! committed or could still commit. So the entries that a candidate overwrites are neither. It does
+//! not acknowledge lent entries, and commits nothing before it leads.
 //!
 //! Only entries of terms below the candidate's are lent. An entry of its own term was written by the node that won
 //! that term, and may name new voters, who have not voted in it and would elect a second leader. Both sides check
@@ -28,32 +28,32 @@ use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, DecodeError, Header};
 
-/// A candidate asks a voter that has refused it for entries.
+/// A candidate's request for entries, to a voter that has refused it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ask {
-    /// The term that it stands for.
+    /// The term that it is campaigning for.
     pub(crate) term: Term,
     /// Its last entry.
     pub(crate) last: EntryId,
-    /// It needs what lies behind this one.
+    /// It needs the entries after this one.
     pub(crate) at: EntryId,
 }
 
-/// The answer. To a pre-candidate it is a grant and nothing else.
+/// The reply to an [`Ask`]. To a pre-candidate it is only a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lend<'a> {
-    /// Those of the question.
+    /// `term` and `last` echo the request.
     pub(crate) term: Term,
     pub(crate) last: EntryId,
-    /// The entry before the lent ones; none if nothing is lent. Without entries behind it: where the logs
-    /// may agree.
+    /// The entry before `run`, or `None` if nothing is lent. With an empty `run`, a hint where the
+    /// logs may match.
     pub(crate) prev: Option<EntryId>,
     /// The entries, as in an append.
     pub(crate) run: &'a [u8],
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Takes one of these two messages.
+    /// Handles an `Ask` or a `Lend`.
     #[cold]
     pub(super) fn step_lending(
         &mut self,
@@ -70,7 +70,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(())
     }
 
-    /// A voter has refused us. If that is for want of entries, it lends them.
+    /// Asks a voter that has refused us for entries, if this is a repeated campaign.
     pub(super) fn ask_for_entries(&mut self, peer: usize) {
         let at = self.log.last();
         if let Role::PreCandidate(campaign) | Role::Candidate(campaign) = &mut self.role
@@ -82,15 +82,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Owes this unless another reply waits, which may be a vote: then the question comes again. Two candidates
-    /// that ask each other in step would never hear of each other's votes.
+    /// Queues a reply unless another is pending, which may be a vote; the request will be retried.
+    /// Otherwise two candidates that ask each other in lockstep would never receive each other's
+    /// votes.
     fn owe_later(&mut self, peer: usize, owed: Owed) {
         if self.links.get(peer).is_some_and(|link| link.reply.is_none()) {
             self.owe(peer, owed);
         }
     }
 
-    /// Asks again those that have not answered.
+    /// Retries the unanswered requests for entries.
     pub(super) fn ask_lenders_again(&mut self) {
         let (Role::PreCandidate(Campaign { asked, .. }) | Role::Candidate(Campaign { asked, .. })) =
             self.role
@@ -104,8 +105,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// A node that knows a leader, or of a later term, has nothing to do with it; nor has one that has dropped
-    /// what it would lend: the asker's last entry tells whether it has what was committed there.
+    /// A node does not lend if it hears a leader or knows a later term. Nor does it if the
+    /// candidate's last entry shows that it lacks entries that we have compacted.
     fn on_ask(&mut self, peer: usize, ask: Ask) {
         let base = self.log.base();
         let may_lend = !self.hears_leader()
@@ -127,7 +128,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::PreCandidate(campaign) if lend.term == campaign.round.term => {
                 campaign.asked.remove(peer);
                 campaign.lenders.insert(peer);
-                // A witness votes for what others have lent.
+                // A witness has no entries, but will vote once a server has lent them.
                 if campaign.lenders.without(self.witnesses) != PeerSet::EMPTY {
                     campaign.granted = campaign.granted.with(campaign.lenders);
                     self.count_pre_votes();
@@ -147,7 +148,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes lent entries as a follower takes those of its leader, and asks for votes again.
+    /// Appends lent entries as a follower would, and requests votes again.
     fn borrow(&mut self, peer: usize, prev: EntryId, run: &[u8]) {
         let (before, base) = (self.log.last(), self.log.base());
         let has_prev = prev.index < base.index || self.log.term_at(prev.index) == Some(prev.term);
@@ -166,7 +167,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return count(&mut self.counters.impossible);
         }
         if self.log.last() == before {
-            // There is no room for them.
+            // They do not fit.
             return;
         }
         if !self.may_campaign() {
@@ -181,7 +182,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.count_votes();
     }
 
-    /// A link is another member from now on: what the one before has granted is not its word.
+    /// Forgets the votes from a link that now refers to a different member.
     pub(super) fn forget_vote_of(&mut self, peer: usize) {
         if let Role::PreCandidate(campaign) | Role::Candidate(campaign) = &mut self.role {
             let Campaign { granted, answered, asked, lenders, .. } = campaign;
@@ -191,7 +192,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Writes the question, if we still stand.
+    /// Writes the request, if we are still campaigning.
     pub(super) fn write_ask(
         &mut self,
         peer: usize,
@@ -208,11 +209,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_body(peer, Kind::Ask, buffer, |writer| body::write_ask(&ask, writer))
     }
 
-    /// Writes the answer. Only in the very term of the candidate entries are lent: from then on we acknowledge
-    /// nothing more to leaders of earlier terms. A witness has none.
+    /// Writes the reply. Entries are lent only once we are in the candidate's term, because from
+    /// then on we acknowledge nothing to earlier leaders. A witness has none to lend.
     pub(super) fn write_lend(&mut self, peer: usize, ask: Ask, buffer: &mut [u8]) -> Option<usize> {
         let Ask { term, last, at } = ask;
-        // The winner's entries may have arrived since the question did.
+        // The winner's entries may have arrived since the request.
         if self.log.last().term >= term {
             return None;
         }
@@ -231,10 +232,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         written
     }
 
-    /// As many entries as fit a datagram that every path takes; a larger one goes alone.
+    /// As many entries as fit a datagram that any path carries. A larger entry is sent alone.
     fn lent_behind(&self, peer: usize, at: EntryId, buffer: usize) -> &[u8] {
         let Some(link) = self.links.get(peer) else { return &[] };
-        // How much a candidate takes that our configuration does not name is not known.
+        // The datagram size of a candidate outside our configuration is unknown.
         let most = if link.is_named { link.sizes.datagram } else { self.options.datagram };
         let room = |datagram| self.run_limit(link, datagram, buffer).saturating_sub(1);
         let first = at.index.next();

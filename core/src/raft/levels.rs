@@ -1,5 +1,5 @@
-//! How members tell each other which level of commands they know: message 18, for nodes whose state machine
-//! has more than one. A node of an earlier version drops it.
+//! Message 18, with which members exchange the command level that they support. Only state machines
+//! with several levels use it, and older versions drop it.
 
 use rand_core::Rng;
 
@@ -13,31 +13,32 @@ use crate::types::{EntryId, MemberId, NodeId, Term, Ticks};
 use crate::wire::body::Kind;
 use crate::wire::{self, Header, Route};
 
-/// A question for the receiver's level, or the answer; the sender's level is in both.
+/// A request for the receiver's level, or the reply. Both carry the sender's level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LevelMessage {
     pub(crate) level: u8,
     pub(crate) is_answer: bool,
 }
 
-/// Whether this may be such a message. It is asked of every datagram, so it looks at one byte.
+/// Whether this may be a level message. Called for every datagram, so it checks only one byte.
 #[inline]
 pub(crate) fn is_level_message(datagram: &[u8]) -> bool {
     datagram.get(1) == Some(&Kind::Level.code())
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// What the node's clock shows.
+    /// The node's clock.
     pub(crate) const fn now(&self) -> Ticks {
         self.now
     }
 
-    /// The shortest election timeout: another node may lead once this one was silent for as long.
+    /// The shortest election timeout. After this much silence from us, another node may lead.
     pub(crate) const fn shortest_election(&self) -> Ticks {
         self.options.timing.election_min
     }
 
-    /// The term, if this node leads it, may propose, and has applied all that is from earlier terms.
+    /// The current term, if this node leads it, may propose, and has applied all entries of earlier
+    /// terms.
     pub(crate) fn settled_reign(&self) -> Option<Term> {
         match &self.role {
             Role::Leader(leader) if self.applied >= leader.first && leader.transfer.is_none() => {
@@ -56,8 +57,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.applied < entry.index && self.log.term_at(entry.index) == Some(entry.term)
     }
 
-    /// The members that are not among the `known`, with their links. One that has never lived need not know
-    /// anything yet.
+    /// The links of the members that are not `known`, and the first such member's id. Members that
+    /// have never run are skipped.
     pub(crate) fn others_but(&self, known: impl Fn(MemberId) -> bool) -> (PeerSet, Option<NodeId>) {
         let (mut links, mut first) = (PeerSet::EMPTY, None);
         let us = self.member();
@@ -73,12 +74,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (links, first)
     }
 
-    /// Which node a link is to, and how it is reached.
+    /// The id and address of a peer.
     pub(crate) fn peer_at(&self, peer: usize) -> (NodeId, Address) {
         (self.id_of(peer), self.address_of(peer))
     }
 
-    /// Reads such a message of a member that knows our tag.
+    /// Decodes a level message in the tagged form.
     pub(crate) fn read_level(&self, datagram: &[u8]) -> Option<(usize, MemberId, LevelMessage)> {
         let (header, kind, rest) = Header::read(datagram).ok()?;
         let Route::Tagged(tag) = header.route else { return None };
@@ -89,14 +90,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some((peer, self.links.get(peer)?.member(), message))
     }
 
-    /// Writes one to a member.
+    /// Writes a level message.
     pub(crate) fn write_level(
         &mut self,
         peer: usize,
         message: LevelMessage,
         buffer: &mut [u8],
     ) -> Option<usize> {
-        // One that does not know our tag yet is asked later.
+        // A member that does not know our tag yet is asked later.
         self.links.get(peer).filter(|link| link.inside)?;
         self.seal_body(peer, Kind::Level, buffer, |writer| {
             writer.byte(u8::from(message.is_answer))?;

@@ -1,4 +1,4 @@
-//! The links to the other nodes: their addresses, and what each of them is owed.
+//! Links to the other nodes: their addressing, and their pending replies.
 
 use rand_core::Rng;
 
@@ -14,35 +14,35 @@ use crate::sizes::Sizes;
 use crate::types::{ClusterId, EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, Ticks};
 use crate::wire::{Introduction, Route, tags};
 
-/// What we know of another node, and what we owe it.
+/// The state kept for one peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) id: NodeId,
-    /// Which incarnation of it belongs to our epoch; zero while unknown.
+    /// Its incarnation in our epoch; zero while unknown.
     pub(crate) incarnation: Incarnation,
-    /// Whether the configuration names that incarnation.
+    /// Whether the configuration lists that incarnation.
     pub(crate) is_named: bool,
-    /// Until when it is told of the configuration without it. `NEVER` while it is named.
+    /// After its removal, when we stop replicating to it. `NEVER` while it is listed.
     pub(crate) leaves_at: Ticks,
-    /// Whether it has spoken from inside the epoch, so that it knows our tag.
+    /// Whether it has sent from inside the epoch, and therefore knows our tag.
     pub(crate) inside: bool,
     tag_out: u64,
     pub(crate) tag_in: u64,
     /// The number of the last datagram sent to it.
     pub(crate) number: u64,
-    /// What it has room for.
+    /// Its datagram and log sizes.
     pub(crate) sizes: Sizes,
-    /// How it is reached, if it or the configuration has said.
+    /// Its address, if it or the configuration has provided one.
     pub(crate) address: Address,
-    /// Which incarnation answered the current hello round, blank; at a leader, one that says hello and
-    /// is not taken in, since it stores nothing.
+    /// The incarnation that answered the current hello round as blank. On a leader, one that sends
+    /// hellos but is not added because it has no storage.
     pub(crate) blank: Incarnation,
-    /// The number of the datagram in which it did: of its consent to a proposal, what it sent before that
-    /// belongs to an earlier round.
+    /// The datagram number of that answer. An acceptance with a lower number belongs to an earlier
+    /// round.
     pub(crate) blank_at: u64,
-    /// What the node has answered when we heard no leader.
+    /// Its answer to our dead-epoch inquiry.
     pub(crate) seen: Seen,
-    /// A newer reply replaces an unsent one: to Raft that is one lost datagram.
+    /// A newer reply replaces an unsent one, which Raft treats as a lost datagram.
     pub(crate) reply: Option<Owed>,
 }
 
@@ -54,7 +54,7 @@ pub(crate) enum Owed {
         nonce: Nonce,
         same_ids: bool,
     },
-    /// Whether an incarnation that says hello is there now.
+    /// A hello that checks which incarnation is running now.
     Question {
         to: Incarnation,
         nonce: Nonce,
@@ -72,8 +72,8 @@ pub(crate) enum Owed {
     },
     PreVote(Granted),
     Vote(Granted),
-    /// Up to where we match is read off when it is sent, and never exceeds what is durable. It is
-    /// sent when `ready_at` is durable, which is at once for a heartbeat.
+    /// An acknowledgement, sent once `ready_at` is durable, so immediately for a heartbeat. The
+    /// match index is read when it is sent, and never exceeds the durable index.
     Matched {
         echo: u64,
         ready_at: Index,
@@ -90,30 +90,30 @@ pub(crate) enum Owed {
         nonce: Nonce,
         index: Index,
     },
-    /// How far a snapshot is here.
+    /// The progress of a snapshot transfer.
     Chunk {
         echo: u64,
         last: Index,
         upto: u32,
         taken: u64,
     },
-    /// There is no room for a snapshot.
+    /// The snapshot does not fit.
     ChunkRefused {
         echo: u64,
         last: Index,
     },
-    /// A question for the entries behind this one, of a voter that has refused us.
+    /// A request for the entries after `at`, to a voter that has refused us.
     Ask {
         at: EntryId,
     },
-    /// What a candidate has asked for.
+    /// The reply to a candidate's request for entries.
     Lend(Ask),
     /// A reminder of what it has acknowledged.
     Reminder,
 }
 
 impl Owed {
-    /// The reply's content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(self) -> [u64; 6] {
         match self {
             Self::Hello { to, nonce, same_ids } => [1, to.0, nonce.0, same_ids.into(), 0, 0],
@@ -159,24 +159,24 @@ impl Link {
         }
     }
 
-    /// Which incarnation of which node it is, as far as that is known.
+    /// The peer's id and incarnation, as far as known.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn member(&self) -> MemberId {
         MemberId { id: self.id, incarnation: self.incarnation }
     }
 
-    /// Whether it is this incarnation of this node.
+    /// Whether this link refers to `member`.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn is(&self, member: MemberId) -> bool {
         self.id == member.id && self.incarnation == member.incarnation
     }
 
-    /// Whether this incarnation has answered the current round of hellos blank.
+    /// Whether `member` has answered the current hello round as blank.
     pub(crate) fn is_blank_as(&self, member: MemberId) -> bool {
         self.id == member.id && self.blank == member.incarnation
     }
 
-    /// Learns which incarnation of it belongs to the epoch.
+    /// Sets the peer's incarnation, and derives the tags.
     pub(crate) fn meet(
         &mut self,
         cluster: ClusterId,
@@ -189,14 +189,14 @@ impl Link {
         (self.tag_out, self.tag_in) = tags(cluster, epoch, us, them);
     }
 
-    /// Whether it has this tag and is known at all.
+    /// Whether the peer's incarnation is known and sends with this tag.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn has_tag(&self, tag: u64) -> bool {
         self.tag_in == tag && self.incarnation.0 != 0
     }
 }
 
-/// A hash of the whole id list, the same on every node that was started with the same ids. The others are
+/// A hash of the whole id list, equal on all nodes started with the same ids. `others` must be
 /// sorted.
 pub(crate) fn ids_hash(own: NodeId, others: &[NodeId]) -> Nonce {
     let mut hash = Hash::new(0);
@@ -209,19 +209,19 @@ pub(crate) fn ids_hash(own: NodeId, others: &[NodeId]) -> Nonce {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Which node a link is to.
+    /// The id of a peer.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn id_of(&self, peer: usize) -> NodeId {
         self.links.get(peer).map_or(NodeId(0), |link| link.id)
     }
 
-    /// How that node is reached, as far as it or the configuration has said.
+    /// The address of a peer, or the empty address if unknown.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn address_of(&self, peer: usize) -> Address {
         self.links.get(peer).map_or(Address::EMPTY, |link| link.address)
     }
 
-    /// How to address a message of the epoch: by tag once the peer has spoken from inside.
+    /// The route for a message within the epoch: tagged, once the peer has sent from inside it.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn route(&self, link: &Link) -> Route {
         if link.inside {
@@ -231,7 +231,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// How to address a message to a node that may not be in the epoch.
+    /// The route to a node that may be outside the epoch.
     pub(super) fn route_outside(&self, id: NodeId, to: Incarnation, epoch: Epoch) -> Route {
         Route::Full(Introduction {
             cluster: self.options.cluster,
@@ -241,7 +241,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
-    /// Owes a peer a reply, in place of any that it has not got yet.
+    /// Queues a reply, replacing any unsent one to that peer.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn owe(&mut self, peer: usize, owed: Owed) {
         if let Some(link) = self.links.get_mut(peer) {
@@ -250,7 +250,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Forgets the replies that belong to the term that ends.
+    /// Discards pending replies when a term ends.
     pub(super) fn forget_replies(&mut self) {
         for link in &mut self.links {
             link.reply = None;
@@ -259,7 +259,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// A set of links, by their place.
+/// A set of peers, by link index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub(crate) struct PeerSet(u32);
@@ -267,7 +267,7 @@ pub(crate) struct PeerSet(u32);
 impl PeerSet {
     pub(crate) const EMPTY: Self = Self(0);
 
-    /// Places are below `MAX_MEMBERS`, and there is a bit for each.
+    /// Link indices are below `MAX_MEMBERS`, so each has a bit.
     #[cfg_attr(target_pointer_width = "64", inline)]
     fn bit(peer: usize) -> u32 {
         let [place, ..] = peer.to_le_bytes();
@@ -294,28 +294,28 @@ impl PeerSet {
         usize::try_from(self.0.count_ones()).unwrap_or(0)
     }
 
-    /// What is in either set.
+    /// The union.
     pub(crate) const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }
 
-    /// What is in both sets.
+    /// The intersection.
     pub(crate) const fn both(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
 
-    /// What is in this set and not in the other.
+    /// The difference.
     pub(crate) const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
-    /// The first place in the set.
+    /// The lowest index in the set.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn first(self) -> Option<usize> {
         (self.0 != 0).then(|| usize::try_from(self.0.trailing_zeros()).unwrap_or(0))
     }
 
-    /// The set's content as a number, for fingerprints.
+    /// The set as a bit mask, for fingerprints.
     pub(crate) const fn bits(self) -> u32 {
         self.0
     }

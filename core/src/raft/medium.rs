@@ -1,8 +1,8 @@
 //! How a leader whose storage hangs or is full transfers leadership to a member that can write.
 //!
-//! The other members commit commands without it, and it remains the leader, until its log is full
-//! of entries that it cannot store. Then the whole cluster stands still, though most storages work.
-//! The paper has no rule for this: here a leader transfers leadership when its storage has made no
+//! The other members can commit without the leader's copy, so it stays leader until its log fills
+//! with entries that it cannot store. Then the whole cluster stalls, although most disks work. The
+//! paper has no rule for this. Here a leader transfers leadership once its storage has made no
 //! progress for a while.
 
 use rand_core::Rng;
@@ -13,15 +13,16 @@ use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::{Index, Ticks};
 
-/// How the own medium has fared.
+/// The health of the local storage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Medium {
-    /// The last entry that it was seen to have, and the snapshot that it was seen to save.
+    /// The last durable entry and the snapshot being saved, at the previous check.
     durable: Index,
     saving: Index,
-    /// Since when it has made no progress, or had no room; `NEVER` while it is well.
+    /// Since when it has been stalled or full; `NEVER` while it is healthy.
     ailing_since: Ticks,
-    /// When another member was asked last to take over, and how many times our patience must pass before the next.
+    /// When we last tried to transfer leadership, and the delay before the next attempt, in
+    /// multiples of the stall timeout.
     asked_at: Ticks,
     pause: u64,
 }
@@ -35,7 +36,7 @@ impl Medium {
         pause: 0,
     };
 
-    /// The content, for fingerprints: what was seen, and for how long it has ailed.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self, now: Ticks) -> [u64; 5] {
         let Self { durable, saving, ailing_since, asked_at, pause } = *self;
         let ails_for =
@@ -46,28 +47,29 @@ impl Medium {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Whether commands find no room on the medium.
+    /// Whether the storage has no space for a command of the maximum size.
     pub(crate) fn is_medium_full(&self) -> bool {
         self.log.headroom() < self.entry_limit
     }
 
-    /// Whether commands find no room in the log for want of a snapshot that the medium had no room for.
+    /// Whether the log is full because the storage had no space for a snapshot.
     pub(crate) fn lacks_snapshot(&self) -> bool {
         self.snapshot_retry_at > Ticks(0) && self.log.is_pressed()
     }
 
-    /// A leader looks at its medium with each heartbeat, and hands over when that has ailed for long.
+    /// Checks the leader's storage on each heartbeat, and transfers leadership if it has been
+    /// stalled or full for too long.
     pub(super) fn tend_medium(&mut self) {
         let durable = self.durability.durable_last();
         let saving = self.saving.map_or(Index::ZERO, |saving| saving.applied.index);
-        // A large snapshot takes its time, which matters when the log is full meanwhile.
+        // A large snapshot is slow, which matters only while the log is full.
         let is_full = self.log.is_pressed() || !self.log.leaves_reserve();
         let is_held_up = saving > Index::ZERO && is_full;
         let is_stuck = durable < self.log.last().index && durable == self.medium.durable
             || is_held_up && saving == self.medium.saving;
         (self.medium.durable, self.medium.saving) = (durable, saving);
         if !is_stuck && !self.is_medium_full() {
-            // Pauses grow only while leadership goes round among media that are all full.
+            // The delay grows only while leadership circulates among members that are all full.
             (self.medium.ailing_since, self.medium.pause) =
                 (Ticks::NEVER, self.medium.pause.min(PAUSE));
             return;
@@ -82,16 +84,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !self.is_transferring()
             && let Some(peer) = self.best_successor().filter(|peer| self.has_written_more(*peer))
         {
-            // All media may be full, and each successor hands over in turn.
+            // Every member's storage may be full, so that each successor transfers in turn.
             let is_in_turn = !is_stuck && paused < patience.times(2 * pause + PAUSE);
             let longer = if is_in_turn { (2 * pause).clamp(PAUSE, LONGEST_PAUSE) } else { PAUSE };
             (self.medium.asked_at, self.medium.pause) = (self.now, longer);
-            // A successor may take as long for a write as we may.
+            // Allow the successor as much time for a write as we get.
             self.begin_transfer(peer, patience);
         }
     }
 
-    /// Whether this follower has on its medium what we have not, or all there is where ours is full.
+    /// Whether this follower has stored entries that we have not, or the whole log if our storage
+    /// is full.
     fn has_written_more(&self, peer: usize) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let matched = leader.progress.get(peer).map_or(Index::ZERO, |progress| progress.matched);
@@ -99,10 +102,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// For how many of the longest election timeouts a medium may ail.
+/// The stall timeout, in multiples of the longest election timeout.
 pub(super) const PATIENCE: u64 = 4;
 
-/// If no member could take over, the next attempt waits this many times as long; each one behind that twice as long
-/// as the one before, where the medium is full.
+/// The delay after a failed transfer, in stall timeouts. While the storage is full, it doubles with
+/// each attempt.
 const PAUSE: u64 = 4;
 const LONGEST_PAUSE: u64 = 64;

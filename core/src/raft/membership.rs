@@ -1,4 +1,4 @@
-//! The current configuration, which follows from the log, and the links that it needs (thesis 4).
+//! The current configuration, derived from the log, and the links that it needs (thesis 4).
 //!
 //! The latest configuration in the log is the current one, committed or not. When it is truncated,
 //! the one before it is current again. The configuration at the log's base is kept separately.
@@ -14,18 +14,18 @@ use crate::log::{EntryKind, Memory};
 use crate::seal::Seal;
 use crate::types::{Index, MemberId, NodeId, Ticks};
 
-/// One half of a configuration, seen from one node.
+/// One half of a configuration, as seen from this node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Half {
     /// The links of its voters.
     pub(crate) peers: PeerSet,
     /// Whether we are one of them.
     pub(crate) has_us: bool,
-    /// How many voters it has.
+    /// The number of voters.
     pub(crate) voters: usize,
 }
 
-/// The voters. Both halves are the same unless the configuration is joint.
+/// The voters. Both halves are equal unless the configuration is joint.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Quorums {
     pub(crate) new: Half,
@@ -34,7 +34,7 @@ pub(crate) struct Quorums {
 }
 
 impl Half {
-    /// How many of the voters are more than half of them (section 5.2).
+    /// The size of a majority (section 5.2).
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn quorum(self) -> usize {
         self.voters / 2 + 1
@@ -47,8 +47,7 @@ impl Half {
 }
 
 impl Quorums {
-    /// Whether these peers and we are a majority of each half. Peers that are not voters do not
-    /// count.
+    /// Whether `peers`, together with us, form a majority of each half. Non-voters do not count.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn has_quorum(&self, peers: PeerSet) -> bool {
         self.new.has_quorum(peers) && (!self.is_joint || self.old.has_quorum(peers))
@@ -68,7 +67,7 @@ impl Quorums {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Takes the latest configuration of the log, if that is not the one that counts already.
+    /// Adopts the log's latest configuration, if it has changed.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn follow_configuration(&mut self) {
         let latest = self.log.last_configuration();
@@ -77,20 +76,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes the latest configuration of the log, or the base's if the log has none.
+    /// Adopts the log's latest configuration, or the base's if the log has none.
     pub(super) fn adopt_configuration(&mut self) {
         let latest = self.log.last_configuration().and_then(|index| self.configuration_of(index));
         let latest = latest.unwrap_or_else(|| self.base_configuration.clone());
         if latest != self.configuration {
             self.configuration = latest;
-            // There may be room now: a node that still waits asks again.
+            // There may be space now. A node that is still waiting will ask again.
             self.crowding.last = None;
             self.meet_configuration();
         }
     }
 
-    /// The configuration that the entry at `index` holds. One with more members than there is room
-    /// for is empty: this node cannot count them, so it never leads.
+    /// The configuration in the entry at `index`. One that exceeds our capacity is returned empty:
+    /// we cannot count its votes, so we never lead.
     fn configuration_of(&self, index: Index) -> Option<Configuration<N>> {
         let entry = self.log.entry(index)?;
         if entry.kind != EntryKind::Configuration {
@@ -103,7 +102,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         )
     }
 
-    /// The configuration that counts when the entry at `index`, which is kept, is the last one.
+    /// The configuration in effect at `index`, which must not be compacted.
     pub(super) fn configuration_at(&self, index: Index) -> Configuration<N> {
         if self.configuration.index <= index {
             return self.configuration.clone();
@@ -112,7 +111,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         earlier.unwrap_or_else(|| self.base_configuration.clone())
     }
 
-    /// The log is about to be dropped up to `base`: what counts there must be remembered.
+    /// Saves the configuration in effect at `base`, before the log is compacted to there.
     pub(super) fn remember_base_configuration(&mut self, base: Index) {
         let at_base = self.configuration_at(base);
         if at_base.index != self.base_configuration.index {
@@ -120,7 +119,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Addresses the links by what the configuration says of them, and counts its voters.
+    /// Updates the links and quorums from the configuration.
     pub(super) fn meet_configuration(&mut self) {
         self.forget_answers();
         let us = self.member();
@@ -130,7 +129,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for link in &mut self.links {
             link.is_named = false;
         }
-        // Those that have a link already keep it, before others look for a place.
+        // Reserve existing links first, so that new members cannot take them.
         for member in members.iter().filter(|member| member.member.id != us.id) {
             if let Some(link) = self.links.iter_mut().find(|link| link.is(member.member)) {
                 link.is_named = true;
@@ -150,8 +149,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 }
                 continue;
             }
-            // Another incarnation of our own id is another process, or none: nothing can be
-            // sent there.
+            // Another incarnation of our own id is a different process, or dead, and cannot be
+            // reached.
             if member.member.id == us.id {
                 continue;
             }
@@ -180,7 +179,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.keep_to_sizes();
     }
 
-    /// Uses no more of the log than every voter has, and takes no entry that one could not.
+    /// Limits the log and the entry size to what every voter can hold.
     pub(super) fn keep_to_sizes(&mut self) {
         let log = smallest_log(&self.configuration.members);
         self.log.limit(log.unwrap_or_else(|| self.log.memory_capacity()));
@@ -189,7 +188,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.entry_limit = room.min(self.log.largest_entry());
     }
 
-    /// Members that have just lost their place are told so, for a while.
+    /// The recently removed members, which keep receiving entries for a while to learn of their
+    /// removal.
     fn leaving(&mut self) -> PeerSet {
         let mut leaving = PeerSet::EMPTY;
         let leaves_at = self.now.plus(self.options.timing.election_max.times(2));
@@ -204,8 +204,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         leaving
     }
 
-    /// Members that have lost their place long enough ago are told nothing any more, and nothing is
-    /// waited for.
+    /// Stops replicating to removed members whose grace period has ended.
     pub(super) fn let_go(&mut self) {
         for (peer, link) in self.links.iter().enumerate() {
             if !link.is_named && link.leaves_at <= self.now {
@@ -216,8 +215,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.rest_others();
     }
 
-    /// A leader waits for nothing from nodes to which it sends nothing, and begins anew with them if
-    /// they come back.
+    /// Resets the progress of peers that are not followers, so that nothing waits for them and they
+    /// start afresh if they return.
     fn rest_others(&mut self) {
         self.chunks = self.chunks.both(self.followers);
         for peer in 0..self.links.len() {
@@ -227,8 +226,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether our configuration gives us a vote; or does not, is not known to be committed, and the
-    /// one before gave us one: then we may be the only one that can bring it to its end (thesis 4.2.2).
+    /// Whether we may campaign. We may if our configuration gives us a vote. We also may if it is
+    /// not known to be committed and the previous one gave us a vote, because we may be the only
+    /// node that can complete the change (thesis 4.2.2).
     pub(super) fn may_campaign(&self) -> bool {
         let index = self.configuration.index;
         if self.never_leads {
@@ -242,8 +242,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         part.is_some_and(|part| part.is_in_new_half() || part.is_in_old_half())
     }
 
-    /// A link for this incarnation of a node: its own, one of its id that is not needed, a new
-    /// one, or that of a stranger. `None` when all are needed.
+    /// Finds a link for `member`. In order of preference: its own, an unused one with its id, a new
+    /// one, or a non-member's. `None` if all are in use.
     pub(super) fn place_for(&mut self, member: MemberId) -> Option<usize> {
         let position = |test: &dyn Fn(&Link) -> bool| self.links.iter().position(test);
         let found = position(&|link| link.is(member))
@@ -267,16 +267,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(peer)
     }
 
-    /// A link whose datagrams are numbered behind all that this process has sent: an answer to an
-    /// earlier one, which may be to the same incarnation, must not pass for one to a later.
+    /// A link whose numbering continues after everything this process has sent. A reply to an
+    /// earlier datagram, possibly to the same incarnation, must not match a later one.
     fn fresh_link(&self, id: NodeId) -> Link {
         let mut fresh = Link::new(id);
         fresh.number = self.links.iter().map(|link| link.number).max().unwrap_or(0);
         fresh
     }
 
-    /// From now on this link is that incarnation of that node. What was known and owed of another
-    /// is gone.
+    /// Points the link at `member`, discarding any state that belonged to another member.
     pub(super) fn meet_peer(&mut self, peer: usize, member: MemberId) {
         let (us, cluster, epoch) = (self.member(), self.options.cluster, self.hard.epoch);
         let fresh = self.fresh_link(member.id);
@@ -295,9 +294,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// A leader knows nothing of this follower.
+    /// Makes a leader forget this follower's progress.
     fn reset_progress(&mut self, peer: usize) {
-        // The last entry is sent, so that it shows what this follower lacks.
+        // Send the last entry as a probe, to find out what the follower lacks.
         let next = self.log.last().index.max(self.log.first());
         let Role::Leader(leader) = &mut self.role else { return };
         let fresh = Progress::new(next, self.now);

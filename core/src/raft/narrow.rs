@@ -1,4 +1,4 @@
-//! Which followers get smaller datagrams than they have room for.
+//! Reporting of followers whose network path drops large datagrams.
 
 use rand_core::Rng;
 
@@ -9,24 +9,25 @@ use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::NodeId;
 
-/// A follower that gets smaller datagrams than it has room for: it answers these, and no larger ones.
+/// A follower that is sent smaller datagrams than its configured size, because larger ones go
+/// unanswered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub struct NarrowPath {
     /// The follower.
     pub to: NodeId,
-    /// The largest datagram that it gets, in bytes.
+    /// The largest datagram sent to it, in bytes.
     pub datagram: u16,
-    /// The size of a datagram that cannot be split, since it has a single entry, and that does not
-    /// arrive. The follower gets nothing behind that entry until the path takes it, or a snapshot covers
+    /// The size of an undeliverable datagram that holds a single entry and so cannot be split. The
+    /// follower receives nothing after that entry until the path carries it or a snapshot covers
     /// it.
     pub blocked_by: Option<u16>,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The followers to which this leader sends smaller datagrams than they have room for, because
-    /// they answer small ones and no large ones: the paths to them take no larger ones.
+    /// The followers to which this leader sends reduced datagrams, because their network paths drop
+    /// larger ones.
     pub fn narrow_paths(&self) -> impl Iterator<Item = NarrowPath> + '_ {
         let progress = match &self.role {
             Role::Leader(leader) => leader.progress.as_slice(),

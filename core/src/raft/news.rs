@@ -1,4 +1,4 @@
-//! What a program wants to know whenever it changes: who leads, and whether this node takes part.
+//! Change notifications: who leads, and whether this node is ready.
 
 use rand_core::Rng;
 
@@ -8,7 +8,7 @@ use crate::seal::Seal;
 use crate::status::{Condition, RoleName};
 use crate::types::{Epoch, Index, NodeId, Term};
 
-/// A node's place in its cluster.
+/// A summary of a node's position in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -19,16 +19,16 @@ pub struct Situation {
     pub term: Term,
     /// Its role.
     pub role: RoleName,
-    /// The leader that it knows in that term.
+    /// The leader of that term, if known.
     pub leader: Option<NodeId>,
-    /// Whether it takes part.
+    /// Whether it is joining, ready, or unable to continue.
     pub condition: Condition,
-    /// The entry that names the members which count for it now; [`Raft::configuration`] has them.
+    /// The index of its current configuration. [`Raft::configuration`] has the members.
     pub members: Index,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The node's place in its cluster now.
+    /// The node's current situation.
     #[must_use]
     pub fn situation(&self) -> Situation {
         Situation {
@@ -41,7 +41,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The node's place in its cluster, if it has changed since this was called last.
+    /// The node's situation, if it has changed since the last call.
     pub fn news(&mut self) -> Option<Situation> {
         let situation = self.situation();
         let before = self.told_situation.replace(situation);

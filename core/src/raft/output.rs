@@ -1,4 +1,4 @@
-//! What is to be done for a node, one thing at a time, in the order that is safe.
+//! The actions that a node asks for, one at a time and in a safe order.
 
 use rand_core::Rng;
 
@@ -14,28 +14,30 @@ use crate::snapshot::{Head, SnapshotName};
 use crate::storage::{Persisted, Receipt, Write};
 use crate::types::{Epoch, Index, NodeId, Term, Ticks};
 
-/// One thing to be done. What must be done is a guard that borrows the node. A guard that is
-/// dropped is offered again, so forgetting one costs progress, never safety.
+/// An action for the caller to perform.
+///
+/// Required actions are guards that borrow the node. A dropped guard is offered again, so
+/// forgetting one costs progress but never safety.
 #[derive(Debug)]
 #[must_use = "a guard that is dropped is offered again"]
 pub enum Output<'r, M, R, S, const N: usize> {
-    /// A datagram to be sent.
+    /// Send a datagram.
     Transmit(Transmit<'r, M, R, S, N>),
-    /// Something to be made durable.
+    /// Write to durable storage.
     Persist(Persist<'r, M, R, S, N>),
-    /// A leader's snapshot, to replace the applied state.
+    /// Replace the applied state with a leader's snapshot.
     Install(Install<'r, M, R, S, N>),
-    /// A committed command to be applied.
+    /// Apply a committed command.
     Apply(Apply<'r, M, R, S, N>),
     /// Reads that are ready, or have failed.
     Reads(Reads),
-    /// A piece of the kept snapshot, to be sent.
+    /// Send a chunk of the stored snapshot.
     Chunk(SendChunk<'r, M, R, S, N>),
-    /// An invariant was broken. This is said once, and the node never sends anything again.
+    /// An invariant was broken. This is reported once, and the node never sends again.
     Failed(Violation),
 }
 
-/// A datagram to be sent, once it is written.
+/// A pending datagram, which [`write`](Self::write) encodes.
 #[derive(Debug)]
 pub struct Transmit<'r, M, R, S, const N: usize> {
     raft: &'r mut Raft<M, R, S, N>,
@@ -43,53 +45,53 @@ pub struct Transmit<'r, M, R, S, const N: usize> {
     is_reply: bool,
 }
 
-/// Something to be made durable before anything is sent that depends on it.
+/// A write that must be durable before anything that depends on it is sent.
 #[derive(Debug)]
 pub struct Persist<'r, M, R, S, const N: usize> {
     raft: &'r mut Raft<M, R, S, N>,
 }
 
-/// A leader's snapshot that is staged completely, to be installed.
+/// A fully staged snapshot from the leader, ready to install.
 #[derive(Debug)]
 pub struct Install<'r, M, R, S, const N: usize> {
     raft: &'r mut Raft<M, R, S, N>,
     name: SnapshotName,
 }
 
-/// A piece of a snapshot to be sent, once it is read.
+/// A pending snapshot chunk, which [`write`](Self::write) reads and encodes.
 #[derive(Debug)]
 pub struct SendChunk<'r, M, R, S, const N: usize> {
     raft: &'r mut Raft<M, R, S, N>,
     peer: usize,
 }
 
-/// A committed command to be applied.
+/// A committed command to apply.
 #[derive(Debug)]
 pub struct Apply<'r, M, R, S, const N: usize> {
     raft: &'r mut Raft<M, R, S, N>,
 }
 
-/// The outcome of all reads up to one.
+/// The outcome of all outstanding reads up to a given one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Reads {
     /// The last of these reads.
     pub upto: ReadId,
-    /// Whether the applied state can be read now. Otherwise the leader was lost: begin the reads
+    /// Whether the applied state can be read now. If false, the leader was lost; start the reads
     /// again.
     pub is_ready: bool,
 }
 
-/// The buffer is shorter than the datagrams that this node was set up with. Nothing was sent; the
+/// The buffer is smaller than the node's configured datagram size. Nothing was sent, and the
 /// datagram is offered again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct BufferTooSmall {
-    /// The number of bytes that it must have.
+    /// The required size in bytes.
     pub needed: usize,
 }
 
-/// What `poll` has decided, before it lends the node out.
+/// The decision of `poll`, before it borrows the node for a guard.
 #[derive(Clone, Copy)]
 enum Next {
     Send(usize),
@@ -103,8 +105,10 @@ enum Next {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The next thing to be done: first datagrams that acknowledge nothing, then writes, then
-    /// datagrams that waited for them, then commands, reads and snapshots.
+    /// Returns the next action.
+    ///
+    /// The order is: datagrams that acknowledge nothing, writes, datagrams that waited for those
+    /// writes, commands, reads, snapshots.
     #[inline]
     pub fn poll(&mut self) -> Option<Output<'_, M, R, S, N>> {
         Some(match self.next()? {
@@ -151,7 +155,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.next_of_snapshots(is_hard_durable)
     }
 
-    /// What is left when there is nothing else: all that concerns snapshots waits for the rest.
+    /// Snapshot work, which has the lowest priority.
     #[inline]
     fn next_of_snapshots(&self, is_hard_durable: bool) -> Option<Next> {
         if self.incoming.is_some()
@@ -162,8 +166,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if is_hard_durable { self.next_chunk().map(Next::Chunk) } else { None }
     }
 
-    /// A reply that need not wait any longer. An acknowledgement waits until what was to be
-    /// acknowledged is durable; that of a heartbeat must not wait for a slow disk.
+    /// A peer whose reply can be sent now. An acknowledgement waits until its entries are durable,
+    /// but a heartbeat reply must not wait for a slow disk.
     #[inline]
     fn ready_reply(&self) -> Option<usize> {
         let mut rest = self.replies;
@@ -180,7 +184,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         None
     }
 
-    /// Up to where a follower's log equals its leader's.
+    /// The index up to which a follower's log matches its leader's.
     #[inline]
     pub(super) fn verified(&self) -> Index {
         match &self.role {
@@ -193,13 +197,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Transmit<'_, M, R, S, N> {
-    /// The node that it is for.
+    /// The recipient.
     #[must_use]
     pub fn to(&self) -> NodeId {
         self.raft.id_of(self.peer)
     }
 
-    /// How that node is reached, as far as the configuration says.
+    /// The recipient's address, if the configuration has one.
     #[must_use]
     pub fn address(&self) -> Address {
         self.raft.address_of(self.peer)
@@ -208,7 +212,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Transmit<'_, M, R, S, N> {
     /// Writes the datagram and returns its length; zero if there is nothing left to send.
     ///
     /// # Errors
-    /// `BufferTooSmall`: the buffer has fewer bytes than the options' datagram; nothing was sent.
+    /// [`BufferTooSmall`] if the buffer is smaller than the configured datagram size. Nothing was
+    /// sent.
     #[inline]
     pub fn write(self, buffer: &mut [u8]) -> Result<usize, BufferTooSmall> {
         let needed = usize::from(self.raft.options.datagram);
@@ -223,7 +228,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Transmit<'_, M, R, S, N> {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Persist<'_, M, R, S, N> {
-    /// What is to be written.
+    /// The data to write.
     #[inline]
     #[must_use]
     pub fn write(&self) -> Write<'_> {
@@ -235,12 +240,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Persist<'_, M, R, S, N> {
         self.raft.write_receipt()
     }
 
-    /// Tells that it is durable now.
+    /// Reports that the write is durable.
     pub fn done(self) {
         self.raft.all_durable();
     }
 
-    /// Tells that it is being written; hand the receipt to [`Raft::durable`] when it is durable.
+    /// Reports that the write has started. Pass the receipt to [`Raft::durable`] once it is
+    /// durable.
     pub fn submit(self) -> Receipt {
         self.raft.submit_write()
     }
@@ -264,47 +270,50 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Install<'_, M, R, S, N> {
         self.raft.install_receipt(self.name.last)
     }
 
-    /// Tells that the snapshot is durable in place of the old one and of all entries, and that the
-    /// state is restored from it. `head` is the head of the snapshot.
+    /// Reports that the snapshot has durably replaced the old snapshot and all entries, and that
+    /// the state has been restored from it. `head` is the snapshot's head.
     pub fn done(self, head: Head<N>) {
         self.raft.on_installed(head, Persisted::Done);
     }
 
-    /// As [`done`](Self::done), but the snapshot is still being written: hand the receipt, or one
-    /// of a later write, to [`Raft::durable`] when it is durable. Until then the snapshot is not
-    /// acknowledged, and no other one is staged.
+    /// Like [`done`](Self::done), but the snapshot is still being written.
+    ///
+    /// Once it is durable, pass this receipt or a later one to [`Raft::durable`]. Until then the
+    /// snapshot is not acknowledged, and no other is staged.
     pub fn submit(self, head: Head<N>) -> Receipt {
         let receipt = self.receipt();
         self.raft.on_installed(head, Persisted::Submitted);
         receipt
     }
 
-    /// Tells that the staged bytes do not have the checksum of the name, or that the head cannot be
-    /// read. Nothing has changed; the snapshot is requested again.
+    /// Reports that the staged bytes fail the name's checksum, or that the head is unreadable.
+    /// Nothing has changed, and the snapshot is requested again.
     pub fn damaged(self) {
         self.raft.on_damaged();
     }
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> SendChunk<'_, M, R, S, N> {
-    /// The node that it is for.
+    /// The recipient.
     #[must_use]
     pub fn to(&self) -> NodeId {
         self.raft.id_of(self.peer)
     }
 
-    /// How that node is reached, as far as the configuration says.
+    /// The recipient's address, if the configuration has one.
     #[must_use]
     pub fn address(&self) -> Address {
         self.raft.address_of(self.peer)
     }
 
-    /// Writes the datagram and returns its length; zero if there is nothing left to send. `read`
-    /// fills a slice with the bytes of the kept snapshot from an offset on, and returns whether it
-    /// could; if not, nothing is sent.
+    /// Writes the datagram and returns its length; zero if there is nothing left to send.
+    ///
+    /// `read` fills a slice from the stored snapshot at the given offset, and returns whether it
+    /// succeeded. If it fails, nothing is sent.
     ///
     /// # Errors
-    /// `BufferTooSmall`: the buffer has fewer bytes than the options' datagram; nothing was sent.
+    /// [`BufferTooSmall`] if the buffer is smaller than the configured datagram size. Nothing was
+    /// sent.
     pub fn write(
         self,
         buffer: &mut [u8],
@@ -317,14 +326,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> SendChunk<'_, M, R, S, N> {
 }
 
 impl<'r, M, R, S, const N: usize> Apply<'r, M, R, S, N> {
-    /// What is to be applied next.
+    /// A guard for the next committed command.
     pub(super) const fn of(raft: &'r mut Raft<M, R, S, N>) -> Self {
         Self { raft }
     }
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Apply<'_, M, R, S, N> {
-    /// What the node's clock shows, and the term that the node leads, if it does.
+    /// The node's clock, and its term if it is the leader.
     #[inline]
     pub(crate) fn clock(&self) -> (Ticks, Option<Term>) {
         let leads = matches!(self.raft.role, Role::Leader(_));
@@ -337,7 +346,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Apply<'_, M, R, S, N> {
         self.raft.log.entry(self.raft.applied.next())
     }
 
-    /// Tells that it is applied.
+    /// Reports that the command has been applied.
     #[inline]
     pub fn done(self) {
         let raft = self.raft;

@@ -1,22 +1,21 @@
-//! How many chunks of a snapshot may be on their way.
+//! Congestion control for snapshot chunks.
 //!
-//! A link that receives more than it can carry drops datagrams, commands and heartbeats among them.
-//! So the number grows with each chunk that arrives, and is halved when one is lost. As in TCP (RFC
-//! 5681) it doubles in a round trip until the first loss, and grows by one afterwards. A link that
-//! loses datagrams at random is treated as a narrow one.
+//! An overloaded link drops datagrams, including commands and heartbeats. So the window grows with
+//! each acknowledged chunk, and is halved on a loss. As in TCP (RFC 5681), it doubles every round
+//! trip until the first loss, and then grows by one. Random loss is treated as congestion.
 
-/// How many chunks of one snapshot may be on their way to one follower.
+/// The congestion window of one snapshot transfer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// How many may be on their way.
+    /// The window, in chunks.
     most: u16,
-    /// How many are, as far as answers have told.
+    /// The estimated number of chunks in flight.
     flying: u16,
-    /// How many were taken since `most` grew last, once something was lost.
+    /// The chunks acknowledged since the window last grew. Used only after a loss.
     taken: u16,
-    /// Whether anything was lost.
+    /// Whether slow start has ended.
     has_lost: bool,
-    /// Nothing was heard: one chunk is tried.
+    /// Whether only one chunk may be in flight, at the start or after a timeout.
     is_probing: bool,
 }
 
@@ -25,7 +24,7 @@ impl Pace {
         Self { most: FIRST, flying: 0, taken: 0, has_lost: false, is_probing: true }
     }
 
-    /// Whether one chunk is being tried, and everything else that left counts as lost.
+    /// Whether a single chunk is being tried, and all others in flight count as lost.
     pub(crate) const fn is_probing(&self) -> bool {
         self.is_probing
     }
@@ -38,18 +37,18 @@ impl Pace {
         self.flying = self.flying.saturating_add(1);
     }
 
-    /// Nothing was heard for long: one chunk may leave.
+    /// Handles a timeout by allowing one probe.
     pub(crate) const fn on_silence(&mut self) {
         (self.flying, self.is_probing) = (0, true);
     }
 
-    /// An answer has come, by which this many more chunks are there.
+    /// Handles a reply that acknowledges `chunks` new chunks.
     pub(crate) fn on_answer(&mut self, chunks: u32) {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
         if self.is_probing {
             (self.flying, self.is_probing) = (0, false);
             if chunks == 0 {
-                // A heartbeat was answered, which a link may take that takes no chunk.
+                // Only a heartbeat was answered, and the link may still be dropping every chunk.
                 return self.on_lost(0);
             }
         }
@@ -65,7 +64,7 @@ impl Pace {
         }
     }
 
-    /// This many chunks were lost; the first of them may leave again at once.
+    /// Handles the loss of `chunks` chunks. The first may be resent immediately.
     pub(crate) fn on_lost(&mut self, chunks: u32) {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
         (self.has_lost, self.taken) = (true, 0);
@@ -73,20 +72,20 @@ impl Pace {
         self.flying = self.flying.saturating_sub(chunks).min(self.most - 1);
     }
 
-    /// What was on its way is of no use: the follower begins anew.
+    /// Forgets the chunks in flight.
     pub(crate) const fn forget(&mut self) {
         self.flying = 0;
     }
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> [u64; 5] {
         let Self { most, flying, taken, has_lost, is_probing } = *self;
         [most, flying, taken, has_lost.into(), is_probing.into()].map(u64::from)
     }
 }
 
-/// How many leave at first, when one was answered (RFC 6928).
+/// The initial window, once the first chunk is acknowledged (RFC 6928).
 const FIRST: u16 = 10;
 
-/// More than a follower's answers speak of never are on their way.
+/// The largest window: the number of chunks that one reply covers.
 const LIMIT: u16 = 64;

@@ -1,34 +1,34 @@
-//! How large the datagrams may be that the path to a follower takes.
+//! Path MTU discovery for each follower.
 //!
-//! Some paths carry small datagrams and drop large ones without a word, tunnels above all. Heartbeats
-//! are answered then and entries are not. So a leader watches large datagrams: one is lost when the
-//! follower answers a later small one and lacks what the large one had. When several in a row are lost,
-//! and none has arrived in between, datagrams to this follower are halved. Now and then a larger one is
-//! tried, and small ones follow until it is answered.
+//! Some paths, especially tunnels, silently drop large datagrams, so that heartbeats are answered
+//! but entries are not. The leader therefore tracks large datagrams. One counts as lost when the
+//! follower answers a later small one but lacks the large one's content. After several consecutive
+//! losses, the datagram size for that follower is halved. Occasionally a larger size is probed,
+//! followed by small datagrams until the result is known.
 
-/// Every path takes datagrams of this size: IPv4 hosts must take packets of 576 bytes, of which 60 may
-/// be the packet's own header and 8 are UDP's.
+/// A datagram size that every path carries. IPv4 hosts must accept packets of 576 bytes, of which
+/// the IP header may take 60 and the UDP header takes 8.
 pub(crate) const SMALL: u16 = 508;
 
-/// What a leader knows of the path to one follower.
+/// The leader's estimate of the path to one follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Path {
-    /// The number of the last large datagram, while it is not known what became of it; else zero.
+    /// The number of the last large datagram while its fate is unknown; otherwise zero.
     pub(crate) in_doubt: u64,
     /// The largest datagram that may be sent now, unless a single entry needs more.
     pub(crate) limit: u16,
-    /// The largest datagram that is believed to arrive; `WHOLE` where none was seen to be too large. The
-    /// limit is above it while a larger one is to be tried.
+    /// The largest datagram believed to arrive, or `WHOLE` if none has been too large. `limit`
+    /// exceeds it while a probe is due.
     passes: u16,
-    /// The size of the last large datagram. One that had all the room it was allowed counts as that.
+    /// The size of the last large datagram. A full one counts as the limit that applied to it.
     size: u16,
-    /// How many large ones were lost since one has arrived, and for how many heartbeats.
+    /// The consecutive losses of large datagrams, and the heartbeats since the first.
     lost: u8,
     beats: u8,
-    /// How many larger ones were tried in vain, and how many heartbeats pass until the next one.
+    /// The failed probes, and the heartbeats until the next probe.
     failures: u8,
     rest: u16,
-    /// Whether the last large one was sent to try that size.
+    /// Whether the last large datagram was a probe.
     is_trial: bool,
     /// Whether a single entry is too large.
     is_blocked: bool,
@@ -50,31 +50,32 @@ impl Path {
         }
     }
 
-    /// Whether large datagrams are lost and none has arrived since.
+    /// Whether large datagrams have been lost and none has arrived since.
     pub(crate) const fn is_suspected(&self) -> bool {
         self.lost > 0
     }
 
-    /// Whether datagrams are smaller than they might be.
+    /// Whether the datagram size has been reduced.
     pub(crate) const fn is_narrow(&self) -> bool {
         self.passes != WHOLE
     }
 
-    /// How large the chunks of a snapshot may be, which all have one size.
+    /// The datagram size for snapshot chunks, which all have the same size.
     pub(crate) const fn for_chunks(&self) -> u16 {
         self.passes
     }
 
-    /// The size of a single entry that is too large, if one is.
+    /// The datagram size of a single entry that is too large, if any.
     pub(crate) fn blocked_by(&self) -> Option<u16> {
         self.is_blocked.then_some(self.size)
     }
 
-    /// A datagram above `SMALL` was sent. `is_filled` says that more was to be sent than fitted.
+    /// Records a datagram larger than `SMALL`. `is_filled` means that more entries were waiting
+    /// than fitted.
     pub(crate) fn on_large(&mut self, number: u64, length: usize, is_filled: bool) {
         let length = u16::try_from(length).unwrap_or(u16::MAX);
         if self.is_trial && self.in_doubt != 0 && length <= self.passes {
-            // What follows the larger one says whether that has arrived.
+            // This datagram follows a probe, and its reply will show whether the probe arrived.
             return;
         }
         self.in_doubt = number;
@@ -86,7 +87,7 @@ impl Path {
         }
     }
 
-    /// The follower has answered datagram `echo`, and lacks what was sent before that or does not.
+    /// Handles a reply to datagram `echo`. `is_lacking` means that the follower lacks earlier data.
     pub(crate) fn on_answer(&mut self, echo: u64, is_lacking: bool) {
         if echo > self.in_doubt && is_lacking {
             self.on_lost();
@@ -95,8 +96,8 @@ impl Path {
         }
     }
 
-    /// Nothing was heard in time. What is sent again may be smaller, and its answer says nothing about
-    /// the large one.
+    /// Handles a timeout. The retransmission may be smaller, so its reply says nothing about the
+    /// large datagram.
     pub(crate) fn on_silence(&mut self) {
         if self.is_trial && self.in_doubt != 0 {
             self.on_lost();
@@ -114,7 +115,7 @@ impl Path {
         }
     }
 
-    /// A large datagram has arrived.
+    /// Records that a large datagram has arrived.
     fn on_arrived(&mut self) {
         (self.in_doubt, self.lost, self.beats, self.is_blocked) = (0, 0, 0, false);
         if self.size > self.passes {
@@ -123,9 +124,9 @@ impl Path {
         }
     }
 
-    /// A heartbeat is due; `full` is the largest datagram that both ends have room for. True when
-    /// datagrams are smaller from now on: large ones were lost for as many heartbeats as `patience` says,
-    /// if it has an end.
+    /// Called on each heartbeat. Returns true if it has reduced the size, which happens once large
+    /// datagrams have been lost for `patience` heartbeats; never if that is `None`. `full` is the
+    /// largest datagram that both ends support.
     pub(crate) fn on_beat(&mut self, full: u16, patience: Option<u8>) -> bool {
         if self.is_narrow() && self.lost == 0 {
             self.rest = self.rest.saturating_sub(1);
@@ -143,7 +144,7 @@ impl Path {
         }
         (self.in_doubt, self.lost, self.beats) = (0, 0, 0);
         if self.size > self.passes {
-            // Only a single entry is larger than what passes.
+            // Only a single oversized entry can exceed `passes`.
             self.is_blocked = true;
             return false;
         }
@@ -153,7 +154,7 @@ impl Path {
         true
     }
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> [u64; 10] {
         let Self { in_doubt, limit, passes, size, rest, lost, beats, failures, .. } = *self;
         let [limit, passes, size, rest] = [limit, passes, size, rest].map(u64::from);
@@ -163,15 +164,15 @@ impl Path {
     }
 }
 
-/// No datagram was seen to be too large.
+/// No limit is known.
 const WHOLE: u16 = u16::MAX;
 
-/// How many large datagrams must be lost in a row. Where a third of all datagrams is lost at random, that
-/// happens to about one in a thousand.
+/// The consecutive losses that indicate a narrow path. With a third of all datagrams lost at
+/// random, about one in a thousand starts such a run.
 const LOST: u8 = 6;
 
-/// How many heartbeats pass before a larger datagram is tried, at first; it doubles after this many were
-/// tried in vain, and no more often than this.
+/// The first interval between probes, in heartbeats. It doubles after every `PATIENCE` failures, at
+/// most `DOUBLINGS_MAX` times.
 const FIRST_REST: u16 = 8;
 const PATIENCE: u8 = 4;
 const DOUBLINGS_MAX: u8 = 6;

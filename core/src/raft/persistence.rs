@@ -1,4 +1,4 @@
-//! What must be durable before the node may send what.
+//! Tracks which state is durable, and so which messages may be sent.
 
 use rand_core::Rng;
 
@@ -11,36 +11,36 @@ use crate::status::count;
 use crate::storage::{Receipt, Write};
 use crate::types::{EntryId, Index};
 
-/// How much has been handed to the medium, and how much it has confirmed.
+/// How much has been submitted to the storage, and how much it has confirmed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Durability {
     /// Counts the changes of the hard state.
     hard: u32,
     hard_submitted: u32,
     hard_durable: u32,
-    /// The last entry handed to the medium. Never below `durable`.
+    /// The last entry submitted. Never below `durable`.
     pub(crate) submitted: Index,
-    /// The last entry on the medium, or that will be there with the snapshot that is being installed.
-    /// Only `done` and `durable` raise it, only truncation lowers it.
+    /// The last durable entry, counting a snapshot that is still being installed. Only `done` and
+    /// `durable` raise it, and only truncation lowers it.
     durable: Index,
-    /// Counts truncations and installed snapshots: a receipt from before one says nothing about
-    /// entries.
+    /// Counts truncations and installed snapshots. A receipt from before one confirms no entries.
     truncations: u32,
-    /// The snapshot that has taken the place of all entries here, and is on its way to the medium.
+    /// A snapshot that has replaced all entries in memory, and is still being written.
     installing: Option<Installing>,
 }
 
-/// A snapshot of the leader that the medium has not confirmed.
+/// A leader's snapshot that the storage has not confirmed yet.
 #[derive(Clone, Copy, Debug)]
 struct Installing {
-    /// The truncation that it counts as: a receipt from there on stands for it too.
+    /// Its value of `truncations`. Any receipt with this value or a later one confirms it.
     truncation: u32,
-    /// Up to here the medium holds what is committed, whether a crash comes before it or after.
+    /// The storage holds the committed log up to here, whether or not the snapshot survives a
+    /// crash.
     held: Index,
 }
 
 impl Durability {
-    /// Nothing is to be written any more: all of it is on the medium.
+    /// Records that everything is durable.
     #[inline]
     pub(crate) fn all_durable(&mut self, last: Index) {
         self.hard_submitted = self.hard;
@@ -50,21 +50,21 @@ impl Durability {
         self.installing = None;
     }
 
-    /// The hard state has changed.
+    /// Records a change of the hard state.
     pub(crate) fn hard_changed(&mut self) {
         self.hard = self.hard.wrapping_add(1);
     }
 
-    /// The entries from `from` on are gone.
+    /// Records that the entries from `from` on were removed.
     pub(crate) fn truncated(&mut self, from: Index) {
         self.truncations = self.truncations.wrapping_add(1);
         self.durable = self.durable.min(from.previous());
-        // Receipts from before say nothing any more: what they stood for is written again.
+        // Earlier receipts are now void, so their entries must be written again.
         self.submitted = self.durable;
     }
 
-    /// A snapshot has taken the place of all entries up to `last`: it is on the medium, and receipts
-    /// for entries from before say nothing any more.
+    /// Records that a durable snapshot has replaced all entries up to `last`. Earlier receipts no
+    /// longer confirm entries.
     pub(crate) fn replaced(&mut self, last: Index) {
         self.truncations = self.truncations.wrapping_add(1);
         self.submitted = last;
@@ -72,16 +72,16 @@ impl Durability {
         self.installing = None;
     }
 
-    /// As [`replaced`](Self::replaced), but the snapshot is only on its way to the medium. A crash
-    /// before it is there finds what was there before, of which only what is committed is sure to
-    /// agree with the leader's log.
+    /// Like [`replaced`](Self::replaced), but the snapshot is still being written. A crash now
+    /// would recover the old log, of which only the committed part certainly matches the leader's.
     pub(crate) fn replaced_later(&mut self, last: Index, commit: Index) {
         let held = self.durable_last().min(commit);
         self.replaced(last);
         self.installing = Some(Installing { truncation: self.truncations, held });
     }
 
-    /// The last entry that is on the medium for sure: what may be acknowledged or dropped.
+    /// The last entry that is certainly durable. Only entries up to here may be acknowledged or
+    /// compacted.
     #[inline]
     pub(crate) const fn durable_last(&self) -> Index {
         match self.installing {
@@ -90,12 +90,12 @@ impl Durability {
         }
     }
 
-    /// Whether no more is durable than the log has up to `last`.
+    /// Whether the durable indices are within a log that ends at `last`.
     pub(crate) fn is_within(&self, last: Index) -> bool {
         self.durable <= last && self.durable_last() <= last
     }
 
-    /// What decides what will be said and written, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> [u64; 6] {
         let is_installing = self.is_installing().into();
         let hard = [self.is_hard_submitted(), self.is_hard_durable()].map(u64::from);
@@ -104,13 +104,13 @@ impl Durability {
         [durable, submitted, is_installing, self.durable_last().0, is_submitted, is_durable]
     }
 
-    /// Whether a snapshot that was installed is on its way to the medium.
+    /// Whether an installed snapshot is still being written.
     #[inline]
     pub(crate) const fn is_installing(&self) -> bool {
         self.installing.is_some()
     }
 
-    /// Whether the medium knows the term and the vote: before that nothing leaves.
+    /// Whether the term and vote are durable. Nothing is sent until they are.
     #[inline]
     pub(crate) fn is_hard_durable(&self) -> bool {
         self.hard_durable == self.hard
@@ -130,8 +130,8 @@ impl Durability {
         Receipt { hard: self.hard, last, truncations: self.truncations }
     }
 
-    /// The receipt of a snapshot that is about to be installed. There is no hard state in it: what
-    /// has changed since the last write is not confirmed by this.
+    /// The receipt for a snapshot about to be installed. It does not confirm hard state changes
+    /// since the last write.
     fn install_receipt(&self, last: EntryId) -> Receipt {
         let truncations = self.truncations.wrapping_add(1);
         Receipt { hard: self.hard_submitted, last, truncations }
@@ -144,7 +144,7 @@ impl Durability {
         self.receipt(last)
     }
 
-    /// Whether the receipt also speaks of the entries that are there now.
+    /// Applies a receipt, and returns whether it also confirms entries of the current log.
     fn confirm(&mut self, receipt: Receipt) -> bool {
         let behind = self.hard.wrapping_sub(receipt.hard);
         if behind < self.hard.wrapping_sub(self.hard_durable) {
@@ -165,16 +165,16 @@ impl Durability {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The hard state has changed, and is to be written. What it says of the commit index is of entries
-    /// that are on the medium already: in others' places there may be entries that were taken back.
+    /// Marks the hard state for writing. Its commit index covers only durable entries, because
+    /// beyond those the storage may still hold truncated ones.
     pub(super) fn hard_changed(&mut self) {
         self.hard.commit = self.commit.min(self.durability.durable_last());
         self.durability.hard_changed();
     }
 
-    /// Takes the receipt of a write that is durable now.
+    /// Reports that the write with this receipt is durable.
     ///
-    /// Hand receipts over in the order of submission; a later one stands for the earlier ones too.
+    /// Pass receipts in submission order. A later receipt also confirms all earlier ones.
     pub fn durable(&mut self, receipt: Receipt) {
         if self.is_poisoned() {
             return;
@@ -185,9 +185,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.on_durable();
     }
 
-    /// Tells how many more bytes of commands, in one write, certainly fit the storage. For commands
-    /// beyond that the log is full, on a leader and on a follower; for other entries it is not. At
-    /// first there is no limit, which is `usize::MAX`.
+    /// Sets how many more bytes of commands are certain to fit the storage in one write.
+    ///
+    /// Beyond that, the log counts as full for commands, on leaders and followers alike, but not
+    /// for other entries. The default, `usize::MAX`, means no limit.
     #[inline]
     pub fn set_room(&mut self, bytes: usize) {
         let waiting = match bytes {
@@ -197,17 +198,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.log.set_headroom(bytes.saturating_sub(waiting));
     }
 
-    /// All that there is to write is on the medium now.
+    /// Records that everything pending is durable.
     #[inline]
     pub(super) fn all_durable(&mut self) {
         self.durability.all_durable(self.log.last().index);
         self.on_durable();
     }
 
-    /// A leader counts itself with what it has on the medium.
+    /// A leader counts its own copy only once it is durable.
     #[inline]
     fn on_durable(&mut self) {
-        // Among others a leader's own copy decides only where somebody has another one.
+        // With other voters, the leader's copy can complete a quorum only if a follower has one
+        // too.
         let (commit, is_alone) = (self.commit, self.quorums.peers() == PeerSet::EMPTY);
         let counts_alone = is_alone || self.witnesses != PeerSet::EMPTY;
         let may_commit = matches!(&self.role, Role::Leader(leader) if leader.is_without_entry()

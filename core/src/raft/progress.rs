@@ -1,4 +1,4 @@
-//! What a leader knows of a follower's log, and when it sends again.
+//! Per-follower replication progress and retransmission timers.
 
 use super::compaction::Wait;
 use super::link::PeerSet;
@@ -9,53 +9,53 @@ use crate::options::Timing;
 use crate::round_trip::RoundTrip;
 use crate::types::{Index, Nonce, Ticks};
 
-/// A leader's view of one follower.
+/// Replication progress of one follower.
 #[derive(Clone, Debug)]
 pub(crate) struct Progress {
-    /// Its log equals ours up to here, durably. Never falls.
+    /// Its log durably matches ours up to here. Never decreases.
     pub(crate) matched: Index,
     /// The next entry to send. Always above `matched`.
     pub(crate) next: Index,
-    /// The first entry that it is not believed to hold: after silence, sending goes on from here.
-    /// Above `matched`, not above `next`.
+    /// The first entry that it is not believed to hold, from which sending resumes after a timeout.
+    /// Above `matched`, and not above `next`.
     pub(crate) oldest: Index,
-    /// Where the run sent last began: the next datagram may repeat it.
+    /// The start of the last run sent, which the next datagram may repeat.
     pub(crate) repeat_from: Index,
-    /// While it is not known where the logs agree, or after silence: one datagram at a time.
+    /// Limits sending to one datagram at a time, until the match point is known or after a timeout.
     pub(crate) probe: Probe,
-    /// A refusal of a datagram up to this number was answered by sending again.
+    /// Rejections of datagrams up to this number have already been handled by a resend.
     pub(crate) resent_at: u64,
-    /// From where that was, until something is acknowledged: a second refusal in a row waits for the
-    /// timer, for the follower's log may be full.
+    /// Where that resend started, until something is acknowledged. A second consecutive rejection
+    /// waits for the timer, because the follower's log may be full.
     pub(crate) resent_from: Index,
-    /// A heartbeat is owed.
+    /// Whether a heartbeat is due.
     pub(crate) beat: bool,
-    /// What it was being sent was taken away: the next snapshot sent to it is to be waited for.
+    /// Whether its last transfer was cut short, so that our next snapshot should wait for it.
     pub(crate) is_wait_owed: bool,
     pub(crate) timer: RetransmissionTimer,
-    /// Loss was seen: until then every datagram repeats the run before it.
+    /// Until then every datagram repeats the previous run, because a loss was seen.
     pub(crate) lossy_until: Ticks,
-    /// The last datagram before the timer ran out, where that alone speaks of loss: an answer to it shows that
-    /// it was late. Zero without such a doubt.
+    /// The last datagram before a timeout, if that timeout is the only sign of loss; otherwise
+    /// zero. A reply to it shows that the timeout was spurious.
     pub(crate) doubted: u64,
     /// When it was last heard in this term.
     pub(crate) heard_at: Ticks,
-    /// When it last took entries.
+    /// When it last accepted entries.
     pub(crate) taken_at: Ticks,
-    /// Until when it has promised to elect no other node, by our clock and less the drift.
+    /// When its promise not to elect another node expires, on our clock and allowing for drift.
     pub(crate) promised_until: Ticks,
-    /// An answer to a datagram from this number on confirms the read round.
+    /// A reply to this datagram or a later one confirms the read round.
     pub(crate) round_number: u64,
-    /// Whether it may have gone back in time; all zero if nothing has suggested so.
+    /// Evidence that its storage was rolled back; all zero if there is none.
     pub(crate) suspicion: Suspicion,
-    /// Whether the log is enough for it.
+    /// Whether it needs a snapshot.
     pub(crate) catch_up: CatchUp,
     /// Whether our next snapshot waits for it.
     pub(crate) wait: Wait,
-    /// The read request to be answered when the round is confirmed, and the one for the next.
+    /// Its read requests for the current round and for the next.
     pub(crate) asked: Option<Asked>,
     pub(crate) asks: Option<Asked>,
-    /// How large its datagrams may be.
+    /// The datagram size that its path carries.
     pub(crate) path: Path,
 }
 
@@ -66,19 +66,19 @@ pub(crate) struct Asked {
     pub(crate) nonce: Nonce,
 }
 
-/// Whether entries flow.
+/// Whether entries are pipelined or sent one datagram at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
-    /// They flow, as far as the window allows.
+    /// Pipelined, up to the window.
     No,
     /// One datagram may be sent.
     Ready,
-    /// It was sent; an answer or the timer allows the next.
+    /// The probe was sent. A reply or a timeout allows the next.
     Sent,
 }
 
 impl Progress {
-    /// At the start of a leadership that sends from `next` on: nothing is known.
+    /// The initial progress, which starts sending at `next`.
     pub(crate) const fn new(next: Index, now: Ticks) -> Self {
         Self {
             matched: Index::ZERO,
@@ -106,7 +106,7 @@ impl Progress {
         }
     }
 
-    /// Nothing was heard in time: something may have been lost, the last of it this datagram.
+    /// Records a timeout. Datagrams up to `number` may have been lost.
     pub(crate) fn suspect_loss(&mut self, number: u64, now: Ticks, until: Ticks) {
         if now >= self.lossy_until {
             self.doubted = number;
@@ -114,7 +114,7 @@ impl Progress {
         self.lossy_until = until;
     }
 
-    /// An answer to this datagram has come, late or not.
+    /// Handles a reply to datagram `echo`, which may show that a timeout was spurious.
     #[inline]
     pub(crate) fn settle_doubt(&mut self, echo: u64) {
         if self.doubted != 0 && echo >= self.doubted {
@@ -125,32 +125,32 @@ impl Progress {
         }
     }
 
-    /// Between which spans its timer is set now.
+    /// The current bounds of its retransmission timeout.
     #[inline]
     pub(crate) fn patience(&self, now: Ticks, limits: Limits) -> Limits {
         let floor = if now < self.lossy_until { limits.floor } else { limits.calm_floor };
         Limits { floor, ..limits }
     }
 
-    /// Whether anything sent has not been acknowledged.
+    /// Whether any entries are unacknowledged.
     #[inline]
     pub(crate) fn has_in_flight(&self) -> bool {
         self.oldest < self.next
     }
 
-    /// The entry that a heartbeat asks for. While it is not known whether a large datagram has arrived it
-    /// is the last one sent: a follower that lacks it says so.
+    /// The entry that a heartbeat checks for. While a large datagram's fate is unknown, this is the
+    /// last entry sent, so that the reply reveals a loss.
     #[inline]
     pub(crate) fn heartbeat_entry(&self) -> Index {
         let is_asked = self.path.in_doubt != 0 && matches!(self.catch_up, CatchUp::Log);
         if is_asked { self.matched.max(self.next.previous()) } else { self.matched }
     }
 
-    /// Takes an acknowledgement up to `matched`; true if it is news.
+    /// Handles an acknowledgement, and returns whether it raised `matched`.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(crate) fn acknowledge(&mut self, matched: Index) -> bool {
         if matched <= self.matched {
-            // A probe that was not taken, for want of room, is sent again by the timer.
+            // If the follower had no space for a probe, the timer resends it.
             if !self.has_in_flight() {
                 self.probe = Probe::No;
             }
@@ -164,13 +164,13 @@ impl Progress {
         true
     }
 
-    /// Nothing was heard: sends again from `oldest`, one datagram at a time until it is answered. A
-    /// refusal may be on its way still, where round trips vary, and counts.
+    /// Handles a timeout: resends from `oldest`, one datagram at a time until a reply arrives. A
+    /// rejection may still be in flight if round trips vary, and remains valid.
     pub(crate) fn start_over(&mut self) {
         self.go_back(self.oldest, Probe::Ready, self.resent_at);
     }
 
-    /// Sends again from this entry, which is above `matched`.
+    /// Resends from `from`, which must be above `matched`.
     pub(crate) fn go_back(&mut self, from: Index, probe: Probe, number: u64) {
         self.next = from;
         self.oldest = from;
@@ -181,21 +181,22 @@ impl Progress {
     }
 }
 
-/// Between which spans a retransmission timer is set.
+/// The bounds of a retransmission timeout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// The least that it waits.
+    /// The minimum.
     pub(crate) floor: Ticks,
-    /// The same while no loss was seen lately: silence is a busy machine then, more often than not, and a
-    /// timer that is not armed for each command costs nothing.
+    /// The minimum while there has been no recent loss. Silence then usually means a busy machine,
+    /// and a longer timeout avoids re-arming a timer for every command.
     pub(crate) calm_floor: Ticks,
-    /// What it waits while no round trip was measured, and how far back-off goes. A round trip that is
-    /// longer is waited for all the same.
+    /// The timeout before any round trip is measured, and the limit of the backoff. A longer
+    /// measured round trip overrides it.
     pub(crate) ceiling: Ticks,
 }
 
 impl Limits {
-    /// A follower whose round trip is not known yet may be as far away as the others, which a broadcast shows.
+    /// An unmeasured follower may be as distant as the others, so the ceiling allows for the
+    /// broadcast time.
     #[inline]
     pub(crate) fn new(timing: &Timing, broadcast: Ticks) -> Self {
         let Timing { retransmit_min, heartbeat, .. } = *timing;
@@ -205,23 +206,23 @@ impl Limits {
     }
 }
 
-/// Which part of a heartbeat an answer is waited for at least while no loss was seen lately.
+/// Without recent loss, the timeout is at least a heartbeat divided by this.
 const CALM_PART: u64 = 50;
 
-/// One timer for each follower: RFC 6298 without its floor of a second.
+/// A follower's retransmission timer: RFC 6298 without its one-second minimum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetransmissionTimer {
     round_trip: RoundTrip,
     backoff: u32,
-    /// The datagram that is being timed, and when it left.
+    /// The number and send time of the datagram being timed.
     timed: Option<(u64, Ticks)>,
     at: Ticks,
 }
 
-/// The number of silences after which the wait is doubled.
+/// The number of timeouts per doubling.
 const SILENCES: u32 = 4;
 
-/// No timeout is doubled more often than sixteen times.
+/// The timeout doubles at most sixteen times.
 const BACKOFF_MAX: u32 = 16 * SILENCES;
 
 impl RetransmissionTimer {
@@ -237,20 +238,20 @@ impl RetransmissionTimer {
         self.at = Ticks::NEVER;
     }
 
-    /// All is acknowledged: it stops, and the next one begins without back-off.
+    /// Stops the timer and resets the backoff, once everything is acknowledged.
     pub(crate) const fn settle(&mut self) {
         self.at = Ticks::NEVER;
         self.backoff = 0;
     }
 
-    /// Something was acknowledged: it begins anew, without back-off.
+    /// Restarts the timer and resets the backoff, after an acknowledgement.
     #[inline]
     pub(crate) fn restart(&mut self, now: Ticks, limits: Limits) {
         self.backoff = 0;
         self.at = now.plus(self.timeout(limits));
     }
 
-    /// Begins unless it runs.
+    /// Starts the timer unless it is running.
     #[inline]
     pub(crate) fn start(&mut self, now: Ticks, limits: Limits) {
         if self.at == Ticks::NEVER {
@@ -258,18 +259,18 @@ impl RetransmissionTimer {
         }
     }
 
-    /// It runs out then, whatever was measured.
+    /// Sets the expiry, ignoring the round-trip estimate.
     pub(crate) const fn put_off(&mut self, until: Ticks) {
         self.at = until;
     }
 
-    /// It ran out: the next wait may be longer. What is being timed may still be answered, and shows
-    /// then that the wait was too short.
+    /// Increases the backoff after a timeout. The timed datagram is kept, since a late reply to it
+    /// shows that the timeout was too short.
     pub(crate) fn back_off(&mut self) {
         self.backoff = (self.backoff + 1).min(BACKOFF_MAX);
     }
 
-    /// Times a datagram, if none is being timed.
+    /// Starts timing a datagram, unless one is already being timed.
     #[inline]
     pub(crate) fn sent(&mut self, number: u64, now: Ticks) {
         if self.timed.is_none() {
@@ -277,10 +278,10 @@ impl RetransmissionTimer {
         }
     }
 
-    /// Takes an answer to datagram `echo`, which counts as no later than the longest broadcast.
+    /// Handles a reply to datagram `echo`. Samples are capped at the longest broadcast time.
     ///
-    /// Each datagram has a number of its own, so that a repeated one is never mistaken for the first
-    /// (Karn's problem does not arise).
+    /// Every datagram has its own number, so a retransmission is never mistaken for the original,
+    /// and Karn's algorithm is not needed.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(crate) fn answered(&mut self, echo: u64, now: Ticks, timing: &Timing) {
         let Some((number, sent)) = self.timed else { return };
@@ -299,10 +300,10 @@ impl RetransmissionTimer {
         self.round_trip.smoothed()
     }
 
-    /// `SRTT + 4 RTTVAR`, not below the floor, and doubled up to the ceiling.
+    /// `SRTT + 4 RTTVAR`, at least the floor, with backoff up to the ceiling.
     ///
-    /// Unlike RFC 6298, only every fourth silence doubles it: where a datagram and its answer are
-    /// lost half of the time, doubling at each would make the mean wait as long as the ceiling.
+    /// Unlike RFC 6298, only every fourth timeout doubles it. If half of all round trips fail,
+    /// doubling every time would push the mean wait to the ceiling.
     #[inline]
     fn timeout(&self, Limits { floor, ceiling, .. }: Limits) -> Ticks {
         if self.round_trip.smoothed().is_none() {
@@ -317,10 +318,10 @@ impl RetransmissionTimer {
     }
 }
 
-/// The followers that have confirmed the leader since the round began.
+/// A read round: the followers that have confirmed our leadership since it started.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Round {
     pub(crate) confirmed: PeerSet,
-    /// What was committed when it began.
+    /// The commit index when it started.
     pub(crate) index: Index,
 }

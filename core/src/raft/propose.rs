@@ -1,4 +1,4 @@
-//! How a leader takes new commands.
+//! How a leader accepts new commands.
 
 use rand_core::Rng;
 
@@ -14,29 +14,29 @@ use crate::types::{EntryId, NodeId};
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// Another node leads: this one, if it is known.
+    /// This node is not the leader. Contains the leader's id, if known.
     NotLeader(Option<NodeId>),
     /// The node leads, but the first entry of its term is not committed yet, or leadership is being
     /// transferred.
     NotReady,
     /// The log is full, until older entries are applied on all members or covered by a snapshot.
     LogFull,
-    /// The command is longer than an entry that all members can take.
+    /// The command exceeds the entry size that every member supports.
     TooLarge {
-        /// The most bytes that a command may have.
+        /// The maximum command size in bytes.
         limit: usize,
     },
     /// The node has failed.
     Failed,
-    /// Fewer servers are there than [`Raft::need_copies`] wants.
+    /// Fewer servers are available than [`Raft::need_copies`] requires.
     TooFewCopies,
     /// The state machine cannot decode the command from its own encoding, so no member could apply it.
     Undecodable,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Appends a command to the leader's log (section 5.3) and returns its entry. The command is
-    /// committed if the entry is applied with this term.
+    /// Appends a command to the leader's log (section 5.3) and returns its entry id. The command
+    /// has committed if an entry with that index and term is applied.
     ///
     /// # Errors
     /// [`ProposeError`]: nothing has changed.
@@ -53,18 +53,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
-    /// The most bytes that a command may have, so that it fits every member's datagrams and the
-    /// log.
+    /// The maximum size of a command in bytes, so that it fits the log and every member's
+    /// datagrams.
     #[must_use]
     pub fn command_limit(&self) -> usize {
         self.entry_limit.saturating_sub(ENTRY_OVERHEAD_MAX)
     }
 
-    /// As [`propose`](Self::propose), but the command is written directly into the log.
+    /// Like [`propose`](Self::propose), but writes the command directly into the log.
     ///
-    /// The writer returns how many bytes it wrote, or `None` if the space was too small. Then it is
-    /// called once more if there is a larger one. The length of the command is not known before, so
-    /// one that is too large for any log may get `LogFull` while the log is nearly full.
+    /// `write` returns the number of bytes written, or `None` if the space is too small. It is then
+    /// called once more if a larger space is available. Because the length is not known in advance,
+    /// an oversized command may get `LogFull` while the log is nearly full.
     ///
     /// # Errors
     /// [`ProposeError`]: nothing has changed.
@@ -75,7 +75,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.propose_at_level(1, write)
     }
 
-    /// The same, for a command of this level.
+    /// Like `propose_with`, for a command of the given level.
     #[inline]
     pub(crate) fn propose_at_level(
         &mut self,

@@ -1,8 +1,8 @@
-//! Linearizable reads on any node without the log (ReadIndex, thesis 6.4).
+//! Linearizable reads on any node, without log entries (ReadIndex, thesis 6.4).
 //!
-//! Reads are numbered and answered in order, so a node remembers only the last of them, and any
-//! number of reads share one round. Datagrams that are sent after a round began have higher numbers
-//! than all before, by which their answers are recognised.
+//! Reads are numbered and completed in order, so a node stores only the latest number, and any
+//! number of reads share one round. Replies that confirm a round are recognised by their datagram
+//! numbers, which are higher than any sent before the round started.
 
 use rand_core::Rng;
 
@@ -17,34 +17,35 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{Index, Ticks};
 
-/// The number of a read. Reads are numbered in the order in which they begin.
+/// Identifies a read. Reads are numbered in the order in which they start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ReadId(pub u64);
 
-/// Why a read was not begun. Nothing has changed.
+/// Why a read was not started. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum ReadError {
-    /// No leader is known: try again after an election. Or the node is a witness, which has no state.
+    /// No leader is known, so retry after an election. Also returned by a witness, which has no
+    /// state.
     NoLeader,
     /// The node has failed.
     Failed,
 }
 
-/// How far this node's own reads have come.
+/// The progress of this node's own reads.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReadQueue {
-    /// The last read asked for.
+    /// The last read started.
     issued: u64,
-    /// The last read whose fate has been told.
+    /// The last read whose outcome has been reported.
     told: u64,
     /// Reads up to here have failed.
     failed: u64,
-    /// The reads that are under way together, and how far.
+    /// The batch of reads in progress.
     batch: Option<Batch>,
-    /// Whether a lease is not enough for those that wait.
+    /// Whether the waiting reads need a round even under a lease.
     needs_round: bool,
 }
 
@@ -56,16 +57,17 @@ struct Batch {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// A leader waits until its round is confirmed.
+    /// A leader is waiting for its round to be confirmed.
     Round,
-    /// A follower has asked, or will; since the first of these numbers. It asks again after `wait`.
+    /// A follower is asking the leader. `since` is the datagram number of its first request, and
+    /// `wait` the retry interval.
     Asked { since: Option<u64>, wait: Ticks, resend_at: Ticks },
-    /// They may be answered when this is applied.
+    /// The reads are ready once this index is applied.
     Confirmed(Index),
 }
 
 impl ReadQueue {
-    /// Whether reads wait to be taken into a batch.
+    /// Whether reads are waiting and a batch can start.
     #[cfg_attr(target_pointer_width = "64", inline)]
     fn has_waiting(&self) -> bool {
         self.batch.is_none() && self.issued > self.told.max(self.failed)
@@ -78,14 +80,14 @@ impl ReadQueue {
         }
     }
 
-    /// The request left under this number; an answer to it or to a later one counts.
+    /// Records the request's datagram number. A reply to it or to a later request is valid.
     pub(crate) fn asked(&mut self, number: u64) {
         if let Some(Batch { stage: Stage::Asked { since, .. }, .. }) = &mut self.batch {
             since.get_or_insert(number);
         }
     }
 
-    /// The queue's content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> [u64; 7] {
         let (stage, number) = match self.batch.map(|batch| batch.stage) {
             None => (0, 0),
@@ -105,10 +107,11 @@ impl ReadQueue {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Asks for a linearizable read of this node's own state.
+    /// Starts a linearizable read of this node's state.
     ///
-    /// When [`Output::Reads`](super::Output::Reads) names this read or a later one as ready, what
-    /// was committed before this call has been applied here. Any number of reads may be under way.
+    /// Once [`Output::Reads`](super::Output::Reads) reports this read or a later one as ready,
+    /// everything committed before this call has been applied here. Any number of reads may be
+    /// outstanding.
     ///
     /// # Errors
     /// [`ReadError`]: nothing has changed.
@@ -124,13 +127,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(ReadId(self.reads.issued))
     }
 
-    /// As [`read`](Self::read) on a leader, but a majority confirms it in any case: a lease does not count.
+    /// Like [`read`](Self::read) on a leader, but always confirmed by a majority, even under a
+    /// lease.
     pub(crate) fn confirm(&mut self) -> Result<ReadId, ReadError> {
         self.reads.needs_round = true;
         self.read()
     }
 
-    /// Takes the waiting reads into a batch, if none is under way.
+    /// Starts a batch for the waiting reads, unless one is in progress.
     fn begin_reads(&mut self) {
         if !self.reads.has_waiting() {
             return;
@@ -150,14 +154,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// How long a leader may take to answer before it is asked again: nothing is known of the round trip.
+    /// The first retry interval. A follower has no round-trip estimate to base it on.
     fn first_wait(&self) -> Ticks {
         let timing = &self.options.timing;
         Ticks(timing.heartbeat.0 / 4).max(timing.retransmit_min)
     }
 
-    /// The leader has not answered in time: ask again, but ever more seldom. On a slow link many questions are
-    /// under way before the first answer can come, and would crowd out what keeps the leader in office.
+    /// Retries the read request, with backoff. On a slow link, many requests would otherwise be in
+    /// flight before the first reply, and crowd out the replies that keep the leader in office.
     pub(super) fn on_read_time(&mut self) {
         let longest = self.options.timing.heartbeat.max(self.first_wait());
         let Role::Follower(follower) = &self.role else { return };
@@ -173,7 +177,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// A follower asks us for a read index. Its newest question covers the ones before.
+    /// Handles a follower's request for a read index. Its newest request supersedes earlier ones.
     pub(super) fn on_read_request(&mut self, peer: usize, number: u64, request: ReadRequest) {
         let Role::Leader(leader) = &mut self.role else { return self.count_stale() };
         if let Some(progress) = leader.progress.get_mut(peer) {
@@ -182,8 +186,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.start_read_round();
     }
 
-    /// Begins a round for every read that waits, unless one is under way. A new leader first commits
-    /// an entry of its own: before that it does not know what is committed (section 8).
+    /// Serves the waiting reads under the lease, or with a new round. A new leader must first
+    /// commit an entry of its own term, because until then it does not know the commit index
+    /// (section 8).
     pub(super) fn start_read_round(&mut self) {
         let has_own = self.reads.has_waiting();
         let Role::Leader(leader) = &self.role else { return };
@@ -198,7 +203,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Answers every read that waits from what is committed now.
+    /// Answers all waiting reads with the current commit index.
     fn read_under_lease(&mut self) {
         let index = self.commit;
         let Role::Leader(leader) = &mut self.role else { return };
@@ -216,7 +221,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         count(&mut self.counters.lease_reads);
     }
 
-    /// Begins a round for every read that waits, unless one is under way.
+    /// Starts a round for all waiting reads, unless one is in progress.
     fn start_round(&mut self) {
         let has_own = self.reads.has_waiting();
         let Role::Leader(leader) = &mut self.role else { return };
@@ -240,7 +245,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.maybe_finish_round();
     }
 
-    /// A follower's answer confirms that we led when it was given.
+    /// A follower's reply confirms that we were the leader when it was sent.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(super) fn confirm_read(&mut self, peer: usize, echo: u64) {
         let Role::Leader(leader) = &mut self.role else { return };
@@ -275,7 +280,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The leader has confirmed our question. It also says that this much is committed.
+    /// Handles the leader's read index, which is also known to be committed.
     pub(super) fn on_read_reply(&mut self, peer: usize, reply: ReadReply) {
         let verified = self.verified();
         let Role::Follower(follower) = &self.role else { return self.count_stale() };
@@ -290,7 +295,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.advance_commit(reply.index.min(verified));
     }
 
-    /// The leader is lost, or we no longer lead: no read that waits can be answered any more.
+    /// Fails all outstanding reads, after the leader is lost or we step down.
     pub(super) fn fail_reads(&mut self) {
         let open = self.reads.issued > self.reads.told.max(self.reads.failed);
         if open {
@@ -309,7 +314,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_confirmed || self.reads.failed > self.reads.told
     }
 
-    /// The fate of the reads that have one, oldest first.
+    /// Takes the oldest unreported outcome.
     #[inline(never)]
     pub(super) fn take_reads(&mut self) -> Option<Reads> {
         if self.reads.failed > self.reads.told {

@@ -1,4 +1,4 @@
-//! Decodes a datagram, compares terms, and calls the one handler for its message.
+//! Decodes a datagram, compares terms, and dispatches to the message's handler.
 
 use rand_core::Rng;
 
@@ -17,33 +17,33 @@ use crate::types::{Epoch, Incarnation, MemberId, NodeId, Term};
 use crate::wire::body::{self, Kind};
 use crate::wire::{self, ClientRoute, DecodeError, Header, Introduction, Route};
 
-/// The content of a datagram that was taken.
+/// The content of an accepted datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Received<'a> {
-    /// A message of another member. It has been handled.
+    /// A message from another member, which has been handled.
     Peer,
     /// A client's request, for the caller to handle.
     Client(ClientRequest<'a>),
-    /// A piece of a leader's snapshot, to be staged and then handed to [`Raft::on_piece`].
+    /// A piece of a leader's snapshot. Stage it, then call [`Raft::on_piece`].
     Piece(Piece<'a>),
 }
 
-/// A client's request as it arrived.
+/// A client's request, as received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct ClientRequest<'a> {
     /// The client, and the cluster and epoch that it addresses.
     pub route: ClientRoute,
-    /// The request's number, which the answer repeats.
+    /// The request's number, which the reply must echo.
     pub number: u64,
     /// The request.
     pub request: Request<'a>,
-    /// The length of the datagram in bytes. The answer must not be longer.
+    /// The length of the datagram in bytes. The reply must not be longer.
     pub length: usize,
 }
 
-/// Why a datagram was dropped. It was counted, and has no effect on a member.
+/// Why a datagram was dropped. Apart from a counter, it had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -54,7 +54,7 @@ pub enum Dropped {
     UnknownSender,
     /// It is meant for another cluster, node, incarnation or epoch.
     Misdirected,
-    /// A correct node does not send it.
+    /// No correct node would send it.
     Impossible,
     /// The node has failed.
     Failed,
@@ -82,10 +82,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         received
     }
 
-    /// Whether a client's request, which was decoded already, is for this node.
+    /// Checks that an already decoded client request is for this node.
     ///
     /// # Errors
-    /// As [`receive`](Self::receive).
+    /// See [`receive`](Self::receive).
     pub(crate) fn admit(&mut self, route: &ClientRoute) -> Result<(), Dropped> {
         if self.is_poisoned() {
             return Err(Dropped::Failed);
@@ -98,8 +98,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_ours.then_some(()).ok_or(Dropped::Misdirected)
     }
 
-    /// The member that a datagram says it comes from; none if it is not one between members, or not for
-    /// this one. A driver that learns from it where members are checks the rest first, with
+    /// The member that a datagram claims to come from. `None` if it is not a peer message for this
+    /// node.
+    ///
+    /// This checks only the header. Before learning addresses from it, verify the rest with
     /// [`decode`](crate::wire::decode).
     #[must_use]
     pub fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
@@ -155,7 +157,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes a message of a node that knows our tag, and so is inside the epoch.
+    /// Handles a message from a node that knows our tag, and is therefore in the epoch.
     #[inline]
     fn step_tagged(
         &mut self,
@@ -164,7 +166,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         kind: Kind,
         body: &[u8],
     ) -> Result<(), Dropped> {
-        // Every command has these two, so they do not take the way through `Message`.
+        // Fast path: every command needs these two, so they bypass `Message`.
         if kind == Kind::Append {
             let append = body::read_append(body).ok_or(DecodeError::Body)?;
             self.mark_inside(peer);
@@ -196,7 +198,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.step(peer, number, &message)
     }
 
-    /// Takes a piece of a snapshot from a node inside the epoch.
+    /// Handles a snapshot chunk from a node in the epoch.
     #[inline(never)]
     fn receive_chunk<'d>(
         &mut self,
@@ -211,7 +213,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.step_chunk(peer, number, &chunk)
     }
 
-    /// The peer has spoken from inside the epoch, so it knows our tag.
+    /// Records that the peer has sent from inside the epoch, and so knows our tag.
     #[inline]
     fn mark_inside(&mut self, peer: usize) {
         if let Some(link) = self.links.get_mut(peer) {
@@ -219,7 +221,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether it is addressed to us, and from another node.
+    /// Checks that the datagram is addressed to us and comes from another node.
     fn check_introduction(&self, introduction: &Introduction, kind: Kind) -> Result<(), Dropped> {
         let Introduction { cluster, from, to, .. } = *introduction;
         let is_open = kind == Kind::Hello && to.incarnation.0 == 0;
@@ -234,9 +236,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(())
     }
 
-    /// The sender's link. A candidate or a leader of our epoch need not be one that our log
-    /// names yet: the configuration that made it one may be among what we lack. A blank node waits
-    /// for those that it was started with: a pre-vote, which leaves it blank, adds no node to them.
+    /// Finds or creates the sender's link.
+    ///
+    /// A candidate or leader of our epoch may be missing from our configuration, because we may
+    /// lack the entry that added it. A blank node waits only for its initial id list, so a
+    /// pre-vote, which leaves it blank, adds no link.
     fn introduced(&mut self, introduction: &Introduction, kind: Kind) -> Result<usize, Dropped> {
         let from = introduction.from;
         if let Some(peer) = self.links.iter().position(|link| link.is(from)) {
@@ -257,8 +261,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes a message in the full form: those that belong to no epoch, and those to a node that
-    /// cannot compute the tag yet.
+    /// Handles a message with a full header: one outside any epoch, or to a node that cannot
+    /// compute the tag yet.
     fn step_full(
         &mut self,
         peer: usize,
@@ -297,7 +301,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(())
     }
 
-    /// Takes a message of an epoch in the full form, which may be the first one that we hear of it.
+    /// Handles an epoch's message with a full header, which may be our first contact with that
+    /// epoch.
     fn enter(
         &mut self,
         peer: usize,
@@ -335,14 +340,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return Err(Dropped::Misdirected);
         }
         self.meet(peer, introduction.from.incarnation)?;
-        // A blank node answers a pre-vote from outside.
+        // A pre-vote reply may come from a blank node, which is outside the epoch.
         if !matches!(message, Message::PreVoteReply(_)) {
             self.mark_inside(peer);
         }
         self.step(peer, number, message)
     }
 
-    /// Checks the speaker's incarnation, or learns it where the configuration does not name another.
+    /// Checks the sender's incarnation, or learns it if the configuration lists no other.
     fn meet(&mut self, peer: usize, incarnation: Incarnation) -> Result<(), Dropped> {
         let link = self.links.get(peer).ok_or(Dropped::UnknownSender)?;
         let member = MemberId { id: link.id, incarnation };
@@ -373,12 +378,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.on_pre_vote(peer, *request);
                 self.check_log_end(peer, request.last.index);
             }
-            // Also of an earlier term: such a voter may grant a pre-vote.
+            // Even a reply with an earlier term counts, since such a voter may grant a pre-vote.
             Message::PreVoteReply(reply) => {
                 self.reach_term(reply.term);
                 self.on_pre_vote_reply(peer, *reply);
             }
-            // A node that hears a leader does not even look at a later term (thesis 4.2.3).
+            // A node that hears a leader ignores even a later term (thesis 4.2.3).
             Message::Vote(request) if self.hears_leader() && !request.is_handover => {
                 self.refuse_vote(peer, *request);
             }
@@ -386,7 +391,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 self.reach_term(request.term);
                 self.on_vote(peer, *request);
             }
-            // What is late proves nothing.
+            // Ignore messages from earlier terms.
             Message::VoteReply(VoteReply { term, .. })
             | Message::ReadRequest(ReadRequest { term, .. })
             | Message::ReadReply(ReadReply { term, .. })
@@ -456,7 +461,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_leap(self.hard.term, term)
     }
 
-    /// Follows in a term that is later than ours, whose leader is not known yet.
+    /// Becomes a follower without a known leader, if `term` is later than ours.
     #[inline]
     pub(super) fn reach_term(&mut self, term: Term) {
         if term > self.hard.term {
@@ -476,11 +481,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// How many terms may pass without a word of them.
+/// The largest plausible jump in terms.
 const LARGEST_LEAP: u64 = 1 << 32;
 
-/// Whether no cluster can have come to this term from ours: one forged datagram must not use up
-/// the terms. A node that has just joined knows no term yet.
+/// Whether `term` is implausibly far ahead of ours. One forged datagram must not exhaust the terms.
+/// A node that has just joined has no term to compare with.
 pub(crate) fn is_leap(ours: Term, term: Term) -> bool {
     ours > Term(0) && term.0 > ours.0.saturating_add(LARGEST_LEAP)
 }

@@ -1,4 +1,4 @@
-//! How a restarted node continues from its storage.
+//! Recovery of a restarted node from its storage.
 
 use rand_core::Rng;
 
@@ -13,32 +13,32 @@ use crate::options::{Options, SetupError};
 use crate::seal::Seal;
 use crate::types::{EntryId, Epoch, HardState, Index, NodeId};
 
-/// What is stored beside the entries.
+/// The stored state other than the entries.
 #[derive(Clone, Copy, Debug)]
 pub struct Saved<'a> {
-    /// The hard state that was written last.
+    /// The last hard state written.
     pub hard: HardState,
-    /// The last entry that is applied in the stored snapshot; zero without one.
+    /// The last entry applied in the stored snapshot; zero without one.
     pub applied: Index,
-    /// The last entry before the stored ones; not above `applied`, and all zero without a snapshot.
+    /// The entry before the first stored one. Not above `applied`, and all zero without a snapshot.
     pub base: EntryId,
-    /// The entry that names the members in the stored snapshot; zero without one.
+    /// The index of the configuration in the stored snapshot; zero without one.
     pub configuration: Index,
     /// The members in the stored snapshot.
     pub members: Option<Members<'a>>,
 }
 
-/// Why stored entries were not taken. Those that were taken before stay.
+/// Why stored entries were rejected. Entries accepted earlier remain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum RecoverError {
-    /// They are damaged: entries are incomplete, or their terms fall, or are above the stored term.
+    /// They are damaged: an entry is incomplete, or the terms decrease or exceed the stored term.
     Malformed,
-    /// The node has less room than before, and the other members rely on it:
+    /// The node's capacity has shrunk, and the other members rely on the old one:
     /// [`SetupError::LogShrunk`] or [`SetupError::DatagramShrunk`].
     Shrunk(SetupError),
-    /// The node has run already.
+    /// The node has already run.
     Running,
 }
 
@@ -53,13 +53,15 @@ impl core::fmt::Display for RecoverError {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// A node that continues from its storage. Then hand it the entries behind `saved.base` with
-    /// [`recover_run`](Self::recover_run). They must reach `saved.applied` at least; up to there
-    /// they are applied, and up to the commit index in the hard state they are committed.
+    /// Recreates a node from its stored state.
+    ///
+    /// Next, pass the entries after `saved.base` to [`recover_run`](Self::recover_run). They must
+    /// reach at least `saved.applied`. They count as applied up to there, and as committed up to
+    /// the hard state's commit index.
     ///
     /// # Errors
-    /// As [`new`](Self::new), and `SetupError::Stored` if the parts of the stored state contradict
-    /// each other.
+    /// The errors of [`new`](Self::new), and `SetupError::Stored` if the stored state is
+    /// inconsistent.
     pub fn recover(
         options: &Options,
         others: &[NodeId],
@@ -97,7 +99,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         set_up
     }
 
-    /// Takes what is stored besides the hard state and the entries.
+    /// Loads the stored state other than the hard state and the entries.
     fn take_saved(&mut self, saved: &Saved<'_>) -> Result<(), SetupError> {
         self.log.reset(saved.base);
         self.commit = saved.applied;
@@ -117,7 +119,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(())
     }
 
-    /// Follows in the epoch and the term in which this incarnation was stopped.
+    /// Continues as a follower in the epoch and term in which this incarnation stopped.
     pub(super) fn follow_again(&mut self) {
         self.sends = PeerSet::EMPTY;
         self.is_restarted = true;
@@ -126,7 +128,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.role = Role::Follower(Follower::new(None, self.now, self.commit));
     }
 
-    /// Takes stored entries, encoded and in order, before anything else is done.
+    /// Loads a run of encoded entries. Pass the runs in order, before any other call.
     ///
     /// # Errors
     /// [`RecoverError`]: these entries were not taken.
@@ -138,7 +140,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !is_new || self.now.0 > 0 {
             return Err(RecoverError::Running);
         }
-        // Members of earlier may have had smaller logs than those of later.
+        // Earlier configurations may have limited the log more than later ones.
         self.log.limit(self.log.memory_capacity());
         let mut rest = run;
         while !rest.is_empty() {
@@ -161,20 +163,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.keep_to_sizes();
         let last = self.log.last().index;
         self.durability.all_durable(last);
-        // What was written behind that may have been lost, if it was not confirmed.
+        // The stored commit index may exceed the log, if unconfirmed writes were lost.
         self.advance_commit(self.hard.commit.min(last));
         self.check_sizes().map_err(RecoverError::Shrunk)
     }
 
-    /// When this incarnation was named first, as far as the log can tell: its latest configuration
-    /// may be the one that took it out.
+    /// Searches the log for a configuration that lists this incarnation, since the latest one may
+    /// have removed it.
     fn find_name(&mut self) {
         let mut index = self.configuration.index;
         while self.named_at == Index::ZERO {
             let before = self.configuration_at(index.previous());
             if before.index >= index {
-                // That of the snapshot, which may be named behind the log's base, is the first one
-                // known.
+                // The snapshot's configuration is the earliest known, and its index may be past the
+                // log's base.
                 return;
             }
             if before.find(self.member()).is_some() {
@@ -184,7 +186,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The others count on what we had room for when we were taken in.
+    /// The other members rely on the sizes that we announced when we were added.
     fn check_sizes(&self) -> Result<(), SetupError> {
         let Some(told) = self.configuration.find(self.member()) else { return Ok(()) };
         if self.options.datagram < told.sizes.datagram {

@@ -1,18 +1,18 @@
-//! How a member that comes back without its data is replaced by its new incarnation.
+//! Replacement of a member that comes back without its data.
 //!
-//! A node that has lost its data is another member: it must not count as the one that voted and
-//! acknowledged. Its hellos reach the leader, which asks back with a nonce of its own, since a
-//! hello may have been delayed. The answer shows that a blank incarnation runs where the
-//! configuration names another one, which is silent. Then the leader adds the new one as a learner,
-//! and once it has the log, a joint configuration moves the vote of the old one to it. If the entry
-//! that added the new incarnation is lost together with its leader, it says hello again.
+//! A node that has lost its data is a different member, and must not count as the one that voted
+//! and acknowledged. Its hellos reach the leader. Because a hello may have been delayed, the leader
+//! challenges it with a fresh nonce. The answer proves that a blank incarnation is running in place
+//! of the silent one in the configuration. The leader adds the new incarnation as a learner, and
+//! once it has caught up, a joint configuration moves the vote to it. If the entry that added it is
+//! lost with its leader, it sends hellos again.
 //!
-//! A node that is started without the storage that it had is blank too, but its earlier incarnation
-//! can still come back with everything that it has stored. So one that stores nothing does not take
-//! the place of one that stores its state, unless an operator adds it.
+//! A node started without its storage is blank too, but its earlier incarnation can still come back
+//! with all its data. So an incarnation without storage never replaces a durable one, unless an
+//! operator adds it.
 //!
-//! A member that was absent from a first start is named without an incarnation. Its first one joins
-//! in the same way.
+//! A member that was absent from a first start is listed without an incarnation. Its first
+//! incarnation joins in the same way.
 
 use rand_core::Rng;
 
@@ -27,18 +27,17 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{Incarnation, Index, MemberId, Nonce, Ticks};
 
-/// What a leader has asked an incarnation that is not the one of the configuration.
+/// A leader's challenge to an incarnation that is not in the configuration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Question {
     member: MemberId,
-    /// Only an answer with this is of now; zero when it was answered, and the incarnation cannot be
-    /// taken in now.
+    /// Only an answer with this nonce is fresh. Zero if it has answered but cannot be added yet.
     nonce: Nonce,
-    /// When it may be asked again, and before the answer another one.
+    /// When it may be challenged again. Until it answers, this also blocks other challenges.
     pub(crate) again_at: Ticks,
-    /// How long its answer is waited for.
+    /// The timeout for its answer.
     span: Ticks,
-    /// The configuration then; what was asked under another says nothing of this one.
+    /// The configuration at the time. The challenge is void under any other.
     configuration: Index,
 }
 
@@ -47,7 +46,7 @@ impl Question {
         self.nonce.0 == 0
     }
 
-    /// The content, for fingerprints.
+    /// The state to include in a fingerprint.
     pub(crate) fn words(&self) -> [u64; 4] {
         let Self { member, nonce, again_at: _, span: _, configuration } = self;
         [u64::from(member.id.0), member.incarnation.0, nonce.0, configuration.0]
@@ -55,8 +54,8 @@ impl Question {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Asks an incarnation that says hello whether it is there, if it might replace a member. It is
-    /// told where we stand the next time that it asks.
+    /// Challenges the sender of a hello if it could replace a member, and returns whether it did.
+    /// The challenge takes the place of the reply, which the sender gets on its next hello.
     pub(super) fn question(&mut self, peer: usize, from: MemberId) -> bool {
         if self.part_to_replace(from).is_none() || self.would_forget(from) {
             return false;
@@ -66,13 +65,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let heartbeat = self.options.timing.heartbeat;
         let shortest = heartbeat.max(self.broadcast).times(2);
         let Role::Leader(leader) = &mut self.role else { return false };
-        // Of two incarnations that say hello in turn each would void the question to the other; but
-        // one that there is no room for must not keep the others out.
+        // Two incarnations that send hellos in turn must not cancel each other's challenge. But one
+        // that cannot be added must not lock the others out.
         let is_busy = |asked: Question| !asked.is_answered() || asked.member == from;
         if leader.question.is_some_and(|asked| now < asked.again_at && is_busy(asked)) {
             return false;
         }
-        // An answer that did not come in time may take longer.
+        // Back off, since the previous answer may just have been slow.
         let late = leader.question.filter(|asked| !asked.is_answered());
         let longest = heartbeat.times(LONGEST_WAIT).max(shortest.times(2));
         let span = late.map_or(shortest, |asked| asked.span.times(2).max(shortest).min(longest));
@@ -82,13 +81,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         true
     }
 
-    /// Takes an incarnation in that has answered our question: one that is blank, or that was taken
-    /// into our epoch already.
+    /// Adds an incarnation that has answered our challenge, if it is blank or already in our epoch.
     pub(super) fn on_question_answered(&mut self, from: MemberId, reply: &HelloReply) {
         let Role::Leader(leader) = &mut self.role else { return };
         let is_it = |asked: &Question| asked.member == from && asked.nonce == reply.nonce;
         let asked = leader.question.take_if(|asked| !asked.is_answered() && is_it(asked));
-        // Under another configuration it is asked again, with its next hello.
+        // If the configuration has changed, its next hello triggers a new challenge.
         let Some(asked) = asked.filter(|it| it.configuration == self.configuration.index) else {
             return self.count_stale();
         };
@@ -114,8 +112,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Whether the incarnation that a recruit was to replace has come back at its address, so that the recruit
-    /// runs no more. It would take a member's place for ever, and never say which commands it knows.
+    /// Whether the incarnation that a recruit was to replace has come back at the same address, so
+    /// the recruit must be dead. It would otherwise occupy a member slot forever, and never report
+    /// its command level.
     pub(super) fn is_displaced(&self, recruit: &Member) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let there = || {
@@ -131,7 +130,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         leader.transfer.is_none() && there().any(|(_, it)| it.heard_at > own.heard_at.plus(silence))
     }
 
-    /// Whether this incarnation stores nothing, and would take the place of one that stores its state.
+    /// Whether this incarnation has no storage and would replace a durable one.
     fn would_forget(&mut self, from: MemberId) -> bool {
         let is_replaced =
             |link: &&mut Link| link.id == from.id && link.is_named && link.incarnation.is_stored();
@@ -141,9 +140,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         true
     }
 
-    /// The incarnations that have come back without the storage that their nodes had, as far as this
-    /// node has heard. A leader does not take them in by itself, and a blank node forms no cluster with
-    /// them. What their nodes have stored is where it was: started with it, they continue.
+    /// The incarnations known to have come back without their nodes' storage.
+    ///
+    /// A leader does not add them automatically, and a blank node forms no cluster with them. Their
+    /// stored data is untouched: restart them with it, and they continue.
     pub fn forgetful(&self) -> impl Iterator<Item = MemberId> + '_ {
         let members = self.links.iter().enumerate().map(|(peer, link)| {
             let incarnation = match &self.role {
@@ -163,7 +163,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         members.filter(|member| self.is_forgetful(*member))
     }
 
-    /// Whether this incarnation stores nothing, and another one of its node is known that does.
+    /// Whether this incarnation has no storage, while another of the same node is known to have
+    /// some.
     pub(super) fn is_forgetful(&self, member: MemberId) -> bool {
         let had_storage = |(peer, link): (usize, &Link)| {
             link.id == member.id
@@ -173,7 +174,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     | Role::PreCandidate(_)
                     | Role::Candidate(_)
                     | Role::Leader(_) => {
-                        // A witness has no log that names anybody.
+                        // A witness has no configuration to list anyone.
                         (link.is_named || self.is_witness) && link.incarnation.is_stored()
                     }
                 }
@@ -184,16 +185,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && self.links.iter().enumerate().any(had_storage)
     }
 
-    /// Whether this node is blank and stores nothing, while others store the state of a cluster. If it
-    /// is a member that was started without its storage, that cluster does not take it in.
+    /// Whether this node is blank and has no storage, while others store a cluster's state. If it
+    /// is a member that was started without its storage, that cluster will not add it.
     #[must_use]
     pub fn lacks_storage(&self) -> bool {
         let Role::Blank(formation) = &self.role else { return false };
         !self.hard.incarnation.is_stored() && formation.stored != PeerSet::EMPTY
     }
 
-    /// An incarnation that cannot be taken in now is asked again in an election timeout, if it says
-    /// hello.
+    /// Delays the next challenge to an incarnation that cannot be added now by an election timeout.
     fn put_off(&mut self, asked: Question) {
         let again_at = self.now.plus(self.options.timing.election_min);
         if let Role::Leader(leader) = &mut self.role {
@@ -201,8 +201,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Which part the silent incarnation has that this one would take the place of, if we lead and
-    /// the configuration is settled.
+    /// The part of the silent incarnation that `from` would replace, if we lead and no change is in
+    /// progress.
     fn part_to_replace(&self, from: MemberId) -> Option<Part> {
         let Role::Leader(leader) = &self.role else { return None };
         let is_ready = self.commit >= leader.first && leader.transfer.is_none();
@@ -213,11 +213,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for named in self.configuration.members.iter().filter(|it| it.member.id == from.id) {
             let peer = self.links.iter().position(|link| link.is(named.member))?;
             let silence = self.now.since(leader.progress.get(peer)?.heard_at);
-            // One that was absent from the first start never ran, so there is no silence to wait for.
+            // A member absent from the first start never ran, so there is no silence to wait for.
             if silence < self.options.timing.election_min && named.member.has_incarnation() {
                 return None;
             }
-            // Of two incarnations the one that votes is meant.
+            // If the id has two incarnations, choose the voter.
             parts = parts.max(Some(named.part));
         }
         let is_missed = parts.is_none() && self.takes_back && self.others.contains(&from.id);
@@ -225,6 +225,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// An answer is waited for no longer than this many heartbeats, unless the others are as far away: it may
-/// have been lost.
+/// The longest timeout of a challenge in heartbeats, since the answer may be lost. A long broadcast
+/// time raises it.
 const LONGEST_WAIT: u64 = 32;

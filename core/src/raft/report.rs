@@ -1,4 +1,4 @@
-//! What can be seen of a node from outside.
+//! Read-only accessors and status reports.
 
 use rand_core::Rng;
 
@@ -16,9 +16,10 @@ use crate::status::{
 use crate::types::{ClusterId, EntryId, HardState, Index, Term, Ticks};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The broadcast time (section 5.6): how long a question to the voters and their answers take,
-    /// as the last election or leadership has measured it; zero before. Candidates and new leaders
-    /// wait longer for answers when it is long.
+    /// The broadcast time (section 5.6): a round trip to the voters, as measured in the last
+    /// election or leadership, or zero.
+    ///
+    /// Candidates and new leaders wait longer for replies when it is long.
     #[must_use]
     pub const fn broadcast_time(&self) -> Ticks {
         self.broadcast
@@ -59,7 +60,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Only a leader knows whether a node still waits.
+    /// Only a leader knows whether a node is still waiting.
     fn crowding(&self) -> Crowding {
         let leads = matches!(self.role, Role::Leader(_));
         Crowding { last: self.crowding.last.filter(|_| leads), ..self.crowding }
@@ -70,7 +71,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Witnessing { is_witness: self.is_witness, copies, least_copies: self.least_copies }
     }
 
-    /// For how long the node has known no leader.
+    /// How long the node has been without a leader.
     pub(crate) fn leaderless_for(&self) -> Ticks {
         if self.leader().is_some() { Ticks(0) } else { self.now.since(self.loyal_until) }
     }
@@ -89,9 +90,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// What the node knows of the others, by ascending id.
+    /// The status of each peer, by ascending id.
     pub fn peers(&self) -> impl Iterator<Item = PeerStatus> + '_ {
-        // Links stand in the order in which they came.
+        // Links are in insertion order.
         let mut told = None;
         core::iter::from_fn(move || {
             let links = self.links.iter().enumerate();
@@ -123,7 +124,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(PeerStatus { member: link.member(), has_answered, progress })
     }
 
-    /// How many entries, or chunks of a snapshot, are on their way to a follower, and their bytes.
+    /// The number and total size of the entries or snapshot chunks in flight to a follower.
     fn in_flight(&self, progress: &Progress) -> (u32, u32) {
         let (count, bytes) = match &progress.catch_up {
             CatchUp::Sending(chunks) => chunks.in_flight(),
@@ -158,7 +159,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.hard.term
     }
 
-    /// What the node must never forget, as it is now; not all of it may be durable yet.
+    /// The current hard state, which may not be durable yet.
     #[must_use]
     pub const fn hard_state(&self) -> HardState {
         self.hard
@@ -182,7 +183,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.log.last()
     }
 
-    /// The entry before the first one kept.
+    /// The entry before the first one in the log.
     #[must_use]
     pub const fn base(&self) -> EntryId {
         self.log.base()
@@ -194,32 +195,31 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.durability.durable_last()
     }
 
-    /// An entry that is kept.
+    /// The entry at `index`, if it is in the log.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<Entry<'_>> {
         self.log.entry(index)
     }
 
-    /// The term of an entry that is kept, or of the one before them.
+    /// The term of an entry in the log, or of the base.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.log.term_at(index)
     }
 
-    /// The current configuration, which follows from the log.
+    /// The current configuration, derived from the log.
     #[must_use]
     pub const fn configuration(&self) -> &Configuration<N> {
         &self.configuration
     }
 
-    /// Whether the node is blank, and its operator states that this is the first start of the
-    /// cluster.
+    /// Whether the node is blank and configured for the cluster's first start.
     #[must_use]
     pub const fn is_first_start(&self) -> bool {
         matches!(self.role, Role::Blank(_)) && self.options.is_first_start
     }
 
-    /// The cluster that the node was set up for.
+    /// The configured cluster id.
     #[must_use]
     pub const fn cluster(&self) -> ClusterId {
         self.options.cluster
@@ -229,7 +229,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         &self.seal
     }
 
-    /// The largest datagram that this node sends, in bytes: what a buffer for `poll` must hold.
+    /// The largest datagram that this node sends, in bytes. Buffers for `poll` must be this large.
     #[must_use]
     pub const fn datagram(&self) -> u16 {
         self.options.datagram
@@ -241,7 +241,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.configuration_at(self.applied)
     }
 
-    /// The snapshot that is kept and can be sent.
+    /// The stored snapshot, which can be sent to followers.
     #[must_use]
     pub const fn kept_snapshot(&self) -> Option<SnapshotName> {
         self.snapshot

@@ -14,71 +14,72 @@ use crate::seal::Seal;
 use crate::status::{RoleName, count};
 use crate::types::{EntryId, Index, NodeId, Term, Ticks};
 
-/// What a node is, with what only that has.
+/// A node's role, with the state that only that role has.
 #[derive(Clone, Debug)]
-// A byte of its own says which. Hidden in a leader's fields it takes several instructions, each time.
+// An explicit tag byte: decoding a niche in the leader's fields costs several instructions per
+// match.
 #[repr(u8)]
 pub(crate) enum Role<const N: usize> {
     /// In no epoch.
     Blank(Formation),
     Follower(Follower),
-    /// Asks whether it would be elected (thesis 9.6).
+    /// Requesting pre-votes (thesis 9.6).
     PreCandidate(Campaign),
     Candidate(Campaign),
     Leader(Leader<N>),
 }
 
-/// A follower's own state.
+/// The state of a follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Follower {
-    /// The link of the leader, once it was heard in this term.
+    /// The leader's link, once it has been heard in this term.
     pub(crate) leader: Option<usize>,
-    /// When the election timeout began: the leader was heard, or a vote was granted.
+    /// When the election timer started: on hearing the leader, or on granting a vote.
     pub(crate) since: Ticks,
-    /// The log equals the leader's up to here; never below what is committed.
+    /// The log matches the leader's up to here. Never below the commit index.
     pub(crate) verified: Index,
-    /// The newest of the leader's appends, by its number on the link.
+    /// The datagram number of the leader's newest append.
     pub(crate) newest: u64,
-    /// How far the leader knows the log to be committed.
+    /// The highest commit index that the leader has reported.
     pub(crate) told: Index,
-    /// The promise that is granted and not sent yet.
+    /// A granted promise that has not been sent yet.
     pub(crate) promise: Option<Promise>,
 }
 
 impl Follower {
-    /// Follows from now on; the log agrees with the leader's up to `verified`.
+    /// A follower whose log matches the leader's up to `verified`.
     pub(crate) const fn new(leader: Option<usize>, since: Ticks, verified: Index) -> Self {
         Self { leader, since, verified, newest: 0, told: Index::ZERO, promise: None }
     }
 }
 
-/// The state of a node that asks for votes.
+/// The state of a candidate or pre-candidate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Campaign {
-    /// The peers that granted, by link; our own vote is not in it.
+    /// The peers that have granted. Our own vote is implicit.
     pub(crate) granted: PeerSet,
-    /// The peers that answered at all, and need not be asked again.
+    /// The peers that have replied either way, and need no retry.
     pub(crate) answered: PeerSet,
-    /// Whether the one before has come to nothing.
+    /// Whether the previous campaign failed.
     pub(crate) is_repeated: bool,
-    /// Those that were asked for entries, since they refused, and those that would lend some.
+    /// The peers that refused and were asked for entries, and those that offered some.
     pub(crate) asked: PeerSet,
     pub(crate) lenders: PeerSet,
-    /// Behind which entry they were asked for them last: each time it is an earlier one.
+    /// The position last requested from a lender. It only moves backwards.
     pub(crate) asked_at: EntryId,
     pub(crate) since: Ticks,
-    /// How much longer than the election timeout it lasts, for answers that take their time.
+    /// Extra time beyond the election timeout, for slow replies.
     pub(crate) patience: Ticks,
-    /// When the peers that have not answered are asked again.
+    /// When to retry the peers that have not replied.
     pub(crate) resend_at: Ticks,
-    /// Whether the leader told us to stand.
+    /// Whether the leader told us to campaign.
     pub(crate) is_handover: bool,
-    /// What was asked before it stood, or is being asked.
+    /// The current or preceding pre-vote round.
     pub(crate) round: PreVoteRound,
 }
 
 impl Campaign {
-    /// When it has come to nothing.
+    /// When the campaign times out.
     pub(crate) const fn ends_at(&self, timeout: Ticks) -> Ticks {
         self.since.plus(timeout).plus(self.patience)
     }
@@ -97,7 +98,7 @@ impl<const N: usize> Role<N> {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The leader of the term, if it is known.
+    /// The leader of the current term, if known.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
@@ -109,7 +110,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The leader that this node hears, and how it is reached. None if this node leads, or knows none.
+    /// The leader's id and address. `None` if this node is the leader or knows none.
     pub(crate) fn route_to_leader(&self) -> Option<(NodeId, Address)> {
         match &self.role {
             Role::Follower(follower) => follower.leader.map(|peer| self.peer_at(peer)),
@@ -117,16 +118,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Follows in `term`, which is not below ours. A new term forgets the vote and every reply owed.
+    /// Becomes a follower in `term`, which must not be below ours. A new term clears the vote and
+    /// all pending replies.
     ///
-    /// The election timeout goes on if we were a follower already: only the leader's voice and a
-    /// granted vote begin it anew (section 5.2).
+    /// If we already were a follower, the election timer keeps running. Only hearing the leader or
+    /// granting a vote restarts it (section 5.2).
     pub(super) fn become_follower(&mut self, term: Term, leader: Option<usize>) {
         let since = match &self.role {
             Role::Follower(follower) => follower.since,
             Role::Blank(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => {
                 if matches!(self.role, Role::Leader(_)) {
-                    // Until now it had a leader: itself.
+                    // `leaderless_for` counts from here.
                     self.loyal_until = self.loyal_until.max(self.now);
                 }
                 self.draw_timeout();
@@ -146,14 +148,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.arm(since.plus(self.timeout));
     }
 
-    /// Asks all voters whether they would elect us, changing nothing (thesis 9.6).
+    /// Requests pre-votes from all voters, without changing the term (thesis 9.6).
     pub(super) fn become_pre_candidate(&mut self) {
         count(&mut self.counters.pre_elections);
         let round = match &self.role {
-            // Where answers take longer than an election timeout they are still to come.
+            // Keep the round: on a slow network its replies may still arrive.
             Role::PreCandidate(campaign) => campaign.round,
             Role::Blank(_) | Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => {
-                // No answer to a round before is taken for one to this.
+                // Use a new term, so that replies to earlier rounds do not count.
                 PreVoteRound::first(self.hard.term.max(self.surveyed).next(), self.now)
             }
         };
@@ -164,8 +166,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.count_pre_votes();
     }
 
-    /// Enters a new term, votes for itself and asks the others (section 5.2). The last term has no
-    /// successor: then nothing happens.
+    /// Starts a new term, votes for itself and requests votes (section 5.2). Does nothing if the
+    /// terms are exhausted.
     pub(super) fn become_candidate(&mut self, is_handover: bool) {
         let term = self.hard.term.next();
         if term == self.hard.term {
@@ -177,7 +179,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         count(&mut self.counters.elections);
         let campaign = self.begin_campaign(PreVoteRound::first(term, self.now));
         let patience = if is_handover {
-            // It has asked nobody before, and does not know how long answers take.
+            // There was no pre-vote round to measure the broadcast time.
             self.options.timing.longest_broadcast()
         } else {
             self.broadcast.times(VOTE_PATIENCE)
@@ -191,7 +193,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.draw_timeout();
         self.forget_replies();
         self.fail_reads();
-        // A voter that was started again may not know our tag any more.
+        // A restarted voter may no longer know our tag.
         self.links.iter_mut().for_each(|link| link.inside = false);
         let resend_at = self.now.plus(self.options.timing.heartbeat);
         self.sends = self.quorums.peers();
@@ -212,9 +214,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Leads the term: the log gets an entry of its own term, by which older ones are committed
-    /// (section 5.4.2, section 8). Without room for it the last entry there is tells where the logs
-    /// agree, until there is room.
+    /// Becomes leader and appends an entry of the new term, which commits the older ones (sections
+    /// 5.4.2 and 8). If it does not fit yet, the last existing entry is used to find where the logs
+    /// match.
     pub(super) fn become_leader(&mut self) {
         let last = self.log.last().index;
         let begun = if self.log.has_room_for_terms() { self.append_noop() } else { None };
@@ -224,8 +226,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Appends the first entry of our own term as soon as there is room for it, or a quorum has what
-    /// is before.
+    /// Appends the delayed first entry of our term, once there is space or a quorum holds the
+    /// entries before it.
     pub(super) fn begin_term(&mut self) {
         let is_missing = matches!(&self.role, Role::Leader(leader) if leader.is_without_entry());
         if is_missing
@@ -246,8 +248,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         appended.ok().map(|entry| entry.index)
     }
 
-    /// Leads the term, whose first entry of our own is at `first` and already in the log, or is not
-    /// there yet. The others get the entries from `next` on.
+    /// Starts leading, and replicates from `next`. `first` is our term's first entry, or
+    /// `NO_ENTRY`.
     pub(super) fn lead_from(&mut self, next: Index, first: Index) {
         count(&mut self.counters.leaderships);
         self.fail_reads();
@@ -259,7 +261,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.role = Role::Leader(Leader::new(first, self.now, &self.options.timing, chunks));
         if let Role::Leader(leader) = &mut self.role {
             leader.watch(self.links.len(), next, self.now);
-            // No answer can have arrived before that.
+            // Allow time for the first replies to arrive.
             leader.quorum_at = leader.quorum_at.max(self.now.plus(self.broadcast.times(2)));
         }
         self.count_silence_of(unheard);
@@ -270,6 +272,5 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// For how many times the broadcast time a candidate waits for votes, beside its election timeout:
-/// some are lost and asked for again.
+/// How many broadcast times a candidate waits beyond its election timeout, to allow for retries.
 const VOTE_PATIENCE: u64 = 3;

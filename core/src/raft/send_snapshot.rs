@@ -1,7 +1,6 @@
-//! How a leader sends its snapshot, in chunks, to a follower that needs entries which the log has
-//! dropped (section 7).
+//! Sending a snapshot in chunks to a follower that needs compacted entries (section 7).
 //!
-//! Chunks are sent after appends and heartbeats, and only a limited number between two heartbeats.
+//! Chunks have lower priority than appends and heartbeats, and a quota per heartbeat.
 
 use rand_core::Rng;
 
@@ -20,21 +19,21 @@ use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, FULL_HEADER_BYTES, Header};
 
-/// How a follower gets the entries that it lacks.
+/// How a follower catches up.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CatchUp {
     /// From the log.
     Log,
-    /// By a snapshot, but none is kept that could be sent.
+    /// It needs a snapshot, but no suitable one is stored.
     Wanting,
-    /// By this snapshot, which is being sent.
+    /// A snapshot is being sent.
     Sending(ChunkProgress),
 }
 
 impl CatchUp {
-    /// For how many heartbeats large datagrams must be lost before they are made smaller; none where that
-    /// would not help. A follower answers no chunk while its medium is at work, and begins anew when the
-    /// size of chunks changes.
+    /// How many heartbeats of loss it takes to reduce the datagram size; `None` if that would not
+    /// help. Transfers wait longer, because a follower answers no chunk while its storage is busy,
+    /// and starts over when the chunk size changes.
     pub(crate) const fn patience(&self) -> Option<u8> {
         match self {
             Self::Log | Self::Wanting => Some(3),
@@ -46,7 +45,7 @@ impl CatchUp {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The follower lacks what the log has dropped: it gets a snapshot.
+    /// Starts sending a snapshot to a follower that lacks compacted entries.
     pub(super) fn begin_sending(&mut self, peer: usize) {
         let base = self.log.base().index;
         let name = self.snapshot.filter(|name| name.last.index >= base);
@@ -67,7 +66,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The log has been dropped up to its base: followers that need dropped entries get a snapshot.
+    /// After compaction, starts a snapshot for every follower that needs the dropped entries.
     pub(super) fn catch_up_stragglers(&mut self) {
         let (base, followers) = (self.log.base().index, self.followers);
         for peer in (0..self.links.len()).filter(|peer| followers.contains(*peer)) {
@@ -90,7 +89,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// What was under way to the follower is of no use any more; was it taking that?
+    /// Restarts a follower's obsolete transfer. `was_taking` says whether it was making progress.
     pub(super) fn send_anew(&mut self, peer: usize, was_taking: bool) {
         self.begin_sending(peer);
         if was_taking {
@@ -98,7 +97,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Datagrams to this follower are smaller now: what is on its way goes again in such ones.
+    /// Resends the data in flight after the follower's datagram size was reduced.
     pub(super) fn send_smaller(&mut self, peer: usize) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(progress) = leader.progress.get_mut(peer) else { return };
@@ -109,7 +108,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// How many bytes of a snapshot fit a datagram to a follower that has room for one of this size.
+    /// The snapshot bytes per chunk, for a follower that accepts `datagram` bytes.
     fn chunk_bytes(&self, peer: usize, datagram: u16) -> u16 {
         let path = match &self.role {
             Role::Leader(leader) => leader.progress.get(peer).map(|progress| progress.path),
@@ -121,8 +120,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         datagram.min(self.options.datagram).saturating_sub(overhead).max(1)
     }
 
-    /// The next follower that a chunk may be sent to. Those that answer come first: the quota is shared, and a
-    /// dead follower is asked again with each heartbeat.
+    /// The next follower to send a chunk to. Responsive ones go first, because the quota is shared
+    /// and a dead follower is retried on every heartbeat.
     #[inline]
     pub(super) fn next_chunk(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
@@ -131,7 +130,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(self.chunks.both(heard).first().unwrap_or(first))
     }
 
-    /// The chunk that is due, if there is one; else none is owed to this peer any more.
+    /// The next chunk for this peer. If none is due, removes the peer from `chunks`.
     pub(super) fn due_chunk(&mut self, peer: usize) -> Option<(SnapshotName, u32, u64, usize)> {
         let due = match &self.role {
             Role::Leader(leader) => match leader.progress.get(peer)?.catch_up {
@@ -148,7 +147,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some((chunks.name, chunk, offset, length))
     }
 
-    /// Writes a chunk whose bytes `fill` puts in place; true when it did.
+    /// Writes a chunk. `fill` copies its bytes into place, and returns whether it succeeded.
     pub(super) fn write_chunk(
         &mut self,
         peer: usize,
@@ -177,7 +176,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         written
     }
 
-    /// What cannot be read now is tried again when the timer runs out.
+    /// Retries a failed read when the timer expires.
     #[cold]
     fn put_chunks_off(&mut self, peer: usize) {
         let (now, limits) = (self.now, self.retransmission());
@@ -196,8 +195,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let CatchUp::Sending(chunks) = &mut progress.catch_up else { return };
         chunks.on_sent(chunk);
         let has_more = chunks.due().is_some();
-        // Each answer says what became of all chunks, so the doubt about the first one stays until one has come: the
-        // next may leave with each heartbeat, right behind it.
+        // Every reply covers all chunks, so keep tracking the first large one until a reply
+        // arrives. Otherwise each heartbeat's retry would replace it.
         if length > usize::from(SMALL) && progress.path.in_doubt == 0 {
             progress.path.on_large(number, length, false);
         }
@@ -210,7 +209,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes a follower's answer of our own term to a chunk.
+    /// Handles a chunk reply of the current term.
     pub(super) fn on_chunk_reply(&mut self, peer: usize, reply: &ChunkReply) {
         let base = self.log.base().index;
         let (now, window) = (self.now, self.options.window_bytes);
@@ -233,7 +232,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && progress.matched < base
             && reply.echo > progress.resent_at
         {
-            // It gathers what another leadership, or another beginning of this one, was sending.
+            // It is still receiving a transfer from an earlier leadership, or an earlier attempt in
+            // this one.
             return self.begin_sending(peer);
         }
         let CatchUp::Sending(chunks) = &mut progress.catch_up else { return self.count_stale() };
@@ -248,12 +248,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if is_news {
                     chunks.news_at = now;
                 }
-                // Heartbeats are answered so too, while chunks are lost.
+                // Heartbeats get this reply too, even while chunks are being lost.
                 if progress.path.in_doubt != 0 {
                     progress.path.on_answer(reply.echo, !is_news);
                 }
                 let begun = (is_first && is_news).then_some(*chunks);
-                // Until the follower says that it has installed the snapshot it is asked.
+                // The timer keeps running until the follower reports the snapshot as installed.
                 if chunks.is_idle() {
                     progress.timer.settle();
                 } else if is_news {
@@ -265,7 +265,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     self.wait_for(peer, &chunks);
                 }
             }
-            // It has no room for it. It is asked again when the timer runs out, and may have then.
+            // It has no space now, but may have when the timer expires.
             ChunkOutcome::TooLarge => {
                 let beats = u64::from(chunks.next).saturating_mul(PAUSE) / quota.max(1);
                 chunks.start_over(link.number);
@@ -281,7 +281,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.confirm_read(peer, reply.echo);
     }
 
-    /// The follower holds the log up to `matched`, durably: what is kept is enough for it.
+    /// Ends the transfer, if the follower durably holds enough to continue from the log.
     #[inline]
     pub(super) fn end_sending(&mut self, peer: usize, matched: Index) {
         let base = self.log.base().index;
@@ -298,6 +298,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-/// A follower without room is sent nothing for this many times as long as the chunks took that were
-/// in vain.
+/// The pause after a follower refuses a snapshot, as a multiple of the time that the wasted chunks
+/// took.
 const PAUSE: u64 = 8;

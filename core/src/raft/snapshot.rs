@@ -1,4 +1,4 @@
-//! The snapshots that a node takes of its own state, and whether its storage keeps them.
+//! Taking snapshots of the local state, and tracking which one is stored.
 
 use rand_core::Rng;
 
@@ -12,12 +12,12 @@ use crate::snapshot::{Head, SnapshotName, Summary};
 use crate::status::count;
 use crate::types::{EntryId, Index, Ticks};
 
-/// A snapshot of our own state that was handed to the medium.
+/// A local snapshot that has been submitted to the storage.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Submitted {
     /// The last entry applied in it.
     pub(crate) applied: EntryId,
-    /// Where the log is to begin when it is kept.
+    /// The log's new base once the snapshot is stored.
     pub(crate) base: Index,
 }
 
@@ -25,7 +25,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Writes the head of a snapshot of the applied state; sessions and state must follow.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more, or nothing is applied yet.
+    /// `Full` if the sink is full, or nothing has been applied yet.
     pub fn write_snapshot_head<K: Sink + ?Sized>(&self, sink: &mut K) -> Result<(), Full> {
         let last = self.applied_entry().ok_or(Full)?;
         let configuration = self.configuration_at(last.index);
@@ -39,26 +39,27 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (term.0 > 0).then_some(EntryId { term, index: self.applied })
     }
 
-    /// Tells that a snapshot of the state up to the entry `applied` is being saved, after which the
-    /// log is to begin at `base`. Until [`snapshot_saved`](Self::snapshot_saved) or
-    /// [`snapshot_refused`](Self::snapshot_refused) is called, no other snapshot is saved or
-    /// installed.
+    /// Reports that a snapshot up to `applied` is being saved, after which the log will be
+    /// compacted to `base`.
+    ///
+    /// No other snapshot is saved or installed until [`snapshot_saved`](Self::snapshot_saved) or
+    /// [`snapshot_refused`](Self::snapshot_refused) is called.
     pub fn snapshot_submitted(&mut self, applied: EntryId, base: Index) {
         self.saving = Some(Submitted { applied, base });
     }
 
-    /// The snapshot that is on its way to the medium.
+    /// The snapshot being saved.
     pub(crate) const fn submitted_snapshot(&self) -> Option<Submitted> {
         self.saving
     }
 
-    /// Whether the medium is about to replace the snapshot that it keeps.
+    /// Whether the storage is replacing its snapshot.
     #[inline]
     pub(super) const fn is_replacing_snapshot(&self) -> bool {
         self.saving.is_some() || self.durability.is_installing()
     }
 
-    /// Tells that a snapshot is kept, in which `last` is the last entry applied.
+    /// Reports that a snapshot is stored. `last` is the last entry applied in it.
     pub fn snapshot_saved(&mut self, last: EntryId, summary: Summary) {
         self.saving = None;
         let Summary { length, checksum } = summary;
@@ -80,22 +81,23 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Tells that there is no room for a snapshot, and none is kept. The next one is taken after a
-    /// longest election timeout at the earliest.
+    /// Reports that a snapshot did not fit, and that none is stored. The next attempt waits for at
+    /// least the longest election timeout.
     pub fn snapshot_refused(&mut self) {
         count(&mut self.counters.snapshots_refused);
         self.saving = None;
         self.forget_snapshot(self.options.timing.election_max);
     }
 
-    /// The kept snapshot cannot be read. Followers that were being sent it wait for a new one.
+    /// Reports that the stored snapshot is unreadable. Followers that were receiving it wait for a
+    /// new one.
     #[cold]
     pub(crate) fn snapshot_lost(&mut self) {
         count(&mut self.counters.snapshots_damaged);
         self.forget_snapshot(self.options.timing.heartbeat);
     }
 
-    /// No snapshot can be sent, and the next one is taken after this pause at the earliest.
+    /// Forgets the stored snapshot, and delays the next one by at least `pause`.
     fn forget_snapshot(&mut self, pause: Ticks) {
         self.snapshot = None;
         self.snapshot_retry_at = self.now.plus(pause);

@@ -1,15 +1,15 @@
-//! How one survivor starts a new cluster alone, when its operator says so.
+//! Forced recovery: on an operator's request, one survivor starts a new cluster alone.
 //!
-//! When a majority is permanently lost, it is not known what was committed, and no leader can be
-//! elected. So the cluster is given up, and a survivor starts a new one with itself as the only
-//! member. It treats its whole log as committed, since it may have been. It takes a new
-//! incarnation, so that to all others the old one has crashed, and a new epoch, in which messages
-//! of the old members do not count. The new log begins with an entry that exists nowhere else: the
-//! one that names the node alone, committed and applied. So a node that joins gets a snapshot of
-//! the new epoch, and never an entry or a snapshot of the old one.
+//! Once a majority is permanently lost, the commit index is unknown and no leader can be elected.
+//! So the cluster is abandoned, and a survivor starts a new one as its only member. It treats its
+//! whole log as committed, since it may have been. It takes a new incarnation, so that the old one
+//! appears to have crashed, and a new epoch, so that the old members' messages are ignored. The new
+//! log starts at an entry that exists nowhere else: the single-member configuration, already
+//! committed and applied. A joining node therefore receives a snapshot of the new epoch, and never
+//! an entry or snapshot of the old one.
 //!
-//! That entry has a distant, random index. Clients keep indexes as versions and lease ids, and the
-//! lost members may have handed out those that follow the survivor's log.
+//! That entry has a distant, random index. Clients keep indices as versions and lease ids, and the
+//! lost members may have handed out the ones that follow the survivor's log.
 
 use rand_core::Rng;
 
@@ -26,12 +26,12 @@ use crate::seal::Seal;
 use crate::snapshot::{Head, Summary};
 use crate::types::{EntryId, Epoch, HardState, Incarnation, Index};
 
-/// A new cluster of one member that is about to start.
+/// The plan for a new single-member cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Founding {
     /// The new incarnation, its epoch, and the term that it leads.
     pub(crate) hard: HardState,
-    /// The entry that names it alone, far behind all that the log holds.
+    /// Its first configuration entry, far past the end of the old log.
     pub(crate) last: EntryId,
     pub(crate) member: Member,
 }
@@ -39,12 +39,12 @@ pub(crate) struct Founding {
 impl Founding {
     pub(crate) fn configuration<const N: usize>(&self) -> Configuration<N> {
         let mut members = heapless::Vec::new();
-        // A node has room for itself.
+        // Cannot fail: the capacity includes this node.
         let _room = members.push(self.member);
         Configuration { index: self.last.index, members }
     }
 
-    /// Writes what a snapshot of the applied state begins with in the new cluster.
+    /// Writes the head of the new cluster's first snapshot.
     pub(crate) fn write_head<const N: usize, K: Sink + ?Sized>(
         &self,
         sink: &mut K,
@@ -55,19 +55,20 @@ impl Founding {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Whether this node may give up `epoch` and start a new cluster alone, as far as it can tell:
-    /// it is in that epoch, hears no leader, and has asked the others for votes in vain. Only its
-    /// operator can know that no majority of them runs elsewhere, cut off from this node.
+    /// Checks whether this node may abandon `epoch` and start a new cluster alone.
+    ///
+    /// It must be in that epoch, hear no leader, and have requested votes without success. Only the
+    /// operator can know that no majority is running elsewhere, partitioned from this node.
     ///
     /// # Errors
-    /// [`FoundAloneError`] says why not.
+    /// [`FoundAloneError`] gives the reason.
     pub fn may_found_alone(&self, epoch: Epoch) -> Result<(), FoundAloneError> {
         self.can_found_alone()?;
         if self.hard.epoch != epoch {
             return Err(FoundAloneError::OtherEpoch(self.hard.epoch));
         }
         if self.hears_leader() {
-            // A node that was just restarted only assumes that there is one.
+            // A node that has just restarted only assumes that there is a leader.
             let is_assumed = self.leader().is_none() && self.now < self.options.timing.loyalty();
             return Err(match is_assumed {
                 true => FoundAloneError::TooEarly,
@@ -83,13 +84,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 let has_asked = self.now >= campaign.since.plus(heartbeat);
                 has_asked.then_some(()).ok_or(FoundAloneError::TooEarly)
             }
-            // A node without a vote never asks for votes.
+            // A non-voter never requests votes.
             Role::Follower(_) if !self.quorums.has_us() => Ok(()),
             Role::Follower(_) | Role::Blank(_) | Role::Leader(_) => Err(FoundAloneError::TooEarly),
         }
     }
 
-    /// Whether the node holds data, and the new cluster can go on from it.
+    /// Checks that the node holds data from which a new cluster can continue.
     fn can_found_alone(&self) -> Result<(), FoundAloneError> {
         if self.is_poisoned() {
             return Err(FoundAloneError::Failed);
@@ -98,13 +99,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if last.index == Index::ZERO || self.hard.epoch == Epoch(0) {
             return Err(FoundAloneError::Blank);
         }
-        // The new cluster must be able to go on from there.
+        // The new cluster needs terms and indices to spare.
         let has_next =
             self.hard.term.next().next() > self.hard.term.next() && self.log.free_indices() > 1;
         has_next.then_some(()).ok_or(FoundAloneError::Exhausted)
     }
 
-    /// Takes the whole log for committed. In its own epoch this node must say nothing any more.
+    /// Treats the whole log as committed. From now on the node must send nothing in its old epoch.
     pub(crate) fn take_all_for_committed(&mut self) -> Result<(), FoundAloneError> {
         self.can_found_alone()?;
         self.become_follower(self.hard.term, None);
@@ -114,7 +115,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(())
     }
 
-    /// The next command to be applied, before anything else is done.
+    /// The next committed command, bypassing the order of `poll`.
     pub(crate) fn next_to_apply(&mut self) -> Option<Apply<'_, M, R, S, N>> {
         if self.is_poisoned() || self.applied >= self.commit {
             return None;
@@ -122,7 +123,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(Apply::of(self))
     }
 
-    /// A new incarnation in a cluster of its own, behind all that is applied.
+    /// Draws the new incarnation, epoch and first index.
     pub(crate) fn plan_founding(&mut self) -> Founding {
         let is_stored = self.hard.incarnation.is_stored();
         let incarnation = Incarnation(nonzero(&mut self.random)).of_kind(is_stored);
@@ -131,7 +132,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         hash.add(u64::from(us.id.0));
         hash.add(incarnation.0);
         let (epoch, term) = (Epoch(hash.nonzero()), self.hard.term.next());
-        // What founds it may have another log than the process that goes on with it.
+        // Keep the announced sizes: the recovery tool's log may differ from that of the node that
+        // will run.
         let told = self.configuration.find(self.member());
         let sizes = told.map_or_else(|| self.sizes(), |member| member.sizes);
         let member = Member { address: self.options.address, ..Member::voter(us, sizes) };
@@ -144,8 +146,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The new cluster is there: this node leads it. Where there is a medium it keeps all of that, and
-    /// a snapshot.
+    /// Starts leading the new cluster. With durable storage, the plan and a snapshot must already
+    /// be stored.
     pub(crate) fn found(&mut self, founding: &Founding, kept: Option<Summary>) {
         let last = founding.last;
         self.hard = founding.hard;
@@ -159,7 +161,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.snapshot = None;
         self.is_snapshot_wanted = false;
         (self.saving, self.incoming) = (None, None);
-        // No other node has been met in this epoch.
+        // No peer is known in the new epoch.
         for link in &mut self.links {
             *link = Link::new(link.id);
         }
@@ -173,9 +175,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.check_invariants();
     }
 
-    /// From now on a leader adds, as voters, nodes that it was started with and that its
-    /// configuration does not name. Only for clusters that store nothing, where such an id can be
-    /// missing for one reason only: another one of these nodes has started a new cluster alone.
+    /// Lets a leader add, as voters, nodes from its initial list that the configuration lacks. Only
+    /// for clusters without storage, where an id can be missing only because one of those nodes has
+    /// started a new cluster alone.
     pub(crate) fn take_back(&mut self) {
         self.takes_back = true;
     }
@@ -183,9 +185,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
 /// The first index of a new history that continues from `last`.
 ///
-/// The fixed gap skips what the lost members have written. The random part separates recoveries that
-/// do not know of each other, such as two from one backup. It is a fraction of the room that is left,
-/// so that there is room for the next recovery too.
+/// The fixed gap skips whatever the lost members wrote. The random part separates independent
+/// recoveries, such as two from one backup. It uses only a fraction of the remaining range, to
+/// leave some for the next recovery.
 fn distant_index(last: Index, random: u64) -> Index {
     let spread = (USUAL_END.saturating_sub(last.0) / 8).max(GAP);
     let index = last.plus(GAP).plus(random.checked_rem(spread).unwrap_or(0));
@@ -194,10 +196,10 @@ fn distant_index(last: Index, random: u64) -> Index {
 
 /// More entries than a member can be behind: twelve days at a million per second.
 const GAP: u64 = 1 << 40;
-/// The first few dozen recoveries stay below this, which leaves room for numbers that are derived from
-/// indexes, such as fencing tokens.
+/// The first few dozen recoveries stay below this, which leaves headroom for numbers derived from
+/// indices, such as fencing tokens.
 const USUAL_END: u64 = 1 << 50;
-/// From here on JSON readers and metrics round integers. No jump goes that far.
+/// JSON readers and metrics round integers above this, so no jump goes that far.
 const EXACT_END: u64 = 1 << 53;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Time, which the embedder tells in ticks, and the timeouts.
+//! The clock, which the caller advances in ticks, and the timers.
 
 use rand_core::Rng;
 
@@ -10,7 +10,7 @@ use crate::status::count;
 use crate::types::Ticks;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Lets `elapsed` ticks pass. Timeouts that have passed fire now, each once.
+    /// Advances the clock by `elapsed` ticks. Each expired timer fires once.
     #[inline]
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);
@@ -19,49 +19,49 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// As [`Node::tell_time`](crate::Node::tell_time).
+    /// See [`Node::tell_time`](crate::Node::tell_time).
     pub fn tell_time(&mut self, now: Ticks) {
         let elapsed = self.told.elapsed(now);
         self.tick(elapsed);
     }
 
-    /// How many ticks may pass before something is due; `None` when nothing is.
+    /// The ticks until the next timer expires; `None` if no timer is running.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Ticks> {
         let deadline = self.deadline();
         (deadline != Ticks::NEVER && !self.is_poisoned()).then(|| deadline.since(self.now))
     }
 
-    /// How much time has passed since it was told last.
+    /// The time since the caller last reported its clock.
     pub(crate) const fn elapsed(&mut self, now: Ticks) -> Ticks {
         self.told.elapsed(now)
     }
 
-    /// Makes sure that `tick` looks again at `deadline`.
+    /// Ensures that `tick` checks the timers at `deadline`.
     #[inline]
     pub(super) fn arm(&mut self, deadline: Ticks) {
         self.wake = self.wake.min(deadline);
     }
 
-    /// Draws the next election timeout, both ends included, so that a range of two ticks elects too.
+    /// Draws the next election timeout. The range is inclusive, so that even two adjacent values
+    /// break ties.
     pub(super) fn draw_timeout(&mut self) {
         let timing = &self.options.timing;
         let choices = timing.election_max.since(timing.election_min).0.saturating_add(1);
         // The product's upper half is uniform enough, without a division.
         let wide = u128::from(self.random.next_u64()) * u128::from(choices);
         let drawn = u64::try_from(wide >> 64).unwrap_or(0);
-        // A node that is to lead before others waits less; none waits longer than one more shortest
-        // timeout, unless its medium is full.
+        // A lower priority adds up to one shortest timeout. Full storage adds a longest one.
         let reluctance = u64::from(100_u8.saturating_sub(self.options.priority));
         let (whole, part) = (timing.election_min.0 / 100, timing.election_min.0 % 100);
         let extra = whole.saturating_mul(reluctance).saturating_add(part * reluctance / 100);
         let full = if self.is_medium_full() { timing.election_max } else { Ticks(0) };
-        // Nor does it stand while it is loyal: its own vote counts too.
+        // Never campaign while loyal to a leader, because our own vote counts too.
         let shortest = self.loyalty();
         self.timeout = shortest.plus(Ticks(drawn)).plus(Ticks(extra)).plus(full);
     }
 
-    /// When the next thing is due.
+    /// When the next timer expires.
     fn deadline(&self) -> Ticks {
         match &self.role {
             Role::Blank(formation) => formation.resend_at,
@@ -108,7 +108,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.check_invariants();
     }
 
-    /// A candidate asks the voters again that have not answered.
+    /// Retries the voters that have not replied.
     fn on_campaign_time(&mut self) {
         let voters = self.quorums.peers();
         let next = self.now.plus(self.options.timing.heartbeat);
@@ -119,8 +119,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.ask_lenders_again();
     }
 
-    /// The leader was silent, or none was elected: campaign, if our configuration lets us
-    /// (section 5.2). A candidate starts over with a pre-vote, so that its term does not run away.
+    /// Handles an election timeout by campaigning, if our configuration allows it (section 5.2). A
+    /// candidate starts over with a pre-vote, so that its term does not run away.
     fn on_election_time(&mut self) {
         let is_in_vain = !matches!(self.role, Role::Follower(_));
         if self.may_campaign() {
@@ -139,15 +139,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// A leader first asks whether it still leads, then does what is due.
+    /// Checks that a quorum still responds, then runs the leader's other timers.
     fn on_leader_time(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         if self.now >= leader.quorum_at {
-            // Where answers take longer than that, some are further apart.
+            // On a slow network, replies may be further apart than an election timeout.
             let span = self.options.timing.election_min.max(self.broadcast);
             leader.quorum_at = self.now.plus(span);
             let since = self.now.since(span);
-            // A silent follower may have been restarted, and not know our tag any more.
+            // A silent follower may have restarted and forgotten our tag.
             for (progress, link) in leader.progress.iter().zip(&mut self.links) {
                 link.inside &= progress.heard_at >= since;
             }

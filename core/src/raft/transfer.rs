@@ -13,21 +13,23 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{NodeId, Ticks};
 
-/// A transfer under way.
+/// A transfer in progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transfer {
     /// The link of the successor.
     pub(crate) peer: usize,
-    /// When it has failed: proposals are taken again.
+    /// When it times out, and proposals resume.
     pub(crate) ends_at: Ticks,
-    /// Whether it was told since the last heartbeat.
+    /// Whether the successor has been told to campaign since the last heartbeat.
     is_told: bool,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Transfers leadership to this voter, or to the one that has most of the log, and returns its
-    /// id. The node takes no proposals until the other one leads, or until the shortest election
-    /// timeout has passed, or three broadcast times if that is longer.
+    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the successor's
+    /// id.
+    ///
+    /// The node refuses proposals until the successor leads or the transfer times out. The timeout
+    /// is the shortest election timeout or three broadcast times, whichever is longer.
     ///
     /// # Errors
     /// [`TransferError`]: nothing has changed.
@@ -50,7 +52,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if named.clone().next().is_none() {
                     return Err(TransferError::UnknownMember);
                 }
-                // Of two incarnations of one id the one that votes is meant.
+                // If the id has two incarnations, choose the voter.
                 let (peer, _) = named.find(is_voter).ok_or(TransferError::NotAVoter)?;
                 if self.is_witness_at(peer) {
                     return Err(TransferError::Witness);
@@ -65,22 +67,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Ok(self.id_of(peer))
     }
 
-    /// From now on this node never stands for election, though it votes: for a slow or distant server. If it has
-    /// formed the cluster it leads until another voter can.
+    /// Stops this node from ever campaigning, for a slow or distant server. It still votes. If it
+    /// has formed the cluster, it leads until another voter can.
     ///
-    /// What it alone holds beside a lost leader it lends to the next one, so its log is of use. A transfer to it
-    /// fails. In a cluster whose other voters are all gone, nobody leads.
+    /// Its log is still useful: it lends the next leader any entries that only it and the lost
+    /// leader held. A transfer to it fails. If all other voters are gone, the cluster has no
+    /// leader.
     pub const fn never_lead(&mut self) {
         self.never_leads = true;
     }
 
-    /// Whether leadership is being handed over: no proposal is taken meanwhile.
+    /// Whether a leadership transfer is in progress, during which proposals are refused.
     #[inline]
     pub(super) fn is_transferring(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.transfer.is_some())
     }
 
-    /// The successor gets `to_catch_up` more than usual, for storing what it lacks.
+    /// Starts a transfer. `to_catch_up` extends the timeout, for the successor to store what it
+    /// lacks.
     pub(super) fn begin_transfer(&mut self, peer: usize, to_catch_up: Ticks) {
         count(&mut self.counters.transfers);
         self.end_lease();
@@ -91,17 +95,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.arm(ends_at);
     }
 
-    /// By when an order to stand that leaves now has arrived, and the votes, and the successor's first append.
+    /// The deadline for a `TimeoutNow` sent now, the election, and the successor's first append.
     fn succession_deadline(&self) -> Ticks {
         self.now.plus(self.options.timing.election_min.max(self.broadcast.times(3)))
     }
 
-    /// Whether this voter was heard lately and lacks nothing but what is on its way.
+    /// Whether this voter was heard recently and lacks only the entries in flight.
     fn can_succeed(&self, peer: usize) -> bool {
         self.keeps_up(peer, self.options.window_bytes)
     }
 
-    /// The voter that has most of the log, of those that can succeed us.
+    /// The most up-to-date voter that can succeed us.
     pub(super) fn best_successor(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
         let voters = (0..self.links.len()).filter(|peer| self.quorums.new.peers.contains(*peer));
@@ -109,7 +113,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         able.max_by_key(|peer| leader.progress.get(*peer).map(|progress| progress.matched))
     }
 
-    /// Whether this peer is to be told to stand, now that it has the whole log.
+    /// Whether this peer is the successor, has the whole log, and is due a `TimeoutNow`.
     #[inline]
     pub(super) fn owes_timeout_now(&self, peer: usize) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
@@ -121,10 +125,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         transfer.peer == peer && !transfer.is_told && has_all
     }
 
-    /// Writes it. The number of its datagram tells a late copy from it: so no append follows at once, which
-    /// might overtake it.
+    /// Writes a `TimeoutNow`. The receiver detects a stale one by its datagram number, so the
+    /// pending heartbeat is dropped: it could overtake this datagram.
     pub(super) fn write_timeout_now(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
-        // It has caught up: if it does not stand, commands wait no longer than in any transfer.
+        // The successor has caught up, so the extra time for that no longer applies.
         let deadline = self.succession_deadline();
         self.arm(deadline);
         if let Role::Leader(leader) = &mut self.role
@@ -140,7 +144,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal(peer, &message, buffer)
     }
 
-    /// A heartbeat is due: a successor that does not campaign yet is told again.
+    /// Repeats the `TimeoutNow` on each heartbeat, until the successor campaigns.
     pub(super) fn repeat_timeout_now(&mut self) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(transfer) = &mut leader.transfer
@@ -150,7 +154,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The transfer has taken too long: we lead on, unless we are no voter any more.
+    /// Aborts a transfer that has timed out. We keep leading, unless we are no longer a voter.
     pub(super) fn on_transfer_time(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let is_over = leader.transfer.is_some_and(|transfer| self.now >= transfer.ends_at);
@@ -164,7 +168,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The committed configuration gives us no vote: another node has to lead.
+    /// Gives up leadership, by a transfer if possible.
     pub(super) fn resign(&mut self) {
         if self.is_transferring() {
             return;
@@ -175,7 +179,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Our leader tells us to stand. What left before its latest append is old news.
+    /// Handles the leader's order to campaign. One sent before its latest append is stale.
     pub(super) fn on_timeout_now(&mut self, peer: usize, number: u64) {
         if !self.hear_leader(peer) {
             return count(&mut self.counters.impossible);

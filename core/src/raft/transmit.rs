@@ -1,4 +1,4 @@
-//! Datagrams, which are written when they are polled, directly into the caller's buffer.
+//! Outgoing datagrams, which are encoded on demand, directly into the caller's buffer.
 
 use rand_core::Rng;
 
@@ -24,16 +24,16 @@ use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, FULL_HEADER_BYTES, HEADER_BYTES, Header, MAX_NUMBER, Route};
 
-/// The most that an append's own fields take: five varints.
+/// The maximum size of an append's fixed fields: five varints.
 const APPEND_FIELDS: usize = 5 * varint::MAX_BYTES;
 
-/// What an append may need beside its entries, in the longest form of address.
+/// The maximum size of an append without its entries, with a full header.
 pub(super) const fn append_overhead<S: Seal>() -> usize {
     FULL_HEADER_BYTES + APPEND_FIELDS + S::BYTES
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Writes what is owed to a peer that acknowledges nothing.
+    /// Writes a peer's pending datagram that acknowledges nothing.
     #[inline]
     pub(super) fn write_send(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         match &self.role {
@@ -64,7 +64,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_to(peer, route, message, buffer)
     }
 
-    /// Seals a message, under the link's next number.
+    /// Seals a message with the link's next datagram number.
     pub(super) fn seal_to(
         &mut self,
         peer: usize,
@@ -90,7 +90,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         wire::encode_with(&Header { number, route }, kind, &self.seal, buffer, write)
     }
 
-    /// Seals the answer to an append, of which every command has some.
+    /// Seals an append reply. This is on the path of every command.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     fn seal_append_reply(
         &mut self,
@@ -128,7 +128,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let limit_from = |from| if is_all { limit } else { self.limit_upto(from, end, limit) };
         let (from, run, upto) = match self.log.run(from, limit_from(from)) {
             _ if !may_send => (from, &[][..], from),
-            // Where the ring wraps a repeated run may end before what is new.
+            // Where the ring wraps, a repeated run may end before the new entries.
             (_, upto) if upto < progress.next && from < progress.next => {
                 let (run, upto) = self.log.run(progress.next, limit_from(progress.next));
                 (progress.next, run, upto)
@@ -164,7 +164,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let write = |writer: &mut Writer<'_>| body::write_append(&append, writer);
         let written = wire::encode_with(&header, Kind::Append, &self.seal, buffer, write);
         if self.next_number(peer).is_none() || written.is_none() {
-            // What cannot be written is not owed any more, or it would be offered again without end.
+            // Drop a datagram that cannot be encoded, or `poll` would offer it forever.
             self.sends.remove(peer);
             return None;
         }
@@ -176,27 +176,27 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(length)
     }
 
-    /// The last entry that a follower gets. A follower without a vote gets only committed entries.
-    /// Otherwise it could be the only node with the latest log: it would vote for no other candidate,
-    /// and not be one itself, since it lacks the configuration that gives it a vote.
+    /// The last entry to send to a follower. A non-voter gets only committed entries. Otherwise it
+    /// could end up as the only node with the newest log: it would refuse every candidate, but
+    /// never campaign, because it lacks the configuration that gives it a vote.
     #[inline]
     pub(super) fn end_for(&self, peer: usize) -> Index {
         let is_voter = self.quorums.peers().contains(peer);
         if is_voter { self.log.last().index } else { self.commit }
     }
 
-    /// How many of `limit` bytes of entries a run that ends at `end` may have.
+    /// Reduces `limit` so that a run from `from` stops at `end`.
     #[cold]
     fn limit_upto(&self, from: Index, end: Index, limit: usize) -> usize {
         self.log.bytes_between(from.previous(), end).min(limit)
     }
 
-    /// Where the next datagram to a follower that gets the log up to `end` begins, and whether
-    /// entries may be sent at all.
+    /// The first entry of the next append, and whether entries may be sent at all. `end` is the
+    /// last entry that this follower may get.
     ///
-    /// While loss was seen lately, all that was not acknowledged is sent again if it is short, or
-    /// else the run before; and so is that when nothing else is on its way. Then this datagram heals
-    /// the loss of those.
+    /// After a recent loss, the datagram repeats all unacknowledged entries if they are short, or
+    /// else the previous run if that is. A short previous run is also repeated if nothing else is
+    /// in flight. This repairs a loss without a timeout.
     #[inline]
     fn first_to_send(&self, link: &Link, progress: &Progress, end: Index) -> (Index, bool) {
         let next = progress.next;
@@ -233,7 +233,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// An entry that is larger than what the path is known to take, and may arrive all the same.
+    /// One entry that exceeds the path's known limit, but may still get through.
     #[cold]
     fn single_entry(&self, entry: Index, limit: usize) -> (&[u8], Index) {
         self.log.run(entry, self.log.bytes_between(entry.previous(), entry).min(limit))
@@ -247,7 +247,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         usize::from(datagram).min(buffer).saturating_sub(overhead)
     }
 
-    /// Notes what is on its way now.
+    /// Records an append as in flight.
     #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(super) fn on_append_sent(
         &mut self,
@@ -275,14 +275,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             progress.timer.start(now, progress.patience(now, limits));
             self.wake = self.wake.min(progress.timer.at());
         }
-        // Whether more may be sent is asked again; that ends, since each answer sends something.
+        // Otherwise the peer stays due. That terminates, because each further call sends entries or
+        // clears it.
         if sent.is_none() || progress.next > last {
             self.sends.remove(peer);
         }
     }
 
-    /// A large datagram is no heartbeat: the path may not take it, and the follower would stand for
-    /// election.
+    /// A large datagram does not count as a heartbeat: the path may drop it, and the follower would
+    /// campaign.
     #[cold]
     fn on_large_sent(&mut self, peer: usize, number: u64, length: usize, is_beat: bool) {
         let last = self.log.last().index;
@@ -323,7 +324,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(length)
     }
 
-    /// Writes the reply that is owed to a peer. Replies of the epoch are built from what is so now.
+    /// Writes a peer's pending reply. Replies within the epoch reflect the current state.
     pub(super) fn write_reply(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         self.replies.remove(peer);
         let link = self.links.get_mut(peer)?;
@@ -359,7 +360,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Owed::Matched { echo, .. } => {
                 let (verified, durable) = (self.verified(), self.durability.durable_last());
                 if verified > durable {
-                    // The rest is acknowledged when it is durable.
+                    // The rest is acknowledged once it is durable.
                     let rest = Owed::Matched { echo, ready_at: verified };
                     self.owe(peer, rest);
                 }
@@ -399,14 +400,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal(peer, &message, buffer)
     }
 
-    /// Whether the leader does not know that all up to here is committed: it was restarted, perhaps, and
-    /// without that could not commit anything more where its log is full.
+    /// Whether the leader's commit index is below `known`. It may have restarted, and with a full
+    /// log it could not commit again unless we tell it.
     fn leader_lags(&self, known: Index) -> bool {
         matches!(&self.role, Role::Follower(follower) if follower.told < known)
     }
 
-    /// The sizes of this node, which it states when it asks to be added. The datagram is no larger
-    /// than one whose entries fit the log.
+    /// The sizes that this node announces when it asks to be added. The datagram size is capped so
+    /// that its entries fit the log.
     #[must_use]
     pub fn sizes(&self) -> Sizes {
         let log = self.log.memory_capacity();

@@ -1,12 +1,12 @@
 //! Witnesses: voters without a log, for clusters of two servers and a third vote.
 //!
-//! A witness votes and counts for commits as every voter does, but it keeps only the id of one entry:
-//! the last one that a leader has shown it. It never campaigns, so a majority always has a server, which
-//! holds what is committed.
+//! A witness votes and counts towards commits like any voter, but stores only one entry id: the
+//! last that a leader has shown it. It never campaigns, so every majority includes a server that
+//! holds the committed entries.
 //!
-//! A leader shows it an entry only while it needs its word, because servers are gone, and only one that
-//! all servers hold that are there. So if another one fails, the newest log that is left is not older
-//! than what the witness has seen, and gets its vote.
+//! A leader shows it an entry only when servers are gone and its acknowledgement is needed, and
+//! only an entry that all remaining servers hold. So if another server fails, the newest remaining
+//! log is at least as new as the witness's entry, and gets its vote.
 
 use rand_core::Rng;
 
@@ -24,11 +24,12 @@ use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, Header};
 
-// The witness itself.
+// The witness's side.
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Makes a witness of this node, before anything else is done. `seen` is the last entry that it has
-    /// stored ([`Write::last`](crate::Write::last)); zero if it is new. It stores that with its hard state
-    /// and nothing else, and its log has no entries.
+    /// Makes this node a witness. Call it before anything else.
+    ///
+    /// `seen` is the last entry that it stored ([`Write::last`](crate::Write::last)), or zero for a
+    /// new witness. It stores only that and its hard state, and its log stays empty.
     pub fn be_witness(&mut self, seen: EntryId) {
         self.is_witness = true;
         self.log.reset(seen);
@@ -41,10 +42,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.is_witness
     }
 
-    /// Takes what its leader shows it: a later entry of the leader's own term than it has seen. Only of such
-    /// a one can the leader count it among those that hold the log so far.
+    /// Records the entry that the leader shows, if it is newer than ours and from the leader's
+    /// term. Only for such an entry can the leader count us towards a quorum.
     ///
-    /// What a leader says to a server is not for it: who added it has taken it for one.
+    /// An append with entries or a commit index means that we were added as a server by mistake.
     pub(super) fn on_shown(&mut self, peer: usize, number: u64, append: &Append<'_>) {
         let shown = append.prev;
         if append.commit > Index::ZERO || !append.run.is_empty() {
@@ -52,7 +53,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         if shown.term == self.hard.term && shown > self.log.last() {
             if shown.term > self.log.last().term {
-                // What was stored of an earlier term acknowledges nothing in this one.
+                // A stored entry of an earlier term acknowledges nothing in this one.
                 self.durability.truncated(Index::ZERO.next());
             }
             self.log.reset(shown);
@@ -66,9 +67,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
-// Its leader.
+// The leader's side.
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// The servers that have not answered a candidate, where witnesses can stand in for them.
+    /// The servers that have not replied to this candidate, if witnesses can substitute for them.
     pub(super) fn unheard_servers(&self) -> PeerSet {
         let Role::Candidate(campaign) = &self.role else { return PeerSet::EMPTY };
         if self.witnesses == PeerSet::EMPTY {
@@ -77,7 +78,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.quorums.peers().without(self.witnesses).without(campaign.answered)
     }
 
-    /// They were silent before this leadership began, and are gone if they do not answer its first heartbeat.
+    /// Backdates the silence of servers that missed the election, so that they count as gone unless
+    /// they answer the first heartbeat.
     pub(super) fn count_silence_of(&mut self, unheard: PeerSet) {
         let timing = &self.options.timing;
         let first_answer = timing.heartbeat.max(self.broadcast.times(2));
@@ -90,8 +92,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Takes note of servers that have answered nothing for the shortest election timeout, or have taken
-    /// nothing of what they lack.
+    /// Marks servers as gone that have been silent, or have lagged without progress, for the
+    /// shortest election timeout.
     pub(super) fn look_for_gone_servers(&mut self) {
         if self.witnesses == PeerSet::EMPTY {
             return;
@@ -114,8 +116,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.begin_term_with_witnesses();
     }
 
-    /// A leader with a nearly full log waits with its first entry until a quorum holds all before it. A witness
-    /// acknowledges nothing before that entry, so it is enough that it answers heartbeats.
+    /// A leader with a nearly full log delays its first entry until a quorum holds all earlier
+    /// ones. A witness acknowledges nothing before that entry, so answering heartbeats is enough.
     fn begin_term_with_witnesses(&mut self) {
         let last = self.log.last().index;
         let Role::Leader(leader) = &self.role else { return };
@@ -124,7 +126,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let mut followers = leader.heard_since(self.lately()).both(self.witnesses);
         for (peer, progress) in leader.progress.iter().enumerate() {
-            // What was heard before this leadership is no answer.
+            // Hearing it before this leadership does not count.
             if progress.probe == Probe::Ready {
                 followers.remove(peer);
             }
@@ -141,7 +143,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.links.get(peer).is_some_and(|link| link.sizes.is_witness())
     }
 
-    /// Whether it has spoken in this epoch, and not long ago.
+    /// Whether the peer has recently sent from inside this epoch.
     pub(super) fn has_answered_lately(&self, peer: usize) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let Some(progress) = leader.progress.get(peer) else { return false };
@@ -149,8 +151,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         is_inside && self.now.since(progress.heard_at) < self.options.timing.election_min
     }
 
-    /// A server that has answered is there again once it stores what it lacks, and that is no more than half of what
-    /// may be on its way. One that only answers would be gone again with the next heartbeat.
+    /// Counts a server as available again once it is storing entries and lags by at most half a
+    /// window. One that only replies would be marked as gone again on the next heartbeat.
     pub(super) fn welcome_back(&mut self, peer: usize) {
         let Role::Leader(leader) = &self.role else { return };
         let Some(progress) = leader.progress.get(peer) else { return };
@@ -163,7 +165,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// How many servers hold what is committed now, or `None` without witnesses, which make the difference.
+    /// The number of servers that would hold an entry committed now. `None` on a non-leader, or in
+    /// a cluster without witnesses.
     #[must_use]
     pub fn copies(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
@@ -172,17 +175,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         has_witness.then(|| servers.len() + usize::from(self.quorums.new.has_us))
     }
 
-    /// From now on a leader takes no commands while fewer servers than these would hold them. It makes a
-    /// difference only in a cluster with witnesses.
+    /// Makes a leader refuse commands while fewer than `copies` servers would hold them. This has
+    /// an effect only in a cluster with witnesses.
     ///
-    /// A command that is under way when a server fails still commits with fewer copies. A [`Node`](crate::Node)
-    /// tells its client only once they exist; for your own proposals, ask [`has_copies`](Self::has_copies).
+    /// A command in flight when a server fails still commits with fewer copies. A
+    /// [`Node`](crate::Node) answers its client only once the copies exist; for your own proposals,
+    /// check [`has_copies`](Self::has_copies).
     pub const fn need_copies(&mut self, copies: u8) {
         self.least_copies = copies;
     }
 
-    /// Whether as many servers as [`need_copies`](Self::need_copies) wants are known to store this committed
-    /// entry. Where copies are counted at all, only the leader knows.
+    /// Whether as many servers as [`need_copies`](Self::need_copies) requires are known to store
+    /// this committed entry. If copies are being counted, only the leader knows.
     #[inline]
     #[must_use]
     pub fn has_copies(&self, index: Index) -> bool {
@@ -205,14 +209,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         least <= 1 || self.copies().is_none_or(|copies| copies >= least)
     }
 
-    /// The entry that witnesses are shown: the last one that we and all servers that are there hold. None
-    /// while these servers are a majority without witnesses, or have no entry of our own term.
+    /// The entry to show the witnesses: the last that we and all available servers hold. Zero while
+    /// those servers are a majority by themselves, or lack an entry of our term.
     fn shown_to_witnesses(&self, leader: &Leader<N>) -> EntryId {
         let there = self.quorums.peers().without(self.witnesses).without(leader.gone);
         if self.quorums.has_quorum(there) {
             return EntryId::default();
         }
-        // A leader that hears nobody must not show what it alone holds: the others could elect nobody then.
+        // An isolated leader must not show an entry that only it holds, or the others could never
+        // elect a leader.
         let answering = leader.heard_since(self.lately()).both(self.witnesses).with(there);
         if !self.quorums.has_quorum(answering) {
             return EntryId::default();
@@ -226,12 +231,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         EntryId { term: self.hard.term, index }
     }
 
-    /// Since when a follower must have been heard that answers heartbeats.
+    /// The time since which a follower that answers heartbeats must have been heard.
     fn lately(&self) -> Ticks {
         self.now.since(Ticks(self.options.timing.election_min.0 / 2))
     }
 
-    /// Writes a heartbeat to a witness, or what it is shown anew.
+    /// Writes a heartbeat or a newly shown entry to a witness.
     #[cold]
     pub(super) fn write_to_witness(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         let link = self.links.get(peer)?;

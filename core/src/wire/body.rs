@@ -1,5 +1,5 @@
-//! The bodies. Those of every command are written by hand, since a derived one costs some 170
-//! instructions more; the rare ones are derived. All are postcard.
+//! Message bodies, all in postcard format. Frequent ones are encoded by hand, which saves about 170
+//! instructions each; rare ones are derived.
 
 use super::DecodeError;
 use super::writer::Writer;
@@ -16,7 +16,7 @@ use crate::varint;
 
 macro_rules! kinds {
     ($($name:ident = $code:literal),*; $($other:ident = $other_code:literal),* $(,)?) => {
-        /// Which message a body holds.
+        /// The message type of a body.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Kind { $($name,)* $($other),* }
 
@@ -124,7 +124,8 @@ pub(crate) fn write_vote_reply(reply: &VoteReply, writer: &mut Writer<'_>) -> Op
     writer.byte(u8::from(reply.granted))
 }
 
-/// `everywhere` travels as its distance below `commit`, which is one byte while all is well.
+/// `everywhere` is encoded as its distance below `commit`, which takes one byte in a healthy
+/// cluster.
 #[cfg_attr(target_pointer_width = "64", inline(always))]
 pub(crate) fn write_append(append: &Append<'_>, writer: &mut Writer<'_>) -> Option<()> {
     writer.varint(append.term.0)?;
@@ -156,7 +157,7 @@ pub(crate) fn write_append_reply(reply: &AppendReply, writer: &mut Writer<'_>) -
     }
 }
 
-/// All of a chunk but its bytes, which go to the end.
+/// Writes a chunk's fields without its data, which follows them.
 pub(crate) fn write_chunk_head(chunk: &Chunk<'_>, writer: &mut Writer<'_>) -> Option<()> {
     writer.varint(chunk.term.0)?;
     write_entry_id(chunk.name.last, writer)?;
@@ -268,7 +269,7 @@ impl<'a> Reader<'a> {
         Some(Nonce(u64::from_le_bytes(self.bytes()?)))
     }
 
-    /// The value, if nothing is left.
+    /// Returns `value` if the whole body has been read.
     #[cfg_attr(target_pointer_width = "64", inline)]
     fn end<T>(self, value: T) -> Option<T> {
         self.0.is_empty().then_some(value)
@@ -376,7 +377,7 @@ fn read_read_reply(body: &[u8]) -> Option<ReadReply> {
     reader.end(ReadReply { term, echo, nonce, index })
 }
 
-/// A chunk has exactly the bytes that its place in the snapshot says.
+/// A chunk's length must match its position in the snapshot exactly.
 fn read_chunk(body: &[u8]) -> Option<Chunk<'_>> {
     let mut reader = Reader(body);
     let term = Term(reader.varint()?);

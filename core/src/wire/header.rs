@@ -1,4 +1,4 @@
-//! The header of a datagram, with its three forms of address.
+//! The datagram header, with its three forms of addressing.
 
 use super::DecodeError;
 use super::body::Kind;
@@ -15,28 +15,28 @@ pub const HEADER_BYTES: usize = 17;
 /// The length of a header with a full introduction, in bytes.
 pub const FULL_HEADER_BYTES: usize = HEADER_BYTES + 40;
 
-/// The largest datagram number. A member that has used them up stops.
+/// The largest datagram number. A member that exhausts them stops.
 pub const MAX_NUMBER: u64 = (1 << 48) - 1;
 
 /// The header of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Header {
-    /// The datagram's number among all that its sender sent on this link, from 1.
+    /// The sender's sequence number on this link, counting from 1.
     pub number: u64,
     /// The sender and the receiver.
     pub route: Route,
 }
 
-/// The forms of address.
+/// The forms of addressing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Route {
     /// Between two members that know each other in their epoch: the hash of an [`Introduction`].
     Tagged(u64),
-    /// Everything in full, for a receiver that cannot compute the tag yet.
+    /// The full introduction, for a receiver that cannot compute the tag yet.
     Full(Introduction),
-    /// From a client or to it.
+    /// From or to a client.
     Client(ClientRoute),
 }
 
@@ -46,7 +46,7 @@ pub enum Route {
 pub struct Introduction {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The epoch that the message belongs to; zero for those of nodes without one.
+    /// The message's epoch; zero for messages outside any epoch.
     pub epoch: Epoch,
     /// The sender.
     pub from: MemberId,
@@ -54,7 +54,7 @@ pub struct Introduction {
     pub to: MemberId,
 }
 
-/// The tags of what two members of an epoch send each other: of ours, and of theirs.
+/// The outgoing and incoming tags between two members of an epoch.
 pub(crate) fn tags(cluster: ClusterId, epoch: Epoch, us: MemberId, them: MemberId) -> (u64, u64) {
     let tag = |from, to| Introduction { cluster, epoch, from, to }.tag();
     (tag(us, them), tag(them, us))
@@ -73,7 +73,7 @@ pub struct ClientRoute {
 }
 
 impl Introduction {
-    /// The hash that stands for all of it.
+    /// The hash of all fields, used as the header's tag.
     #[inline(never)]
     #[must_use]
     pub fn tag(&self) -> u64 {
@@ -88,7 +88,7 @@ impl Introduction {
 }
 
 impl ClientRoute {
-    /// The hash that stands for all of it.
+    /// The hash of all fields, used as the header's tag.
     #[inline(never)]
     #[must_use]
     pub fn tag(&self) -> u64 {
@@ -99,7 +99,7 @@ impl ClientRoute {
     }
 }
 
-/// What a client's route takes behind the shortest header.
+/// The size of a client route, which follows the shortest header.
 const CLIENT_BYTES: usize = 24;
 
 const FORM_SHIFT: u32 = 6;
@@ -114,16 +114,16 @@ impl Header {
         if self.number > MAX_NUMBER {
             return None;
         }
-        // Matched by value, so that the long forms need no place in memory where the short one is written.
+        // Match by value, so that writing the short form does not spill the long ones to memory.
         let (form, tag) = match self.route {
             Route::Tagged(tag) => (FORM_TAGGED, tag),
             Route::Full(introduction) => (FORM_FULL, introduction.tag()),
             Route::Client(client) => (FORM_CLIENT, client.tag()),
         };
-        // In one piece, so that its room is checked once.
+        // One array, for a single bounds check.
         let [version, code, key_byte, rest @ ..] = writer.array::<HEADER_BYTES>()?;
         (*version, *code, *key_byte) = (VERSION, kind.code() | (form << FORM_SHIFT), key);
-        // The tag goes over the number's two highest bytes, which are zero.
+        // The tag overwrites the number's two highest bytes, which are zero.
         *rest.first_chunk_mut()? = self.number.to_le_bytes();
         *rest.last_chunk_mut()? = tag.to_le_bytes();
         match self.route {
@@ -135,7 +135,8 @@ impl Header {
         }
     }
 
-    /// Reads the header, the kind and what follows them. The tag of a full form must be its hash.
+    /// Decodes the header, and returns it with the kind and the remaining bytes. A full header's
+    /// tag must equal its hash.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn read(datagram: &[u8]) -> Result<(Self, Kind, &[u8]), DecodeError> {
         let (prefix, rest) =
@@ -157,7 +158,7 @@ impl Header {
     }
 }
 
-// What is written out in full is rare: it stays out of line, so that the tagged form is short.
+// The long forms are rare, and stay out of line to keep the tagged path short.
 
 #[inline(never)]
 fn write_introduction(to: &Introduction, room: &mut [u8]) -> Option<()> {

@@ -1,13 +1,13 @@
-//! What a request says in the first bytes of its padding, where a node of an earlier version does not look.
+//! Extensions in the first bytes of a request's padding, which older versions ignore.
 
 use crate::types::Term;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PaddingHint {
     None,
-    /// The answer may have more than earlier clients understand.
+    /// The reply may include fields that older clients do not understand.
     More,
-    /// What is asked counts in this term only.
+    /// The request is valid only in this term.
     InTerm(Term),
 }
 

@@ -4,12 +4,12 @@ use crate::bytes::copy;
 use crate::encode::encode;
 use crate::varint;
 
-/// A place in a buffer. Each method returns `None` when the buffer is too small; nothing can be
-/// written any more then.
+/// A cursor in a buffer. Each method returns `None` if the buffer is too small, after which the
+/// writer must not be used.
 pub(crate) struct Writer<'b> {
-    /// What is not written yet.
+    /// The unwritten part.
     rest: &'b mut [u8],
-    /// The bytes of the whole buffer.
+    /// The size of the whole buffer.
     capacity: usize,
 }
 
@@ -25,7 +25,7 @@ impl<'b> Writer<'b> {
         self.capacity.saturating_sub(self.rest.len())
     }
 
-    /// Takes the next `bytes` bytes, to be written.
+    /// Reserves the next `bytes` bytes, for the caller to fill.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn room(&mut self, bytes: usize) -> Option<&'b mut [u8]> {
         let (room, rest) = core::mem::take(&mut self.rest).split_at_mut_checked(bytes)?;
@@ -33,7 +33,7 @@ impl<'b> Writer<'b> {
         Some(room)
     }
 
-    /// As `room`, for as many bytes as the array has.
+    /// Like `room`, but returns an array.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn array<const BYTES: usize>(&mut self) -> Option<&'b mut [u8; BYTES]> {
         let (room, rest) = core::mem::take(&mut self.rest).split_first_chunk_mut()?;
@@ -64,7 +64,7 @@ impl<'b> Writer<'b> {
         self.with(|rest| encode(value, rest))
     }
 
-    /// Has `write` write at the front of what is left, and give the length.
+    /// Calls `write` on the unwritten part, and advances by the length that it returns.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) fn with(&mut self, write: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<()> {
         let length = write(self.rest)?;

@@ -1,4 +1,4 @@
-//! How a witness comes into an epoch, and how it leaves a dead one.
+//! How a witness joins an epoch, and leaves a dead one.
 
 use rand_core::Rng;
 
@@ -14,23 +14,24 @@ use crate::types::{EntryId, Epoch, HardState, MemberId, Nonce, Ticks};
 use crate::wire::body::{self, Kind};
 use crate::wire::{DecodeError, Introduction};
 
-/// A round of questions who the others are. Only answers with its nonce count.
+/// A round of hellos. Only answers with its nonce count.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Round {
     pub(super) nonce: Nonce,
-    /// How often nodes that have not answered are asked again.
+    /// The retries left in this round.
     repeats: u8,
-    /// Whether the round before this one was answered by all.
+    /// Whether every node answered the previous round.
     has_earlier: bool,
-    /// Whether an answer is another one than in the round before.
+    /// Whether any answer differs from the previous round's.
     has_changed: bool,
 }
 
-/// How many times a round's questions are repeated before it is given up.
+/// The retries per round.
 const REPEATS: u8 = 8;
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
-    /// Takes a message in the full form: of nodes without an epoch, or to one that cannot compute the tag yet.
+    /// Handles a message with a full header: one outside any epoch, or to a node that cannot
+    /// compute the tag yet.
     pub(super) fn step_full(
         &mut self,
         number: u64,
@@ -46,14 +47,14 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 Kind::Hello => self.on_hello(place, from, &derived(body).ok_or(malformed)?),
                 Kind::HelloReply => self.on_answer(place, from, &derived(body).ok_or(malformed)?),
                 Kind::Boot => self.on_boot(place, from, Members::parse(body).ok_or(malformed)?),
-                // It never proposes a cluster.
+                // A witness never proposes a cluster, so it expects no boot reply.
                 _ => return Err(Dropped::Impossible),
             }
             return Ok(place);
         }
         if self.is_blank() {
             match kind {
-                // Yes, and nothing changes.
+                // Grant it, without joining the epoch.
                 Kind::PreVote => {
                     let asked = body::read_vote_request(body).ok_or(malformed)?.term;
                     let (to, request) = (from.incarnation, Granted { asked, granted: true });
@@ -77,7 +78,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.hard.epoch == Epoch(0)
     }
 
-    /// The first append or vote request takes it into its epoch.
+    /// Joins an epoch, on the first append or vote request.
     fn join(&mut self, epoch: Epoch) {
         self.hard.epoch = epoch;
         self.record = Progress::Changed;
@@ -88,7 +89,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// Is blank from now on, as a new incarnation, and knows only the nodes that it was started with.
+    /// Becomes blank with a new incarnation, knowing only the initial id list.
     pub(super) fn begin_anew(&mut self) {
         let incarnation = self.new_incarnation();
         self.hard = HardState { incarnation, ..HardState::default() };
@@ -98,7 +99,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.forget_round();
         self.servers.clear();
         for id in &self.others {
-            // There is room: there was at the start.
+            // Cannot fail: these servers fitted at setup.
             let _room = self.servers.push(Server::new(*id));
         }
         self.ask_at = self.now;
@@ -109,7 +110,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.owe(place, Owed::Hello { to: from.incarnation, nonce: hello.nonce, same_ids });
     }
 
-    /// Where it stands, for an answer. It knows no members, so it can hope for nobody.
+    /// The standing to report in a hello reply. A witness does not know the members, so it is
+    /// always hopeless.
     pub(super) fn standing(&self, same_ids: bool) -> Standing {
         match same_ids {
             false => Standing::OtherIds,
@@ -118,16 +120,17 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// Accepts a proposal of a server that names all nodes, if it is blank still. That binds it to nothing.
+    /// Accepts a server's proposal that lists all nodes, if we are still blank. That commits us to
+    /// nothing.
     ///
-    /// A majority alone can form a cluster in its first start; that is for servers, and takes it in afterwards.
+    /// Only servers take part in a first start by a majority. They add the witness afterwards.
     fn on_boot(&mut self, place: usize, from: MemberId, members: Members<'_>) {
         let has_forgotten = |named: MemberId| {
             let mut servers = self.servers.iter().filter(|server| server.id == named.id);
             servers.any(|server| server.answer.had_storage && !named.incarnation.is_stored())
         };
         if members.iter().any(|member| has_forgotten(member.member)) {
-            // An empty cluster would begin, while the state of the old one is still stored.
+            // Accepting would start an empty cluster while the old one's state is still on disk.
             return;
         }
         let coordinator = members.iter().find(|member| !member.is_witness());
@@ -141,8 +144,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.owe(place, Owed::Boot { to, epoch, accepted });
     }
 
-    /// Asks all others who they are: a leader that hears it may take it in, and their answers show whether its
-    /// epoch is dead. One that was added later does not know all of them.
+    /// Sends hellos. A leader that receives one may add us, and the answers show whether our epoch
+    /// is dead. A witness that joined later sends none, because it does not know all members.
     pub(super) fn ask_others(&mut self) {
         if self.options.is_joining {
             self.ask_at = Ticks::NEVER;
@@ -182,7 +185,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         server.answer = Answer {
             is_current: true,
             incarnation: from.incarnation,
-            // A node that was started with other ids does not say.
+            // A node with a different id list does not report its epoch.
             epoch: epoch.unwrap_or(self.hard.epoch),
             had_storage: match epoch {
                 None => before.had_storage,
@@ -197,8 +200,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// Whether two rounds have shown that none of the others is in our epoch any more, and none can come back to
-    /// it with what it has stored. A witness holds no data, so it need not stay.
+    /// Whether two rounds have shown that no other node is still in our epoch, or can return to it
+    /// with stored data. A witness holds no data, so it can then leave.
     fn is_epoch_dead(&self) -> bool {
         let Round { has_earlier, has_changed, .. } = self.round;
         let is_gone = |Answer { epoch, had_storage, incarnation, .. }: &Answer| {

@@ -1,16 +1,16 @@
-//! What a witness stores, in as many bytes each time.
+//! The fixed-size record that a witness stores.
 
 use crate::types::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term};
 
-/// How many bytes a witness stores.
+/// The size of a witness's record, in bytes.
 pub const WITNESS_RECORD: usize = 56;
 
-/// How far the record of what is known now has come.
+/// The write state of the current record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It was not offered yet.
+    /// It has not been offered to the caller yet.
     Changed,
-    /// The driver writes it.
+    /// The caller is writing it.
     Offered,
     Durable,
 }
@@ -18,7 +18,7 @@ pub(super) enum Progress {
 /// The version of the record, in its first byte.
 const VERSION: u32 = 1;
 
-/// Numbers are little-endian. No vote is one for incarnation 0.
+/// Numbers are little-endian. A vote for incarnation 0 means no vote.
 pub(super) fn write(hard: &HardState, seen: EntryId) -> [u8; WITNESS_RECORD] {
     let vote = hard.vote.unwrap_or_default();
     let mut record = [0; WITNESS_RECORD];
@@ -37,7 +37,7 @@ pub(super) fn write(hard: &HardState, seen: EntryId) -> [u8; WITNESS_RECORD] {
     record
 }
 
-/// `None` if no witness has written it.
+/// `None` if no witness could have written it.
 pub(super) fn read(record: &[u8]) -> Option<(HardState, EntryId)> {
     let (short, numbers) = record.split_first_chunk::<8>()?;
     let short = u64::from_le_bytes(*short);
@@ -90,7 +90,7 @@ mod tests {
         assert_eq!(read(&[0xff; WITNESS_RECORD]), None);
         let later = write(&hard, EntryId { term: Term(1 << 41), ..seen });
         assert_eq!(read(&later), None, "no leader of a later term has shown it anything");
-        // Where it is in no epoch it has nothing to vote about.
+        // A blank witness has no term or vote.
         let blank = HardState { epoch: Epoch(0), vote: None, ..hard };
         for hard in [blank, HardState { term: Term(0), vote: Some(vote), ..blank }] {
             assert_eq!(read(&write(&hard, EntryId::default())), None, "{hard:?}");

@@ -1,4 +1,4 @@
-//! What a witness knows of the other members, and what it owes them.
+//! A witness's links to the other members, and their pending replies.
 
 use rand_core::Rng;
 
@@ -13,31 +13,32 @@ use crate::wire::{Introduction, Route, tags};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Server {
     pub(super) id: NodeId,
-    /// Which incarnation of it belongs to our epoch; zero while unknown.
+    /// Its incarnation in our epoch; zero while unknown.
     pub(super) incarnation: Incarnation,
     tag_out: u64,
     tag_in: u64,
-    /// Whether it has spoken from inside the epoch, so that it knows our tag.
+    /// Whether it has sent from inside the epoch, and therefore knows our tag.
     pub(super) is_inside: bool,
-    /// Whether a question of the current round is owed to it.
+    /// Whether it is due a hello of the current round.
     pub(super) is_asked: bool,
     pub(super) owed: Option<Owed>,
     pub(super) answer: Answer,
 }
 
-/// What a member has said of itself when it was asked last.
+/// A member's latest answer to a hello.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Answer {
-    /// Whether it was in the current round.
+    /// Whether the answer belongs to the current round.
     pub(super) is_current: bool,
     pub(super) incarnation: Incarnation,
     /// Zero if it was blank.
     pub(super) epoch: Epoch,
-    /// Whether it was in an epoch before, in an incarnation that stores its state, and has come back without.
+    /// Whether it has been seen in an epoch with durable storage, which it may since have come back
+    /// without.
     pub(super) had_storage: bool,
 }
 
-/// An answer that was not sent yet.
+/// A reply that has not been sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Owed {
     Hello {
@@ -50,7 +51,7 @@ pub(super) enum Owed {
         epoch: Epoch,
         accepted: bool,
     },
-    /// To a candidate of an epoch that we are not in.
+    /// A pre-vote reply to a candidate of an epoch that we are not in.
     BlankPreVote {
         to: Incarnation,
         epoch: Epoch,
@@ -86,15 +87,15 @@ impl Server {
         }
     }
 
-    /// Whether it has this tag and is known at all.
+    /// Whether its incarnation is known and sends with this tag.
     pub(super) fn has_tag(&self, tag: u64) -> bool {
         self.tag_in == tag && self.incarnation.0 != 0
     }
 }
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
-    /// The place of a sender that introduces itself. A candidate or a leader of our epoch need not be one that
-    /// we were started with.
+    /// Finds or creates the sender's link. A candidate or leader of our epoch need not be in our
+    /// initial id list.
     pub(super) fn place_of(
         &mut self,
         introduction: &Introduction,
@@ -114,7 +115,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         if self.servers.push(fresh).is_ok() {
             return self.servers.len().checked_sub(1).ok_or(Dropped::UnknownSender);
         }
-        // Whoever is still a member introduces itself again.
+        // Evict any link but the leader's. A current member will introduce itself again.
         let leader = self.leader;
         let mut places = self.servers.iter_mut().enumerate();
         let place = places.find(|(place, _)| leader != Some(*place));
@@ -123,7 +124,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(place)
     }
 
-    /// Learns which incarnation of a member belongs to the epoch.
+    /// Records a member's incarnation in this epoch.
     pub(super) fn meet(&mut self, place: usize, incarnation: Incarnation) {
         let (us, cluster, epoch) = (self.member(), self.options.cluster, self.hard.epoch);
         let Some(server) = self.servers.get_mut(place) else { return };
@@ -146,7 +147,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// How a message of the epoch is addressed.
+    /// The route for a message within the epoch.
     pub(super) fn route(&self, server: &Server) -> Route {
         if server.is_inside {
             Route::Tagged(server.tag_out)
@@ -155,7 +156,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// How a message is addressed to a node that may not be in the epoch.
+    /// The route to a node that may be outside the epoch.
     pub(super) fn route_outside(&self, id: NodeId, to: Incarnation, epoch: Epoch) -> Route {
         let to = MemberId { id, incarnation: to };
         Route::Full(Introduction { cluster: self.options.cluster, epoch, from: self.member(), to })

@@ -1,4 +1,4 @@
-//! Votes, and what leaders show a witness.
+//! A witness's votes, and the entries that leaders show it.
 
 use rand_core::Rng;
 
@@ -13,7 +13,7 @@ use crate::wire::DecodeError;
 use crate::wire::body::{self, Kind};
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
-    /// Takes a message of the epoch.
+    /// Handles a message within the epoch.
     pub(super) fn step(
         &mut self,
         place: usize,
@@ -47,13 +47,13 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 self.on_promise(place, body::read_promise(body).ok_or(malformed)?);
                 Ok(())
             }
-            // What only servers are told, and answers to questions that a witness never asks.
+            // Messages for servers only, and replies to requests that a witness never sends.
             _ => Err(Dropped::Impossible),
         }
     }
 
-    /// Takes what its leader shows it: a later entry of the leader's own term than it has seen. Only of such a
-    /// one can the leader count it among those that hold the log so far.
+    /// Records the entry that the leader shows, if it is newer than ours and from the leader's
+    /// term. Only for such an entry can the leader count us towards a quorum.
     fn on_append(&mut self, place: usize, number: u64, append: &Append<'_>) -> Result<(), Dropped> {
         if is_leap(self.hard.term, append.term) {
             return Err(Dropped::Impossible);
@@ -68,11 +68,12 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
         self.leader = Some(place);
         self.hear();
-        // What a leader says to a server is not for it: whoever added it has taken it for one.
+        // An append with entries or a commit index means that we were added as a server by mistake.
         if append.commit > Index::ZERO || !append.run.is_empty() {
             return Err(Dropped::Impossible);
         }
-        // The first one of a term lets its leader begin, and the leader shows each again until it is taken.
+        // A term's first entry never waits, because its leader needs it to start. Others can, since
+        // the leader repeats them.
         let may_wait = append.prev.term == self.seen.term;
         let is_due = !may_wait || self.now.since(self.taken_at) >= self.pause;
         if append.prev.term == self.hard.term && append.prev > self.seen && is_due {
@@ -84,7 +85,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Ok(())
     }
 
-    /// Promises the leader to elect no other node for three heartbeats.
+    /// Promises the leader not to elect another node for three heartbeats.
     fn on_promise(&mut self, place: usize, request: Promise) {
         if !request.is_grant && request.term == self.hard.term && self.leader == Some(place) {
             self.promise = request.grant(self.promise_microseconds);
@@ -92,7 +93,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// A leader is there, or may be: no other node gets our vote for as long as an election takes at least.
+    /// Records that a leader is or may be alive, so we refuse other candidates for at least an
+    /// election timeout.
     pub(super) fn hear(&mut self) {
         let timing = &self.options.timing;
         self.loyal_until = self.loyal_until.max(self.now.plus(self.options.loyalty()));
@@ -104,17 +106,17 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.now < self.loyal_until
     }
 
-    /// Changes nothing, not even the term.
+    /// Replies without changing the term or the vote.
     fn on_pre_vote(&mut self, place: usize, request: VoteRequest) {
         let granted =
             request.term > self.hard.term && request.last >= self.seen && !self.hears_leader();
         self.owe(place, Owed::PreVote(Granted { asked: request.term, granted }));
     }
 
-    /// Grants at most one vote a term (section 5.2), and only to a log that has what it has seen.
+    /// Grants at most one vote per term (section 5.2), and only to a log at least as new as `seen`.
     fn on_vote(&mut self, place: usize, request: VoteRequest) {
         let is_free = request.is_handover || !self.hears_leader();
-        // A later term is not even looked at while a leader is heard (thesis 4.2.3).
+        // While we hear a leader, even a later term is ignored (thesis 4.2.3).
         if is_free {
             self.reach_term(request.term);
         }
@@ -131,21 +133,21 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.owe(place, Owed::Vote(Granted { asked: request.term, granted }));
     }
 
-    /// A candidate lacks what this witness has seen. It lends nothing, but says that it would vote for a
-    /// candidate with the entries of another server.
+    /// Answers a candidate that lacks the entry that we have seen. We have nothing to lend, but
+    /// would vote once another server has lent it the entries.
     fn on_ask(&mut self, place: usize, ask: Ask) {
         let may_lend = !self.hears_leader()
             && !is_leap(self.hard.term, ask.term)
             && self.hard.term <= ask.term
             && ask.last < self.seen;
-        // A vote that waits goes first: the question comes again.
+        // A pending vote takes priority; the request will be retried.
         let is_idle = self.servers.get(place).is_some_and(|server| server.owed.is_none());
         if may_lend && is_idle {
             self.owe(place, Owed::Lend(ask));
         }
     }
 
-    /// A new term forgets the vote, the leader, and every answer owed.
+    /// A new term clears the vote, the leader and all pending replies.
     fn reach_term(&mut self, term: Term) {
         if term > self.hard.term {
             self.hard.term = term;

@@ -1,4 +1,4 @@
-//! Datagrams, which are written when they are polled, directly into the caller's buffer.
+//! Outgoing datagrams, which are encoded on demand, directly into the caller's buffer.
 
 use rand_core::Rng;
 
@@ -17,17 +17,18 @@ use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, ClientRoute, Header, Route};
 
-/// The most bytes that the answer to a client takes: the header, the seal, and 18 for who leads, or a status.
+/// The maximum size of a reply to a client: header, seal, and either 18 bytes that name the leader
+/// or a status.
 pub(super) const fn client_answer_max(want: u8) -> usize {
     wire::HEADER_BYTES + 24 + 4 + if want == STATUS { 18 + 128 } else { 18 }
 }
 
-/// What a client may ask of a node itself, among the variants of [`Want`](crate::message::Want): its status, and how
-/// it sees the others. All else is for the leader.
+/// The variants of [`Want`](crate::message::Want) that any node answers itself: status and peers.
+/// All others are for the leader.
 const STATUS: u8 = 3;
 const PEERS: u8 = 4;
 
-/// How many bytes stand behind the leader in a [`Status`](crate::Status) that says nothing more: zeros, but for two.
+/// The bytes that follow the leader in a minimal [`Status`](crate::Status). All but two are zero.
 const REST: usize = 80;
 const IS_STORED: usize = 65;
 const IS_WITNESS: usize = 75;
@@ -83,7 +84,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         Sizes::witness(self.options.datagram)
     }
 
-    /// Answers are built from what is so now.
+    /// Writes a pending reply, which reflects the current state.
     fn write_answer(&mut self, place: usize, owed: Owed, buffer: &mut [u8]) -> Option<usize> {
         let server = self.servers.get(place)?;
         let term = self.hard.term;
@@ -140,8 +141,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.seal(route, Kind::AppendReply, buffer, write)
     }
 
-    /// Tells a client who leads: the answer `NotLeader`, or a status in which little but that is said. It names no
-    /// others.
+    /// Replies to a client with `NotLeader`, a minimal status that names the leader, or an empty
+    /// page of peers.
     fn write_client_answer(&mut self, client: &Client<A>, buffer: &mut [u8]) -> Option<usize> {
         let (id, leader, epoch) = (self.options.id, self.leader(), self.hard.epoch);
         let route = Route::Client(ClientRoute { epoch, ..client.route });
@@ -159,7 +160,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 writer.varint(u64::from(id.0))?;
                 writer.put(&incarnation.0.to_le_bytes())?;
                 writer.put(&epoch.0.to_le_bytes())?;
-                // A follower that is ready, or a blank node.
+                // A ready follower, or a blank node.
                 let is_in = u8::from(epoch.0 > 0);
                 writer.put(&[is_in, 2 * is_in])?;
                 writer.varint(term.0)?;
