@@ -78,11 +78,11 @@ pub trait StateMachine {
         Some(1)
     }
 
-    /// Whether this node proposes a client's command while it leads. A command that it turns away does not enter
-    /// the log, and the client is told that it is not understood.
+    /// Whether this node, as leader, proposes a client's command. A rejected command does not enter
+    /// the log, and the client is told that it was not understood.
     ///
-    /// The state may lack entries that are proposed and not yet applied. What this changes must stay outside of
-    /// the replicated state, as with [`renew`](Self::renew).
+    /// The state may not include entries that are proposed but not yet applied. As with
+    /// [`renew`](Self::renew), any changes made here must stay outside the replicated state.
     fn admits(&mut self, _command: &Self::Command<'_>) -> bool {
         true
     }

@@ -176,7 +176,7 @@ impl Write<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Persisted {
-    /// It finished with this outcome.
+    /// The write is durable.
     Done,
     /// The write is in progress. Pass its receipt to [`Node::durable`](crate::Node::durable) when
     /// it completes.
@@ -187,7 +187,7 @@ pub enum Persisted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Saving {
-    /// The write is durable.
+    /// It finished with this outcome.
     Done(SaveOutcome),
     /// It is in progress. Call [`Node::saved`](crate::Node::saved) when it finishes.
     Submitted,

@@ -60,7 +60,7 @@ fn options() -> ClientOptions {
     }
 }
 
-/// A client of servers at the addresses 1, 2, ..., which are nodes 10, 20, ..., as it knows.
+/// A client of the servers at addresses 1, 2, ..., whose node ids 10, 20, ... it knows.
 fn client(servers: u8) -> Small {
     let servers: Vec<_> = (1..=servers)
         .map(|address| Server { address, id: Some(NodeId(u32::from(address) * 10)) })
@@ -68,7 +68,7 @@ fn client(servers: u8) -> Small {
     Client::new(options(), &servers, Splitmix(1), Checksum).unwrap()
 }
 
-/// A client of the same servers, of which it knows only the addresses.
+/// A client of the same servers that knows only their addresses.
 fn stranger(servers: u8) -> Small {
     let servers: Vec<_> = (1..=servers).map(|address| Server { address, id: None }).collect();
     Client::new(options(), &servers, Splitmix(1), Checksum).unwrap()
@@ -171,7 +171,7 @@ fn answered(index: u64, answer: &[u8]) -> Answer<'_> {
     Answer::Answered { index: Index(index), answer }
 }
 
-/// Starts a command in a session that is opened for it, and gives what the server is asked.
+/// Opens a session, starts a command, and returns the request that the server receives.
 fn asked_in_session(client: &mut Small, command: &[u8]) -> Asked {
     client.command(command).unwrap();
     let open = asked(client);
@@ -184,7 +184,7 @@ fn command(sequence: u64, command: &[u8]) -> Wish {
     Wish::Command { session: 7, sequence, command: command.to_vec() }
 }
 
-/// Lets time pass to the next timeout and gives how long that was.
+/// Advances to the next timeout, and returns how long that took.
 fn wait(client: &mut Small) -> u64 {
     let span = client.next_timeout().unwrap();
     assert_ne!(span, Ticks(0));
@@ -236,7 +236,7 @@ fn a_microcontroller_has_room_for_a_client() {
     assert!(size_of::<Tiny>() <= 1_024);
 }
 
-/// Where a thousand clients wait, an answer takes longer than the shortest pause.
+/// With a thousand clients waiting, a reply takes longer than the shortest retry timeout.
 #[test]
 fn answers_that_take_long_are_waited_for() {
     let mut client = client(1);

@@ -1,4 +1,4 @@
-//! Whatever serde can say, postcard says in the same bytes.
+//! Every serde type encodes to the same bytes as with postcard.
 
 extern crate std;
 

@@ -24,7 +24,7 @@ fn id(term: u64, index: u64) -> EntryId {
     EntryId { term: Term(term), index: Index(index) }
 }
 
-/// An entry of `length` bytes in all, with a term of one byte.
+/// An entry with a total of `length` bytes, and a one-byte term.
 fn put<M: Memory>(log: &mut Log<M>, term: u64, length: usize) -> Result<EntryId, AppendError> {
     let fill = u8::try_from(log.last().index.0 & 0xff).unwrap();
     log.append(Term(term), COMMAND, &vec![fill; length - 4])
@@ -53,7 +53,7 @@ fn with_terms(terms: &[u64]) -> Small {
     log
 }
 
-/// All that a log shows of itself.
+/// The observable state of a log.
 type Seen = (EntryId, EntryId, Vec<(EntryId, Vec<u8>)>, Vec<u8>);
 
 fn seen<M: Memory>(log: &Log<M>) -> Seen {
@@ -219,7 +219,7 @@ fn a_log_that_others_limit_is_as_one_of_that_size() {
     assert_eq!((log.capacity_bytes(), log.slot_count(), log.largest_entry()), (256, 16, 64));
     let extended = log.extend(Index::ZERO, &run_of(&[1; 20]), Index::ZERO, LATE);
     assert_eq!(extended.unwrap().verified, Index(12));
-    // Whose limit falls below what it holds keeps that, and takes no more.
+    // A log whose limit drops below its contents keeps them, and accepts no more.
     log.limit(LogCapacity { bytes: 64, slots: 8 });
     assert_eq!((log.free_bytes(), log.free_entries(), seen(&log).2.len()), (0, 0, 12));
     assert_eq!(log.append(Term(1), EntryKind::Noop, &[]), Err(AppendError::LogFull));

@@ -1,9 +1,9 @@
-//! Another cluster that addresses this node's id.
+//! Detection of another cluster that addresses this node's id.
 //!
-//! Founders that have lost their storage cannot know that their cluster has outgrown them and lives on.
-//! But its leader still sends to their addresses. So a blank node can listen before it forms a cluster,
-//! and forms none while it is addressed. A node that is in an epoch only reports the other cluster: a
-//! stray node must not be able to stop anything.
+//! Founders that have lost their storage cannot know that their cluster lives on with other
+//! members. But its leader still sends to their addresses. So a blank node can listen before it
+//! forms a cluster, and forms none while it is being addressed. A node that is in an epoch only
+//! reports the other cluster, because a stray node must not be able to stop anything.
 
 use rand_core::Rng;
 
@@ -17,27 +17,27 @@ use crate::wire::body::Kind;
 use crate::wire::{self, Header, Route};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Makes a blank node wait for this long before it forms a cluster, and for as long as a leader or a
+    /// Makes a blank node wait this long before it forms a cluster, and for as long as a leader or
     /// candidate of an existing cluster addresses its id. Call it before the first tick.
     ///
-    /// Use it wherever a cluster may get other voters than its founders: otherwise founders that have lost
-    /// their storage form a second cluster at once. The longest and the shortest election timeout and a
-    /// heartbeat, added up, are enough for a living majority to be heard. In a
-    /// [first start](crate::Options::is_first_start) the node does not wait, and heeds only leaders.
+    /// Use it whenever a cluster may gain voters other than its founders. Otherwise, founders that
+    /// have lost their storage immediately form a second cluster. The sum of the longest election
+    /// timeout, the shortest one and a heartbeat is enough to hear a live majority. In a [first
+    /// start](crate::Options::is_first_start) the node does not wait, and only a leader stops it.
     pub const fn listen_before_forming(&mut self, duration: Ticks) {
         self.listens_until = Some(if self.options.is_first_start { Ticks(0) } else { duration });
     }
 
     /// Whether this node is blank, and an existing cluster still addresses an earlier incarnation of it.
     ///
-    /// If that cluster's leader was started with the same ids, it takes the node in by itself. Otherwise
-    /// somebody must ask it for a [`Change::Add`](crate::Change::Add), as `coracle-server` does.
+    /// If that cluster's leader was started with the same ids, it adds the node automatically.
+    /// Otherwise it must be sent a [`Change::Add`](crate::Change::Add), as `coracle-server` does.
     #[must_use]
     pub fn is_expected(&self) -> bool {
         matches!(self.role, Role::Blank(_)) && self.now < self.other_cluster.until()
     }
 
-    /// Until when a blank node forms no cluster.
+    /// The earliest time at which a blank node may form a cluster.
     pub(super) fn forms_at(&self) -> Ticks {
         self.listens_until.map_or(Ticks(0), |until| until.max(self.other_cluster.until()))
     }
@@ -53,14 +53,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.other_cluster.lasting(self.now, &self.options.timing).filter(|_| is_member)
     }
 
-    /// Notes that this node has shown itself to be in this epoch.
+    /// Records the epoch that a node has reported.
     pub(super) fn note_epoch(&mut self, node: NodeId, epoch: Epoch) {
         if epoch != Epoch(0) && epoch != self.hard.epoch {
             self.other_cluster.note(node, self.now, &self.options.timing);
         }
     }
 
-    /// Looks at a datagram that was dropped as another node's, for signs of another cluster.
+    /// Checks a misdirected datagram for signs of another cluster.
     #[cold]
     pub(super) fn note_misdirected(&mut self, datagram: &[u8]) {
         let Ok((header, kind, rest)) = Header::read(datagram) else { return };
@@ -76,7 +76,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             {
                 self.note_epoch(it.from.id, it.epoch);
             }
-            // A leader names the receiver only once it has missed its answers for a while.
+            // A leader sends a full header only once the receiver has been silent for a while.
             Route::Tagged(_) if is_blank => {
                 self.other_cluster.note(NodeId(0), self.now, &self.options.timing);
             }

@@ -1,4 +1,5 @@
-//! Members that went back in time, as after a virtual machine was restored or cloned.
+//! Detection of members whose state was rolled back, as when a virtual machine is restored or
+//! cloned.
 //!
 //! Such a node has forgotten entries and votes that others count on. A member that suspects this reminds
 //! it of a committed entry that its incarnation has acknowledged. No correct node ever loses such an
@@ -16,7 +17,8 @@ use crate::seal::Seal;
 use crate::types::{Index, NodeId};
 use crate::wire::body::Kind;
 
-/// What a follower had acknowledged when it showed less, and the last datagram sent to it by then.
+/// The index that a follower had acknowledged when it reported a shorter log, and the last datagram
+/// sent to it by then.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Suspicion {
     pub(crate) index: Index,
@@ -24,8 +26,8 @@ pub(crate) struct Suspicion {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// A member that keeps showing this leader a log shorter than what it has acknowledged. It ignores
-    /// reminders, as a node of release 78343af does, or they do not reach it.
+    /// A member that keeps reporting a log shorter than it has acknowledged to this leader. Either
+    /// it ignores reminders, as release 78343af does, or they do not reach it.
     #[must_use]
     pub fn rolled_back(&self) -> Option<NodeId> {
         self.rolled_back.lasting(self.now, &self.options.timing)
@@ -75,8 +77,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Looks at a follower's refusal of datagram `echo`. One that shows too short a log may merely be late, so
-    /// it counts only when a datagram sent after it is refused likewise.
+    /// Checks a follower's rejection of datagram `echo`. One that reports too short a log may just
+    /// be delayed, so it counts only if a later datagram is rejected in the same way.
     #[cold]
     pub(super) fn check_refusal(&mut self, peer: usize, echo: u64, hint: Index) {
         let acknowledged = self.acknowledged_by(peer);
@@ -93,7 +95,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Owes a leader's peer a reminder if it has shown a log that ends here, before what it has acknowledged.
+    /// Queues a reminder if a peer has reported a log that ends before what it has acknowledged to
+    /// this leader.
     #[cold]
     pub(super) fn check_log_end(&mut self, peer: usize, last: Index) {
         if matches!(self.role, Role::Leader(_)) && last < self.acknowledged_by(peer) {
@@ -108,7 +111,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_body(peer, Kind::Reminder, buffer, |writer| writer.varint(index.0))
     }
 
-    /// A peer says that this incarnation has stored the committed entry at this index.
+    /// Handles a peer's claim that this incarnation has stored the committed entry at this index.
     #[cold]
     pub(super) fn on_reminder(&mut self, index: Index) {
         if self.log.last().index < index && !self.is_witness {

@@ -1,14 +1,15 @@
-//! A sign of trouble that a single late datagram can fake, so that it counts only when it lasts.
+//! A symptom that a single delayed datagram can fake, and that therefore counts only if it
+//! persists.
 
 use crate::options::Timing;
 use crate::types::{NodeId, Ticks};
 
-/// When a sign was seen first and last, and at which node.
+/// When a symptom was first and last seen, and at which node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sighting {
     node: NodeId,
     since: Ticks,
-    /// It is forgotten then, unless it is seen again.
+    /// When it expires, unless it is seen again.
     until: Ticks,
 }
 
@@ -24,7 +25,7 @@ impl Sighting {
         self.until
     }
 
-    /// The node, if the sign has recurred for at least the shortest election timeout.
+    /// The node, if the symptom has recurred for at least the shortest election timeout.
     pub(crate) fn lasting(&self, now: Ticks, timing: &Timing) -> Option<NodeId> {
         let lasted = self.until.since(memory(timing)).since(self.since);
         (now < self.until && lasted >= timing.election_min).then_some(self.node)

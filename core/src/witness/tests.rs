@@ -37,7 +37,7 @@ const CLUSTER: ClusterId = ClusterId(7);
 const LEADER: MemberId = MemberId { id: NodeId(1), incarnation: Incarnation(11) };
 const OTHER: MemberId = MemberId { id: NodeId(2), incarnation: Incarnation(22) };
 const SEEN: EntryId = EntryId { term: Term(5), index: Index(10) };
-/// The number of each datagram that a witness gets.
+/// The datagram number of every message to a witness.
 const ECHO: u64 = 1;
 
 fn options(is_joining: bool) -> Options {
@@ -46,12 +46,12 @@ fn options(is_joining: bool) -> Options {
     options
 }
 
-/// Hands a message of the epoch to a witness, which takes it.
+/// Delivers a message within the epoch, which the witness must accept.
 fn tell(witness: &mut Third, from: MemberId, message: &Message<'_>) {
     assert_eq!(tell_in(witness, Epoch(9), from, message), Ok(Some(from.id)));
 }
 
-/// Hands over a message of a sender that introduces itself.
+/// Delivers a message with a full header.
 fn tell_in(
     witness: &mut Third,
     epoch: Epoch,
@@ -85,7 +85,7 @@ fn heartbeat(term: u64, prev: EntryId) -> Message<'static> {
     Message::Append(Append { term, prev, commit: nothing, everywhere: nothing, run: &[] })
 }
 
-/// What it wants stored now.
+/// The record that it wants stored now.
 fn offered(witness: &mut Third) -> Option<[u8; WITNESS_RECORD]> {
     match witness.poll(&mut [0; 1200]) {
         Ok(Some(WitnessEvent::Store(record))) => Some(record),
@@ -120,8 +120,8 @@ fn what_changes_while_a_record_is_written_is_stored_before_anything_is_said() {
     assert_eq!(offered(&mut witness), None);
 }
 
-/// It knows only those that have spoken to it. If these come back without their data, others may be there
-/// that count on what it has seen.
+/// It knows only the members that have contacted it. If those come back without their data, others
+/// may still rely on what it has seen.
 #[test]
 fn a_witness_that_was_added_later_asks_nobody_and_stays() {
     let mut witness = Third::new(&options(true), &[], Random(1), Checksum).unwrap();
@@ -134,7 +134,7 @@ fn a_witness_that_was_added_later_asks_nobody_and_stays() {
     assert_eq!((witness.epoch(), witness.seen().index), (Epoch(9), Index(5)));
 }
 
-/// What a client is told that asks for this.
+/// The reply to this client request.
 fn answer(witness: &mut Third, want: Want<'_>, take: impl FnOnce(Answer<'_>)) {
     let route = ClientRoute { cluster: CLUSTER, epoch: Epoch(0), client: ClientId(5) };
     let request = Message::Request(Request { want, padding: &[1; 200] });
@@ -176,7 +176,7 @@ fn a_client_is_told_how_a_witness_is() {
     });
 }
 
-/// Somebody may send requests under the address of others, who would get the answers.
+/// An attacker may forge the source address, so that a victim receives the replies.
 #[test]
 fn no_answer_of_a_witness_is_longer_than_the_request() {
     for want in [Want::Open, Want::Status, Want::Peers { first: 0 }] {

@@ -2,7 +2,7 @@ use super::*;
 
 const COMMANDS: u64 = 40;
 
-/// A cluster of three that lives outside of time: whatever the leader takes is applied at once.
+/// A timeless cluster of three, whose leader applies every command immediately.
 #[derive(Default)]
 struct Cluster {
     leader: u8,
@@ -41,7 +41,8 @@ impl Cluster {
     }
 }
 
-/// Thesis 6.3: loss, copies, late answers and new leaders, and each command takes effect once.
+/// Thesis 6.3: each command takes effect once despite loss, duplicates, late replies and new
+/// leaders.
 #[test]
 fn a_command_takes_effect_once_whatever_is_lost_doubled_or_late() {
     for seed in 0..200 {

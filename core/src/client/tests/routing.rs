@@ -101,7 +101,8 @@ fn a_redirect_is_heard_once() {
     answer(&mut client, &first, answered(1, b"a"));
 }
 
-/// Where answers take longer than a client waits for them, it is with the next server when one names the leader.
+/// If replies are slower than the retry timeout, the leader hint arrives when the client has
+/// already moved to the next server.
 #[test]
 fn a_leader_that_is_named_too_late_is_asked_next() {
     let mut client = client(4);
@@ -229,7 +230,7 @@ fn the_status_of_any_server_is_asked_of_the_next_if_one_is_silent() {
     }
 }
 
-/// It leads, or it would not have answered; a status can be had from every server.
+/// A server that answers a command must be the leader, but any server answers a status request.
 #[test]
 fn the_server_that_has_answered_is_asked_next_though_another_one_was_asked_last() {
     for (is_status, next) in [(false, 1), (true, 2)] {

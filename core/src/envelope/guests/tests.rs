@@ -16,7 +16,7 @@ fn salt(name: u8) -> Salt {
     [[name; 8], [name.wrapping_mul(57); 8]].concat().try_into().unwrap()
 }
 
-/// Everything is said in the plainest way, and compared with the table after each step.
+/// Compares the table with a naive model after each step.
 #[test]
 fn clients_come_move_and_go_as_in_a_list() {
     let mut table = Guests::<u8, ROOM>::new();

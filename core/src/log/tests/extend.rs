@@ -1,4 +1,4 @@
-//! A follower takes runs: what it skips, what it takes, what it refuses.
+//! How a follower appends runs: what it skips, accepts and rejects.
 
 use super::*;
 

@@ -21,7 +21,7 @@ impl Random {
     }
 }
 
-/// The entries behind `base`, each its term and its encoding.
+/// The entries after `base`, each as its term and encoding.
 #[derive(Clone)]
 struct Model {
     base: EntryId,
@@ -46,8 +46,8 @@ impl Model {
         self.entries.get(usize::try_from(position).unwrap()).map(|(term, _)| *term)
     }
 
-    /// Whether a log must take an entry of this length behind the first `count` of its entries: beside
-    /// all of them the largest one would fit once more.
+    /// Whether a log must accept an entry of this length after its first `count` entries, which it
+    /// must if the largest of them all would still fit once more.
     fn has_room<M: Memory>(&self, log: &Log<M>, count: usize, length: usize) -> bool {
         let lengths = || self.entries[..count].iter().map(|(_, bytes)| bytes.len()).chain([length]);
         let bytes = lengths().sum::<usize>() + lengths().max().unwrap();
@@ -103,7 +103,7 @@ fn compare<M: Memory>(log: &Log<M>, model: &Model, random: &mut Random) {
     assert_eq!(hint, found.unwrap_or(model.base));
 }
 
-/// Appends to both; the log may refuse only for want of room.
+/// Appends to both. The log may refuse only for lack of space.
 fn append<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Random) -> bool {
     let term = model.last().term.0.max(1) + u64::from(random.below(6) == 0);
     let data = vec![random.byte(); random.size_below(80)];

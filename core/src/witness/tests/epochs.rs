@@ -1,4 +1,4 @@
-//! How a witness comes into an epoch, and how it finds out that its own is dead.
+//! How a witness joins an epoch, and detects that its own is dead.
 
 extern crate std;
 
@@ -12,7 +12,7 @@ use crate::sizes::{LogSize, Sizes};
 const IN: Epoch = Epoch(9);
 const LATER: Epoch = Epoch(8);
 
-/// Whom it asks who they are, and with which number.
+/// The recipients and nonce of its hellos.
 fn questions(witness: &mut Third) -> Vec<(NodeId, Nonce)> {
     let mut asked = Vec::new();
     let mut buffer = [0; 1200];
@@ -36,7 +36,7 @@ fn answer_hello(witness: &mut Third, from: MemberId, nonce: Nonce, standing: Sta
     assert_eq!(told, Ok(Some(from.id)));
 }
 
-/// Time for a question passes, and these answer it.
+/// Advances to the next hellos, and delivers these answers.
 fn ask(witness: &mut Third, answers: &[(MemberId, Standing)]) {
     witness.tick(Ticks(300));
     for (id, nonce) in questions(witness) {
@@ -125,7 +125,7 @@ fn only_those_that_have_not_answered_are_asked_again() {
     assert!(asked.len() == 2 && asked.iter().all(|(_, new)| *new != nonce), "{asked:?}");
 }
 
-/// What it says to a proposal of a cluster, if anything.
+/// Its reply to a proposed cluster, if any.
 fn accepts(witness: &mut Third, from: MemberId, members: &[Member]) -> Option<bool> {
     let (mut space, mut buffer) = ([0; 256], [0; 1200]);
     let length = encode_members(members, &mut space).unwrap();
