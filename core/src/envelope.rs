@@ -18,7 +18,7 @@ use core::ops::Range;
 
 use heapless::Vec;
 
-use crate::node::Destination;
+use crate::destination::Destination;
 use crate::types::{NodeId, Ticks, Told};
 use frame::{Salt, Subkey};
 use guests::Guests;

@@ -7,7 +7,7 @@
 use heapless::Vec;
 
 use crate::configuration::MAX_MEMBERS;
-use crate::raft::PeerSet;
+use crate::peer_set::PeerSet;
 use crate::types::{EntryId, Epoch, Index, MemberId, Term, Ticks};
 
 /// Cluster time: milliseconds since the cluster reached level 2. It stops while no node runs.

@@ -258,6 +258,7 @@ mod admin;
 mod bytes;
 mod client;
 mod configuration;
+mod destination;
 mod encode;
 #[cfg(feature = "envelope")]
 mod envelope;
@@ -268,6 +269,7 @@ mod machine;
 pub mod message;
 mod node;
 mod options;
+mod peer_set;
 mod raft;
 mod random;
 mod round_trip;
@@ -301,6 +303,7 @@ pub use client::{
 pub use configuration::{
     Address, Configuration, MAX_MEMBERS, MIN_DATAGRAM, Member, Members, Part, encode_members,
 };
+pub use destination::Destination;
 #[cfg(feature = "envelope")]
 pub use envelope::{
     ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, EnvelopeCounters, Key, KeyError, MAX_KEYS,
@@ -311,9 +314,7 @@ pub use log::{
     Array, Buffers, Entry, EntryKind, LogError, MIN_LOG_BYTES, MIN_LOG_SLOTS, Memory, Slot,
 };
 pub use machine::{BadSnapshot, Full, Sink, Source, StateMachine};
-pub use node::{
-    Caller, Destination, Event, Node, NodeError, Platform, RaftOf, RetireError, TableLimits,
-};
+pub use node::{Caller, Event, Node, NodeError, Platform, RaftOf, RetireError, TableLimits};
 pub use options::{Lease, Options, SetupError, Timing};
 pub use raft::{
     Apply, BufferTooSmall, ClientRequest, Dropped, Install, NarrowPath, Output, Persist, Piece,

@@ -6,7 +6,7 @@ use crate::admin::{Change, ChangeError, FoundAloneError, TransferError};
 use crate::configuration::{Address, Members};
 use crate::sizes::Sizes;
 use crate::snapshot::SnapshotName;
-use crate::types::{EntryId, Epoch, Index, NodeId, Nonce, SessionId, Term};
+use crate::types::{EntryId, Epoch, Index, NodeId, Nonce, SessionId, Term, Ticks};
 use crate::varint;
 
 /// The content of a datagram. It borrows from the datagram or from the log.
@@ -348,6 +348,48 @@ pub struct ReadReply {
     pub nonce: Nonce,
     /// The read index. The read is linearizable once this entry is applied.
     pub index: Index,
+}
+
+/// A candidate's request for entries, to a voter that has refused it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ask {
+    /// The term that it is campaigning for.
+    pub(crate) term: Term,
+    /// Its last entry.
+    pub(crate) last: EntryId,
+    /// It needs the entries after this one.
+    pub(crate) at: EntryId,
+}
+
+/// The reply to an [`Ask`]. To a pre-candidate it is only a grant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lend<'a> {
+    /// `term` and `last` echo the request.
+    pub(crate) term: Term,
+    pub(crate) last: EntryId,
+    /// The entry before `run`, or `None` if nothing is lent. With an empty `run`, a hint where the
+    /// logs may match.
+    pub(crate) prev: Option<EntryId>,
+    /// The entries, as in an append.
+    pub(crate) run: &'a [u8],
+}
+
+/// A leader's request for a promise, or a voter's grant, which echoes the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Promise {
+    pub(crate) is_grant: bool,
+    pub(crate) term: Term,
+    /// The leader's clock when it asked.
+    pub(crate) asked_at: Ticks,
+    /// How long the promise must last; zero if the leader does not know the length of its ticks.
+    pub(crate) microseconds: u64,
+}
+
+impl Promise {
+    /// The grant, if a voter whose promises last `microseconds` can meet the request.
+    pub(crate) fn grant(self, microseconds: u64) -> Option<Self> {
+        (microseconds >= self.microseconds).then_some(Self { is_grant: true, ..self })
+    }
 }
 
 /// A client's request.

@@ -23,7 +23,7 @@ use core::num::NonZeroU64;
 
 use rand_core::Rng;
 
-use crate::configuration::Address;
+use crate::destination::Destination;
 use crate::log::Memory;
 use crate::machine::StateMachine;
 use crate::raft::{
@@ -160,16 +160,6 @@ pub enum Event<'b, A, R> {
         /// indices start at one.
         epoch: Epoch,
     },
-}
-
-/// The receiver of a datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "defmt", derive(defmt::Format))]
-pub enum Destination<A> {
-    /// Another member, and its address if the configuration has one.
-    Peer(NodeId, Address),
-    /// A client.
-    Client(A),
 }
 
 /// An error from [`Node::poll`].

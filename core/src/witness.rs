@@ -13,9 +13,10 @@ mod write;
 use heapless::Vec;
 use rand_core::Rng;
 
-use crate::node::Destination;
+use crate::destination::Destination;
+use crate::message::Promise;
 use crate::options::{Options, SetupError};
-use crate::raft::{BufferTooSmall, Dropped, Promise, ids_hash, promise_microseconds};
+use crate::raft::{BufferTooSmall, Dropped, ids_hash, promise_microseconds};
 use crate::seal::Seal;
 use crate::sort::sort;
 use crate::types::{EntryId, Epoch, HardState, Incarnation, MemberId, NodeId, Nonce, Ticks, Told};

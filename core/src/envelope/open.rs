@@ -12,7 +12,7 @@ use super::process::Process;
 use super::send::NOBODY;
 use super::{Counter, Envelope, Opened, Refused, TRUST};
 use crate::configuration::Address;
-use crate::node::Destination;
+use crate::destination::Destination;
 use crate::status::count;
 use crate::types::NodeId;
 use crate::wire::{VERSION, is_request, is_request_of_operator};

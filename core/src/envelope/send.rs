@@ -8,7 +8,7 @@ use super::frame::{
 use super::keys::{KeyName, Scope};
 use super::process::Process;
 use super::{Envelope, Peer, TRUST};
-use crate::node::Destination;
+use crate::destination::Destination;
 use crate::types::NodeId;
 use crate::wire::MAX_NUMBER;
 

@@ -3,10 +3,11 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::{Owed, PeerSet};
+use super::link::Owed;
 use super::role::{Campaign, Follower, Role};
 use crate::log::Memory;
 use crate::message::{VoteReply, VoteRequest};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, MemberId, Term, Ticks};

@@ -14,10 +14,10 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::PeerSet;
 use super::role::Role;
 use crate::configuration::Members;
 use crate::log::Memory;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {

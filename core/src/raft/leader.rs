@@ -5,7 +5,6 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::invariant::{Violation, invariant};
-use super::link::PeerSet;
 use super::membership::{Half, Quorums};
 use super::progress::{Limits, Probe, Progress, Round};
 use super::replace::Question;
@@ -15,6 +14,7 @@ use super::transfer::Transfer;
 use crate::log::Memory;
 use crate::message::{AppendOutcome, AppendReply};
 use crate::options::Timing;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, Index, Ticks};

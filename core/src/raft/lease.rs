@@ -12,32 +12,15 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::PeerSet;
 use super::role::Role;
 use crate::log::Memory;
+use crate::message::Promise;
 use crate::options::{Lease, Timing};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{Term, Ticks};
+use crate::types::Ticks;
 use crate::wire::body::{self, Kind};
-
-/// A leader's request for a promise, or a voter's grant, which echoes the request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Promise {
-    pub(crate) is_grant: bool,
-    pub(crate) term: Term,
-    /// The leader's clock when it asked.
-    pub(crate) asked_at: Ticks,
-    /// How long the promise must last; zero if the leader does not know the length of its ticks.
-    pub(crate) microseconds: u64,
-}
-
-impl Promise {
-    /// The grant, if a voter whose promises last `microseconds` can meet the request.
-    pub(crate) fn grant(self, microseconds: u64) -> Option<Self> {
-        (microseconds >= self.microseconds).then_some(Self { is_grant: true, ..self })
-    }
-}
 
 /// The duration of a promise; zero if `millisecond` is zero.
 pub(crate) fn promise_microseconds(timing: &Timing, millisecond: Ticks) -> u64 {

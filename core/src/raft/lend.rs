@@ -16,41 +16,19 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::{Owed, PeerSet};
+use super::link::Owed;
 use super::path::SMALL;
 use super::receive::Dropped;
 use super::role::{Campaign, Role};
 use crate::log::Memory;
+use crate::message::{Ask, Lend};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, Term};
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, DecodeError, Header};
-
-/// A candidate's request for entries, to a voter that has refused it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
-    /// The term that it is campaigning for.
-    pub(crate) term: Term,
-    /// Its last entry.
-    pub(crate) last: EntryId,
-    /// It needs the entries after this one.
-    pub(crate) at: EntryId,
-}
-
-/// The reply to an [`Ask`]. To a pre-candidate it is only a grant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Lend<'a> {
-    /// `term` and `last` echo the request.
-    pub(crate) term: Term,
-    pub(crate) last: EntryId,
-    /// The entry before `run`, or `None` if nothing is lent. With an empty `run`, a hint where the
-    /// logs may match.
-    pub(crate) prev: Option<EntryId>,
-    /// The entries, as in an append.
-    pub(crate) run: &'a [u8],
-}
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Handles an `Ask` or a `Lend`.

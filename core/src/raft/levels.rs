@@ -4,10 +4,10 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::PeerSet;
 use super::role::Role;
 use crate::configuration::Address;
 use crate::log::Memory;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::types::{EntryId, MemberId, NodeId, Term, Ticks};
 use crate::wire::body::Kind;

@@ -5,10 +5,11 @@ use rand_core::Rng;
 use super::Raft;
 use super::dead_epoch::Seen;
 use super::election::Granted;
-use super::lend::Ask;
 use crate::configuration::Address;
 use crate::hash::Hash;
 use crate::log::Memory;
+use crate::message::Ask;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::sizes::Sizes;
 use crate::types::{ClusterId, EntryId, Epoch, Incarnation, Index, MemberId, NodeId, Nonce, Ticks};
@@ -256,67 +257,5 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             link.reply = None;
         }
         self.replies = PeerSet::EMPTY;
-    }
-}
-
-/// A set of peers, by link index.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "defmt", derive(defmt::Format))]
-pub(crate) struct PeerSet(u32);
-
-impl PeerSet {
-    pub(crate) const EMPTY: Self = Self(0);
-
-    /// Link indices are below `MAX_MEMBERS`, so each has a bit.
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn bit(peer: usize) -> u32 {
-        let [place, ..] = peer.to_le_bytes();
-        1_u32.wrapping_shl(u32::from(place))
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(crate) fn insert(&mut self, peer: usize) {
-        self.0 |= Self::bit(peer);
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(crate) fn remove(&mut self, peer: usize) {
-        self.0 &= !Self::bit(peer);
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(crate) fn contains(self, peer: usize) -> bool {
-        self.0 & Self::bit(peer) != 0
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(crate) fn len(self) -> usize {
-        usize::try_from(self.0.count_ones()).unwrap_or(0)
-    }
-
-    /// The union.
-    pub(crate) const fn with(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    /// The intersection.
-    pub(crate) const fn both(self, other: Self) -> Self {
-        Self(self.0 & other.0)
-    }
-
-    /// The difference.
-    pub(crate) const fn without(self, other: Self) -> Self {
-        Self(self.0 & !other.0)
-    }
-
-    /// The lowest index in the set.
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(crate) fn first(self) -> Option<usize> {
-        (self.0 != 0).then(|| usize::try_from(self.0.trailing_zeros()).unwrap_or(0))
-    }
-
-    /// The set as a bit mask, for fingerprints.
-    pub(crate) const fn bits(self) -> u32 {
-        self.0
     }
 }

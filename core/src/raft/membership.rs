@@ -6,11 +6,12 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::{Link, PeerSet};
+use super::link::Link;
 use super::progress::Progress;
 use super::role::Role;
 use crate::configuration::{Configuration, Members, smallest_log};
 use crate::log::{EntryKind, Memory};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::types::{Index, MemberId, NodeId, Ticks};
 

@@ -3,9 +3,9 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::PeerSet;
 use super::role::Role;
 use crate::log::Memory;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::storage::{Receipt, Write};

@@ -1,11 +1,11 @@
 //! Per-follower replication progress and retransmission timers.
 
 use super::compaction::Wait;
-use super::link::PeerSet;
 use super::path::Path;
 use super::rollback::Suspicion;
 use super::send_snapshot::CatchUp;
 use crate::options::Timing;
+use crate::peer_set::PeerSet;
 use crate::round_trip::RoundTrip;
 use crate::types::{Index, Nonce, Ticks};
 

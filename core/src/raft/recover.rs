@@ -4,12 +4,12 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::fate::AppliedTerms;
-use super::link::PeerSet;
 use super::persistence::Durability;
 use super::role::{Follower, Role};
 use crate::configuration::{Configuration, Members};
 use crate::log::{BadRun, Memory};
 use crate::options::{Options, SetupError};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::types::{EntryId, Epoch, HardState, Index, NodeId};
 

@@ -16,13 +16,14 @@
 
 use rand_core::Rng;
 
-use super::link::{Link, Owed, PeerSet};
+use super::link::{Link, Owed};
 use super::role::Role;
 use super::{Raft, nonzero};
 use crate::admin::{Change, ChangeError};
 use crate::configuration::{Member, Part};
 use crate::log::Memory;
 use crate::message::{HelloReply, Standing};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{Incarnation, Index, MemberId, Nonce, Ticks};

@@ -12,11 +12,11 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::leader::Leader;
-use super::link::PeerSet;
 use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
 use crate::message::Append;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, Index, Ticks};

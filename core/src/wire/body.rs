@@ -6,10 +6,9 @@ use super::writer::Writer;
 use crate::configuration::Members;
 use crate::encode::derived;
 use crate::message::{
-    Append, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, ReadReply,
-    ReadRequest, TimeoutNow, VoteReply, VoteRequest,
+    Append, AppendOutcome, AppendReply, Ask, Chunk, ChunkOutcome, ChunkReply, Lend, Message,
+    Promise, ReadReply, ReadRequest, TimeoutNow, VoteReply, VoteRequest,
 };
-use crate::raft::{Ask, Lend, Promise};
 use crate::snapshot::SnapshotName;
 use crate::types::{EntryId, Index, Nonce, Term, Ticks};
 use crate::varint;

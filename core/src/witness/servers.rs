@@ -3,7 +3,8 @@
 use rand_core::Rng;
 
 use super::Witness;
-use crate::raft::{Ask, Dropped, Granted};
+use crate::message::Ask;
+use crate::raft::{Dropped, Granted};
 use crate::seal::Seal;
 use crate::types::{Epoch, Incarnation, MemberId, NodeId, Nonce};
 use crate::wire::body::Kind;

@@ -5,11 +5,11 @@ use rand_core::Rng;
 use super::servers::Owed;
 use super::{Client, Witness};
 use crate::configuration::Address;
+use crate::destination::Destination;
 use crate::message::{
-    AppendOutcome, AppendReply, BootReply, HELLO_PADDING, Hello, HelloReply, VoteReply,
+    AppendOutcome, AppendReply, BootReply, HELLO_PADDING, Hello, HelloReply, Lend, VoteReply,
 };
-use crate::node::Destination;
-use crate::raft::{Granted, Lend};
+use crate::raft::Granted;
 use crate::seal::Seal;
 use crate::sizes::Sizes;
 use crate::types::{Epoch, HardState, Incarnation, Index};

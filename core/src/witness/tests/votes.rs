@@ -3,8 +3,7 @@
 extern crate std;
 
 use super::*;
-use crate::message::{AppendOutcome, TimeoutNow};
-use crate::raft::Ask;
+use crate::message::{AppendOutcome, Ask, TimeoutNow};
 use crate::wire::body::{self, Kind};
 
 const LOYALTY: u64 = 150;
