@@ -67,7 +67,7 @@ pub struct Client<A, S, R, const SERVERS: usize, const BYTES: usize> {
     /// The server to ask: the presumed leader.
     target: usize,
     /// The position in the round robin, which resumes when redirects form a cycle.
-    tour: usize,
+    round_robin: usize,
     /// A leader hint that arrived after we had already moved to another server.
     named: Option<usize>,
     /// The time since the start.
@@ -209,7 +209,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             seal,
             servers,
             target: 0,
-            tour: 0,
+            round_robin: 0,
             named: None,
             now: Ticks(0),
             told: Told::default(),
@@ -335,12 +335,12 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Moves to a different server in the round robin, if there is one.
     fn move_on(&mut self) {
         let target = self.target;
-        let others = (1..=self.servers.len()).map(|step| self.tour.saturating_add(step));
+        let others = (1..=self.servers.len()).map(|step| self.round_robin.saturating_add(step));
         let next = others
             .filter_map(|at| at.checked_rem(self.servers.len()))
             .find(|at| *at != target)
             .unwrap_or(target);
-        self.tour = next;
+        self.round_robin = next;
         self.target = next;
     }
 

@@ -190,7 +190,7 @@ impl<M: Memory> Log<M> {
 
     /// Whether all entries after `index` are commands, in constant time.
     #[cfg_attr(target_pointer_width = "64", inline)]
-    pub(crate) fn has_only_commands_behind(&self, index: Index) -> bool {
+    pub(crate) fn has_only_commands_after(&self, index: Index) -> bool {
         self.last_internal <= index
     }
 

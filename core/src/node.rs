@@ -233,7 +233,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Without durable storage, [`Options::is_first_start`](crate::Options::is_first_start) is
     /// ignored, since every restart would claim it.
     pub fn new(mut raft: RaftOf<P, MEMBERS>, storage: P::Storage, machine: P::Machine) -> Self {
-        raft.say_whether_stored(storage.is_durable());
+        raft.mark_stored(storage.is_durable());
         if !storage.is_durable() {
             raft.waive_first_start();
         }
@@ -489,7 +489,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             self.pending.give_up_entries();
         }
         if self.pending.has_changes() {
-            self.tend_changes();
+            self.answer_changes();
         }
         if let Err(error) = self.make_room() {
             return self.die(error);

@@ -229,7 +229,7 @@ pub struct Raft<M, R, S, const N: usize> {
     /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
     promise_microseconds: u64,
     /// The latest term for which we requested pre-votes.
-    surveyed: Term,
+    pre_vote_term: Term,
     /// The broadcast time (section 5.6) measured in the last election or leadership, or zero.
     broadcast: Ticks,
 
@@ -275,7 +275,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         // Peers will rely on this incarnation, so it must be durable first.
         let mut durability = Durability::default();
         durability.hard_changed();
-        Self::with_hard_state(options, others, memory, random, seal, (hard, durability))
+        Self::with_hard_state(options, others, memory, random, seal, hard, durability)
     }
 
     fn with_hard_state(
@@ -284,7 +284,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         memory: M,
         mut random: R,
         seal: S,
-        (hard, durability): (HardState, Durability),
+        hard: HardState,
+        durability: Durability,
     ) -> Result<Self, SetupError> {
         options.check(others, N)?;
         let mut log = Log::new(memory).map_err(SetupError::Log)?;
@@ -313,7 +314,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             hard,
             log,
             durability,
-            medium: Medium::WELL,
+            medium: Medium::HEALTHY,
             commit: Index::ZERO,
             applied: Index::ZERO,
             applied_terms: AppliedTerms::default(),
@@ -346,7 +347,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             timeout: Ticks(0),
             loyal_until: Ticks(0),
             promise_microseconds: 0,
-            surveyed: Term(0),
+            pre_vote_term: Term(0),
             broadcast: Ticks(0),
             others: ids,
             links,

@@ -206,7 +206,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             number: 0,
             client: None,
         };
-        witness.begin_anew();
+        witness.become_blank();
         Ok(witness)
     }
 

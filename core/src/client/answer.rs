@@ -2,7 +2,7 @@
 
 use rand_core::Rng;
 
-use super::request::Wish;
+use super::request::NextRequest;
 use super::{Active, Client, ClientDropped, Due, Ending, Fate, Finish, Kind, Phase, Session};
 use crate::configuration::Members;
 use crate::message::{AdminAnswer, Answer, Message, Refusal, Reply};
@@ -65,7 +65,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             self.round_trip.measured(self.now.since(self.asked_at));
         }
         let place = self.learn(from, reply.from);
-        self.obey(active, verdict, place, (reply.from, route.epoch));
+        self.apply_verdict(active, verdict, place, reply.from, route.epoch);
         Ok(())
     }
 
@@ -80,40 +80,45 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ) -> Result<Verdict<'a>, ClientDropped> {
         let is_awaited = matches!(active.due, Due::Answer(_)) && reply.echo == self.number;
         let advice = |verdict| if is_awaited { Ok(verdict) } else { Err(ClientDropped::Stale) };
-        match (self.wish(active.kind), reply.answer) {
-            (Wish::Open, Answer::Opened(session)) if session.0 != 0 && epoch.0 != 0 => {
+        match (self.next_request(active.kind), reply.answer) {
+            (NextRequest::Open, Answer::Opened(session)) if session.0 != 0 && epoch.0 != 0 => {
                 Ok(Verdict::Opened(session))
             }
-            (Wish::Command(session), Answer::Applied { entry, response })
+            (NextRequest::Command(session), Answer::Applied { entry, response })
                 if session.epoch == epoch =>
             {
                 Ok(Verdict::Ended(Ending::Applied(entry), response))
             }
-            (Wish::Query, Answer::Answered { .. } | Answer::SessionExpired)
-            | (Wish::Command(_), Answer::SessionExpired)
+            (NextRequest::Query, Answer::Answered { .. } | Answer::SessionExpired)
+            | (NextRequest::Command(_), Answer::SessionExpired)
                 if self.is_of_ended_epoch(epoch) =>
             {
                 Ok(Verdict::Ended(Ending::EpochEnded, &[]))
             }
-            (Wish::Query, Answer::Answered { index, answer }) => {
+            (NextRequest::Query, Answer::Answered { index, answer }) => {
                 Ok(Verdict::Ended(Ending::Answered(index), answer))
             }
-            (Wish::Status, Answer::Status(status)) if Status::decode(status).is_some() => {
+            (NextRequest::Status, Answer::Status(status)) if Status::decode(status).is_some() => {
                 Ok(Verdict::Ended(Ending::Status, status))
             }
-            (Wish::Peers(asked), Answer::Peers { first, total, peers })
+            (NextRequest::Peers(asked), Answer::Peers { first, total, peers })
                 if first == asked && PeerPage::parse(peers).is_some() =>
             {
                 Ok(Verdict::Ended(Ending::Peers { first, total }, peers))
             }
-            (Wish::Admin(_), Answer::Admin(answer)) => judge_admin(answer),
+            (NextRequest::Admin(_), Answer::Admin(answer)) => judge_admin(answer),
             (
-                Wish::Open | Wish::Command(_) | Wish::Query | Wish::Admin(_),
+                NextRequest::Open
+                | NextRequest::Command(_)
+                | NextRequest::Query
+                | NextRequest::Admin(_),
                 Answer::NotLeader(hint),
             ) => advice(Verdict::Redirected(hint)),
             (_, Answer::Busy) => advice(Verdict::Busy),
             (_, Answer::Unknown) => advice(Verdict::Deferred),
-            (Wish::Command(_) | Wish::Query, Answer::SessionExpired) if self.session.is_some() => {
+            (NextRequest::Command(_) | NextRequest::Query, Answer::SessionExpired)
+                if self.session.is_some() =>
+            {
                 Ok(Verdict::Ended(Ending::SessionExpired, &[]))
             }
             (_, Answer::Refused(Refusal::AnswerLongerThanRequest(bytes))) => {
@@ -122,17 +127,17 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 // No copy of the request has been that long yet.
                 if bytes > active.sent_bytes { Ok(verdict) } else { advice(verdict) }
             }
-            (wish, Answer::Refused(refusal @ (Refusal::Malformed | Refusal::TooLarge(_)))) => {
-                let fate = self.fate_of_refused(active, &wish, refusal);
+            (request, Answer::Refused(refusal @ (Refusal::Malformed | Refusal::TooLarge(_)))) => {
+                let fate = self.fate_of_refused(active, &request, refusal);
                 Ok(Verdict::Ended(Ending::Refused { refusal, fate }, &[]))
             }
             (
-                Wish::Open
-                | Wish::Command(_)
-                | Wish::Query
-                | Wish::Status
-                | Wish::Peers(_)
-                | Wish::Admin(_),
+                NextRequest::Open
+                | NextRequest::Command(_)
+                | NextRequest::Query
+                | NextRequest::Status
+                | NextRequest::Peers(_)
+                | NextRequest::Admin(_),
                 Answer::Opened(_)
                 | Answer::Applied { .. }
                 | Answer::Answered { .. }
@@ -154,16 +159,21 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     /// The size limit changes with the members, so a delayed copy of an oversized command may still
     /// reach a leader that accepts it.
-    const fn fate_of_refused(&self, active: &Active, wish: &Wish, refusal: Refusal) -> Fate {
+    const fn fate_of_refused(
+        &self,
+        active: &Active,
+        request: &NextRequest,
+        refusal: Refusal,
+    ) -> Fate {
         let may_come = self.number > active.first || matches!(refusal, Refusal::TooLarge(_));
-        match wish {
-            Wish::Command(_) if may_come => Fate::Unknown,
-            Wish::Command(_)
-            | Wish::Open
-            | Wish::Query
-            | Wish::Status
-            | Wish::Peers(_)
-            | Wish::Admin(_) => Fate::NothingHappened,
+        match request {
+            NextRequest::Command(_) if may_come => Fate::Unknown,
+            NextRequest::Command(_)
+            | NextRequest::Open
+            | NextRequest::Query
+            | NextRequest::Status
+            | NextRequest::Peers(_)
+            | NextRequest::Admin(_) => Fate::NothingHappened,
         }
     }
 
@@ -185,12 +195,13 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Some(place)
     }
 
-    fn obey(
+    fn apply_verdict(
         &mut self,
         active: Active,
         verdict: Verdict<'_>,
         place: Option<usize>,
-        (from, epoch): (NodeId, Epoch),
+        from: NodeId,
+        epoch: Epoch,
     ) {
         match verdict {
             Verdict::Opened(id) => {
@@ -217,7 +228,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 count(&mut self.counters.deferrals);
                 self.pause(active);
             }
-            Verdict::LongerRequest(bytes) => self.lengthen(active, bytes, (from, epoch)),
+            Verdict::LongerRequest(bytes) => self.lengthen(active, bytes, from, epoch),
         }
     }
 
@@ -225,7 +236,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     const fn settle(&mut self, place: Option<usize>) {
         if let Some(place) = place {
             self.target = place;
-            self.tour = place;
+            self.round_robin = place;
         }
     }
 
@@ -287,16 +298,19 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     /// Retries with more padding and remembers the length, unless it exceeds a datagram or is no
     /// longer than the last request.
-    fn lengthen(&mut self, mut active: Active, bytes: usize, (from, epoch): (NodeId, Epoch)) {
+    fn lengthen(&mut self, mut active: Active, bytes: usize, from: NodeId, epoch: Epoch) {
         if bytes > usize::from(self.options.datagram) || bytes <= active.sent_bytes {
             let ending = Ending::AnswerTooLong(bytes);
             self.end(active.kind, ending);
             self.phase = Phase::Finished(Finish { kind: active.kind, from, epoch, ending });
             return;
         }
-        match self.wish(active.kind) {
-            Wish::Open | Wish::Command(_) => self.command_room = bytes,
-            Wish::Query | Wish::Status | Wish::Peers(_) | Wish::Admin(_) => {
+        match self.next_request(active.kind) {
+            NextRequest::Open | NextRequest::Command(_) => self.command_room = bytes,
+            NextRequest::Query
+            | NextRequest::Status
+            | NextRequest::Peers(_)
+            | NextRequest::Admin(_) => {
                 self.query_room = bytes;
             }
         }

@@ -2,7 +2,7 @@
 
 use rand_core::Rng;
 
-use super::request::{self, Wish};
+use super::request::{self, NextRequest};
 use super::{Active, Client, Ending, Fate, Finish, Kind, Phase, RetryError, StartError};
 use crate::message::Admin;
 use crate::seal::Seal;
@@ -120,18 +120,20 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         let (fate, next) = match &self.phase {
             Phase::Idle => (Fate::NothingHappened, Phase::Idle),
             Phase::Abandoned { .. } => return Fate::Unknown,
-            Phase::Active(active) => match self.wish(active.kind) {
-                Wish::Command(_) if self.number >= active.first => {
+            Phase::Active(active) => match self.next_request(active.kind) {
+                NextRequest::Command(_) if self.number >= active.first => {
                     (Fate::Unknown, Phase::Abandoned { first: active.first })
                 }
                 // A change that was sent may still be made, but has no session to retry in.
-                Wish::Admin(_) if self.number >= active.first => (Fate::Unknown, Phase::Idle),
-                Wish::Command(_)
-                | Wish::Open
-                | Wish::Query
-                | Wish::Status
-                | Wish::Peers(_)
-                | Wish::Admin(_) => (Fate::NothingHappened, Phase::Idle),
+                NextRequest::Admin(_) if self.number >= active.first => {
+                    (Fate::Unknown, Phase::Idle)
+                }
+                NextRequest::Command(_)
+                | NextRequest::Open
+                | NextRequest::Query
+                | NextRequest::Status
+                | NextRequest::Peers(_)
+                | NextRequest::Admin(_) => (Fate::NothingHappened, Phase::Idle),
             },
             Phase::Finished(finish) => (finish.fate(), Phase::Idle),
         };

@@ -12,7 +12,7 @@ use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, PaddingHi
 
 /// The request that the operation needs next.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Wish {
+pub(super) enum NextRequest {
     Open,
     Command(Session),
     Query,
@@ -25,14 +25,14 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     Client<A, S, R, SERVERS, BYTES>
 {
     /// A command without a session opens one first.
-    pub(super) const fn wish(&self, kind: Kind) -> Wish {
+    pub(super) const fn next_request(&self, kind: Kind) -> NextRequest {
         match (kind, self.session) {
-            (Kind::Command, None) => Wish::Open,
-            (Kind::Command, Some(session)) => Wish::Command(session),
-            (Kind::Query, _) => Wish::Query,
-            (Kind::Status(_), _) => Wish::Status,
-            (Kind::Peers(_, first), _) => Wish::Peers(first),
-            (Kind::Admin(_, admin, _), _) => Wish::Admin(admin),
+            (Kind::Command, None) => NextRequest::Open,
+            (Kind::Command, Some(session)) => NextRequest::Command(session),
+            (Kind::Query, _) => NextRequest::Query,
+            (Kind::Status(_), _) => NextRequest::Status,
+            (Kind::Peers(_, first), _) => NextRequest::Peers(first),
+            (Kind::Admin(_, admin, _), _) => NextRequest::Admin(admin),
         }
     }
 
@@ -78,15 +78,15 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
 
     fn write(&self, kind: Kind, number: u64, buffer: &mut [u8]) -> Option<usize> {
         let content = self.bytes.get(..self.length)?;
-        let (want, room) = match self.wish(kind) {
-            Wish::Open => (Want::Open, self.command_room),
-            Wish::Command(Session { id: session, sequence, .. }) => {
+        let (want, room) = match self.next_request(kind) {
+            NextRequest::Open => (Want::Open, self.command_room),
+            NextRequest::Command(Session { id: session, sequence, .. }) => {
                 (Want::Command { session, sequence, command: content }, self.command_room)
             }
-            Wish::Query => (Want::Query { query: content }, self.query_room),
-            Wish::Status => (Want::Status, self.query_room),
-            Wish::Peers(first) => (Want::Peers { first }, self.query_room),
-            Wish::Admin(admin) => (Want::Admin(admin), self.query_room),
+            NextRequest::Query => (Want::Query { query: content }, self.query_room),
+            NextRequest::Status => (Want::Status, self.query_room),
+            NextRequest::Peers(first) => (Want::Peers { first }, self.query_room),
+            NextRequest::Admin(admin) => (Want::Admin(admin), self.query_room),
         };
         let route = ClientRoute {
             cluster: self.options.cluster,

@@ -80,13 +80,13 @@ struct Asked {
     to: u8,
     number: u64,
     route: ClientRoute,
-    wish: Wish,
+    wish: Wanted,
     bytes: usize,
     padding: usize,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum Wish {
+enum Wanted {
     Open,
     Command { session: u64, sequence: u64, command: Vec<u8> },
     Query(Vec<u8>),
@@ -103,14 +103,14 @@ fn understand(to: u8, datagram: &[u8]) -> Asked {
     assert_eq!(*first, u8::from(want == Want::Status), "only a status has more than zeros there");
     assert!(rest.iter().all(|byte| *byte == 0));
     let wish = match want {
-        Want::Open => Wish::Open,
+        Want::Open => Wanted::Open,
         Want::Command { session, sequence, command } => {
-            Wish::Command { session: session.0, sequence, command: command.to_vec() }
+            Wanted::Command { session: session.0, sequence, command: command.to_vec() }
         }
-        Want::Query { query } => Wish::Query(query.to_vec()),
-        Want::Status => Wish::Status,
-        Want::Peers { first } => Wish::Peers(first),
-        Want::Admin(admin) => Wish::Admin(admin),
+        Want::Query { query } => Wanted::Query(query.to_vec()),
+        Want::Status => Wanted::Status,
+        Want::Peers { first } => Wanted::Peers(first),
+        Want::Admin(admin) => Wanted::Admin(admin),
     };
     let (number, bytes, padding) = (header.number, datagram.len(), padding.len());
     Asked { to, number, route, wish, bytes, padding }
@@ -175,13 +175,13 @@ fn answered(index: u64, answer: &[u8]) -> Answer<'_> {
 fn asked_in_session(client: &mut Small, command: &[u8]) -> Asked {
     client.command(command).unwrap();
     let open = asked(client);
-    assert_eq!(open.wish, Wish::Open);
+    assert_eq!(open.wish, Wanted::Open);
     answer(client, &open, Answer::Opened(SessionId(7)));
     asked(client)
 }
 
-fn command(sequence: u64, command: &[u8]) -> Wish {
-    Wish::Command { session: 7, sequence, command: command.to_vec() }
+fn command(sequence: u64, command: &[u8]) -> Wanted {
+    Wanted::Command { session: 7, sequence, command: command.to_vec() }
 }
 
 /// Advances to the next timeout, and returns how long that took.

@@ -85,7 +85,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// Answers the changes that have completed or been lost.
-    pub(super) fn tend_changes(&mut self) {
+    pub(super) fn answer_changes(&mut self) {
         let raft = &self.raft;
         let version = raft.configuration().index;
         self.pending.on_changes(version, |entry| raft.change_is_done(entry));

@@ -77,12 +77,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             }
             Work::Status { with_health } => {
                 let status = self.status();
-                let health = Behind(status.health.as_ref().filter(|_| *with_health));
-                let upgrade = Behind(with_health.then(|| status.upgrade.unwrap_or_default()));
-                let witness = Behind(status.witness.filter(|_| *with_health));
-                let crowding = Behind(status.crowding.filter(|_| *with_health));
-                let host = Behind(health.0.map(|health| (health.stale, health.date)));
-                let alarms = Behind(health.0.map(|it| (it.other_cluster, it.rolled_back)));
+                let health = Trailing(status.health.as_ref().filter(|_| *with_health));
+                let upgrade = Trailing(with_health.then(|| status.upgrade.unwrap_or_default()));
+                let witness = Trailing(status.witness.filter(|_| *with_health));
+                let crowding = Trailing(status.crowding.filter(|_| *with_health));
+                let host = Trailing(health.0.map(|health| (health.stale, health.date)));
+                let alarms = Trailing(health.0.map(|it| (it.other_cluster, it.rolled_back)));
                 let payload = (&status, health, upgrade, witness, crowding, host, alarms);
                 return self.write_payload(asker, STATUS, &[], &payload, buffer);
             }
@@ -194,9 +194,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 }
 
 /// An optional trailing field, which takes no bytes when absent.
-struct Behind<T>(Option<T>);
+struct Trailing<T>(Option<T>);
 
-impl<T: Serialize> Serialize for Behind<T> {
+impl<T: Serialize> Serialize for Trailing<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.0 {
             Some(value) => value.serialize(serializer),

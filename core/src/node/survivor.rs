@@ -31,7 +31,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Nodes that join such a cluster need a snapshot, so the storage must have space for one.
     pub fn allow_founding(&mut self) {
         if !self.storage.is_durable() {
-            self.founder = Some(Self::on_wish_to_found);
+            self.founder = Some(Self::on_found_alone);
             self.raft.take_back();
         }
     }
@@ -133,7 +133,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    fn on_wish_to_found(&mut self, epoch: Epoch) -> Work<P> {
+    fn on_found_alone(&mut self, epoch: Epoch) -> Work<P> {
         let founded = self.raft.may_found_alone(epoch).and_then(|()| self.found_alone());
         Work::Admin(match founded {
             Ok(last) => AdminAnswer::Founded { epoch: self.raft.hard_state().epoch, last },

@@ -103,15 +103,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Updates `knows_all` and `has_taken_part` after an append, or after we commit as leader.
     /// `is_fresh` is false if the append may have been delayed for long.
     #[inline]
-    pub(super) fn take_stock(&mut self, is_of_now: bool) {
+    pub(super) fn refresh_membership(&mut self, is_fresh: bool) {
         // Fast path: an established voter is not about to discover that it was removed.
         if !(self.has_taken_part && self.quorums.has_us()) {
-            self.take_stock_of_members(is_of_now);
+            self.refresh_membership_slowly(is_fresh);
         }
     }
 
     #[cold]
-    fn take_stock_of_members(&mut self, is_of_now: bool) {
+    fn refresh_membership_slowly(&mut self, is_fresh: bool) {
         self.knows_all |=
             self.stated <= self.commit && self.log.term_at(self.commit) == Some(self.hard.term);
         let is_settled = self.configuration.index <= self.commit;
@@ -119,7 +119,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let mut ours = named.filter(|member| member.id == self.options.id);
         // If two incarnations are listed, either may be about to replace the other.
         let is_the_one = ours.next() == Some(self.member()) && ours.next().is_none();
-        let is_current = is_of_now && !self.is_asked_back && self.knows_all && is_settled;
+        let is_current = is_fresh && !self.is_asked_back && self.knows_all && is_settled;
         self.has_taken_part |= is_current && is_the_one;
     }
 
@@ -280,7 +280,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Moves the configuration forward, on each heartbeat and after a commit. The leader leaves a
     /// joint configuration, promotes recruits that have caught up, drops displaced ones, and
     /// resigns if it has lost its vote.
-    pub(super) fn tend_configuration(&mut self) {
+    pub(super) fn advance_configuration(&mut self) {
         let Role::Leader(leader) = &self.role else { return };
         if self.configuration.index > self.commit || self.commit < leader.first {
             return;

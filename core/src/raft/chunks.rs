@@ -180,11 +180,14 @@ impl ChunkProgress {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn fingerprint_words(&self) -> impl Iterator<Item = u64> {
         let Self { name, from, taken, next, again, again_end, window, pace, .. } = *self;
         let newest = self.answered.max(self.repeated_at);
         let numbers = [from, next, again, again_end, window].map(u64::from);
-        [name.last.index.0, taken, newest].into_iter().chain(numbers).chain(pace.words())
+        [name.last.index.0, taken, newest]
+            .into_iter()
+            .chain(numbers)
+            .chain(pace.fingerprint_words())
     }
 }
 

@@ -84,7 +84,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             count(&mut self.counters.compactions);
             self.catch_up_stragglers();
             self.begin_term();
-            self.tend_configuration();
+            self.advance_configuration();
         }
         self.log.base().index
     }
@@ -117,11 +117,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && is_durable
             && is_free
             && self.now >= self.snapshot_retry_at
-            && !self.is_disturbing()
+            && !self.would_interrupt_transfer()
     }
 
     /// Whether a new snapshot would interrupt a transfer that should finish first.
-    fn is_disturbing(&self) -> bool {
+    fn would_interrupt_transfer(&self) -> bool {
         if self.is_nearly_full() {
             self.is_waiting_for_follower()
         } else {

@@ -38,7 +38,7 @@ pub(crate) struct Inquiry {
 
 impl Inquiry {
     /// The state to include in a fingerprint.
-    pub(crate) fn words(self) -> [u64; 5] {
+    pub(crate) fn fingerprint_words(self) -> [u64; 5] {
         let Self { nonce, repeats, has_earlier, has_changed, is_dead } = self;
         let flags = [has_earlier, has_changed, is_dead].map(u64::from);
         let [has_earlier, has_changed, is_dead] = flags;
@@ -69,7 +69,7 @@ impl Seen {
     };
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(self) -> [u64; 4] {
+    pub(crate) fn fingerprint_words(self) -> [u64; 4] {
         let Self { incarnation, epoch, has_no_hope, is_current } = self;
         [incarnation.0, epoch.0, has_no_hope.into(), is_current.into()]
     }
@@ -234,7 +234,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Whether this node holds data that a client may have seen: a command, or state built from
     /// compacted entries.
-    fn holds_something(&self) -> bool {
+    fn holds_data(&self) -> bool {
         let (mut index, last) = (self.log.base().index, self.log.last().index);
         if self.is_witness {
             return false;
@@ -267,7 +267,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     fn leave_if_empty(&mut self, is_stored: bool) -> Option<Epoch> {
         let is_over = self.leader().is_none();
         let is_written = is_stored && self.log.last().index > Index::ZERO;
-        if !is_over || is_written || self.is_poisoned() || self.holds_something() {
+        if !is_over || is_written || self.is_poisoned() || self.holds_data() {
             return None;
         }
         // Nodes that were started without their storage may still come back with it.
@@ -277,7 +277,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let epoch = self.hard.epoch;
         let is_stored = self.hard.incarnation.is_stored();
         let incarnation = Incarnation(nonzero(&mut self.random)).of_kind(is_stored);
-        self.begin_anew(incarnation);
+        self.become_blank(incarnation);
         Some(epoch)
     }
 }

@@ -66,7 +66,7 @@ impl PreVoteRound {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(self, now: Ticks) -> [u64; 5] {
+    pub(crate) fn fingerprint_words(self, now: Ticks) -> [u64; 5] {
         let Self { term, began, is_timed, has_rival, waits } = self;
         [term.0, now.since(began).0, is_timed.into(), has_rival.into(), waits.into()]
     }
@@ -165,7 +165,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Starts another round of pre-votes.
     fn ask_again(&mut self, round: PreVoteRound) {
-        self.surveyed = round.term;
+        self.pre_vote_term = round.term;
         self.draw_timeout();
         let resend_at = self.now.plus(self.options.timing.heartbeat);
         if let Role::PreCandidate(campaign) = &mut self.role {

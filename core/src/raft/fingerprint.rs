@@ -38,8 +38,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for index in [self.commit, self.applied, self.everywhere] {
             hash.add(index.0);
         }
-        self.durability.words().into_iter().for_each(|word| hash.add(word));
-        self.medium.words(self.now).into_iter().for_each(|word| hash.add(word));
+        self.durability.fingerprint_words().into_iter().for_each(|word| hash.add(word));
+        self.medium.fingerprint_words(self.now).into_iter().for_each(|word| hash.add(word));
         hash.add(u64::from(self.log.is_pressed()));
         hash.add(self.process.0);
         hash.add(self.configuration.index.0);
@@ -47,7 +47,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         hash.add(u64::from(self.replies.bits()));
         hash.add(u64::from(self.chunks.bits()));
         self.add_time(&mut hash, self.loyal_until);
-        hash.add(self.surveyed.0);
+        hash.add(self.pre_vote_term.0);
         hash.add(self.stated.0);
         hash.add(self.knows_all.into());
         hash.add(u64::from(self.has_taken_part) | u64::from(self.is_asked_back) << 1);
@@ -57,12 +57,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             .saving
             .map_or([0; 2], |saving| [saving.applied.index, saving.base].map(|index| index.0));
         saving.into_iter().for_each(|word| hash.add(word));
-        let incoming = self.incoming.map_or([0; 8], |incoming| incoming.words());
+        let incoming = self.incoming.map_or([0; 8], |incoming| incoming.fingerprint_words());
         incoming.into_iter().for_each(|word| hash.add(word));
         self.links.iter().for_each(|link| self.add_link(&mut hash, link));
-        self.reads.words().into_iter().for_each(|word| hash.add(word));
+        self.reads.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         self.add_time(&mut hash, self.reads.resend_at());
-        self.inquiry.words().into_iter().for_each(|word| hash.add(word));
+        self.inquiry.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         self.add_role(&mut hash);
         hash.add(match self.fault {
             Fault::None => 0,
@@ -76,7 +76,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         match &self.role {
             Role::Blank(formation) => {
                 hash.add(1);
-                formation.words().for_each(|word| hash.add(word));
+                formation.fingerprint_words().for_each(|word| hash.add(word));
                 self.add_time(hash, formation.resend_at);
                 self.add_time(hash, formation.round_ends);
                 self.add_time(hash, self.forms_at());
@@ -98,7 +98,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 hash.add(campaign.is_repeated.into());
                 hash.add(u64::from(campaign.lenders.bits()));
                 hash.add(u64::from(campaign.is_handover));
-                campaign.round.words(self.now).into_iter().for_each(|word| hash.add(word));
+                campaign
+                    .round
+                    .fingerprint_words(self.now)
+                    .into_iter()
+                    .for_each(|word| hash.add(word));
                 self.add_time(hash, campaign.resend_at);
                 self.add_time(hash, campaign.ends_at(self.timeout));
             }
@@ -110,7 +114,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 hash.add(u64::from(leader.may_lease));
                 hash.add(leader.asks_promise.bits().into());
                 if let Some(question) = leader.question {
-                    question.words().into_iter().for_each(|word| hash.add(word));
+                    question.fingerprint_words().into_iter().for_each(|word| hash.add(word));
                     self.add_time(hash, question.again_at);
                 }
                 let transfer = leader.transfer;
@@ -160,7 +164,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             CatchUp::Log => hash.add(0),
             CatchUp::Wanting => hash.add(1),
             CatchUp::Sending(chunks) => {
-                chunks.words().for_each(|word| hash.add(word));
+                chunks.fingerprint_words().for_each(|word| hash.add(word));
                 let late_from = chunks.news_at().plus(self.options.timing.election_min);
                 self.add_time(hash, late_from);
             }
@@ -169,7 +173,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             hash.add(asked.map_or(0, |asked| asked.number));
             hash.add(asked.map_or(0, |asked| asked.nonce.0));
         }
-        progress.path.words().into_iter().for_each(|word| hash.add(word));
+        progress.path.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         hash.add(u64::from(progress.is_wait_owed));
         hash.add(progress.doubted);
         let Wait { until, again_from } = progress.wait;
@@ -185,10 +189,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     fn add_link(&self, hash: &mut Hash, link: &Link) {
         add_member(hash, MemberId { id: link.id, incarnation: link.incarnation });
         hash.add(link.blank.0);
-        link.seen.words().into_iter().for_each(|word| hash.add(word));
+        link.seen.fingerprint_words().into_iter().for_each(|word| hash.add(word));
         hash.add(link.number);
         hash.add(u64::from(link.inside));
-        let words = link.reply.map_or([0; 6], super::link::Owed::words);
+        let words = link.reply.map_or([0; 6], super::link::Owed::fingerprint_words);
         words.into_iter().for_each(|word| hash.add(word));
     }
 

@@ -46,13 +46,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let had = self.verified();
         // After a restart, an append may be a very late one from when we were still a member. Such
         // appends do not arrive with consecutive numbers.
-        let is_of_now = !self.is_restarted
+        let is_fresh = !self.is_restarted
             || matches!(&self.role, Role::Follower(it) if it.newest > 0 && it.newest + 1 == number);
         let Some(verified) = self.extend(number, append) else {
             return count(&mut self.counters.impossible);
         };
         self.advance_commit(append.commit.min(verified));
-        self.take_stock(is_of_now);
+        self.refresh_membership(is_fresh);
         if let Role::Follower(follower) = &mut self.role {
             follower.told = follower.told.max(append.commit);
         }
@@ -167,14 +167,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Skips committed entries that are not commands, since the state machine does not see them.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn pass_internal_entries(&mut self) {
-        if !self.log.has_only_commands_behind(self.applied) {
+        if !self.log.has_only_commands_after(self.applied) {
             self.pass_each_internal_entry();
         }
     }
 
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn pass_each_internal_entry(&mut self) {
-        while self.applied < self.commit && !self.log.has_only_commands_behind(self.applied) {
+        while self.applied < self.commit && !self.log.has_only_commands_after(self.applied) {
             match self.log.entry(self.applied.next()).map(|entry| (entry.kind, entry.id.term)) {
                 Some((kind @ (EntryKind::Noop | EntryKind::Configuration), term)) => {
                     self.note_term(term);

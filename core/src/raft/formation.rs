@@ -64,7 +64,7 @@ pub(crate) struct Formation {
 
 impl Formation {
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn fingerprint_words(&self) -> impl Iterator<Item = u64> {
         let Self { answered, blank, starting, stored, asked_back, named, accepted, .. } = *self;
         let peers = [answered, blank, starting, stored, asked_back, named, accepted];
         let is_late = self.has_late_answer.into();
@@ -245,7 +245,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !same_ids {
             count(&mut self.counters.other_ids);
         }
-        self.doubt(peer, introduction.from);
+        self.invalidate_answer(peer, introduction.from);
         // Only a leader addresses a hello to a specific incarnation, and it adds us if we answer.
         // Before that entry we will replay the one that removed us, so forget whatever delayed
         // appends suggested about our membership.
@@ -265,7 +265,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The would-be coordinator asks again at once, because its own hello may have arrived before
     /// the peer started. A proposal that lists another incarnation of the peer would never be
     /// accepted, so the round restarts.
-    fn doubt(&mut self, peer: usize, member: MemberId) {
+    fn invalidate_answer(&mut self, peer: usize, member: MemberId) {
         let is_lowest = self.coordinates(self.everybody());
         let Role::Blank(formation) = &mut self.role else { return };
         let is_known = self.links.get(peer).is_some_and(|link| link.is_blank_as(member));
@@ -466,7 +466,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Marks a new incarnation as durable or not, before any other node has seen it.
-    pub(crate) fn say_whether_stored(&mut self, is_stored: bool) {
+    pub(crate) fn mark_stored(&mut self, is_stored: bool) {
         let is_new = matches!(self.role, Role::Blank(_)) && self.now == Ticks(0);
         // A recovered incarnation is already stored, and must not change.
         if is_new && !self.durability.is_hard_submitted() {
@@ -477,11 +477,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Becomes blank again, with the same incarnation. No other node knows the epoch, because the
     /// first append is sent only once both the hard state and the entry are durable.
     pub(super) fn forget_epoch(&mut self) {
-        self.begin_anew(self.hard.incarnation);
+        self.become_blank(self.hard.incarnation);
     }
 
     /// Becomes blank as `incarnation`, knowing only the initial id list.
-    pub(super) fn begin_anew(&mut self, incarnation: Incarnation) {
+    pub(super) fn become_blank(&mut self, incarnation: Incarnation) {
         self.hard = HardState { incarnation, ..HardState::default() };
         self.fail_reads();
         if self.log.last() != EntryId::default() {

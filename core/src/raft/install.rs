@@ -68,7 +68,7 @@ impl Incoming {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> [u64; 8] {
+    pub(crate) fn fingerprint_words(&self) -> [u64; 8] {
         let Self { term, name, chunk_bytes, peer, echo, upto, taken, is_refused } = *self;
         let peer = u64::try_from(peer).unwrap_or(u64::MAX);
         let [size, upto] = [chunk_bytes.into(), upto].map(u64::from);

@@ -67,7 +67,7 @@ impl<const N: usize> Leader<N> {
 
     /// Adds progress for `links` followers. Done in place, because moving a full `Leader` would put
     /// it on the stack twice, and a microcontroller has little to spare.
-    pub(crate) fn watch(&mut self, links: usize, next: Index, now: Ticks) {
+    pub(crate) fn track_followers(&mut self, links: usize, next: Index, now: Ticks) {
         for _link in 0..links {
             // Cannot fail: the links have the same capacity.
             let _room = self.progress.push(Progress::new(next, now));
@@ -173,7 +173,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.confirm_read(peer, reply.echo);
         }
         if self.witnesses != PeerSet::EMPTY {
-            self.welcome_back(peer);
+            self.readmit_server(peer);
         }
     }
 
@@ -282,11 +282,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if commit > self.commit {
             let is_settled = self.configuration.index <= self.commit;
             self.advance_commit(commit);
-            self.take_stock(true);
+            self.refresh_membership(true);
             // Non-voters receive only committed entries.
             self.sends = self.sends.with(self.followers.without(self.quorums.peers()));
             if !is_settled {
-                self.tend_configuration();
+                self.advance_configuration();
             }
             self.start_read_round();
         }
@@ -397,11 +397,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         if is_beat {
             self.ask_for_promises();
-            self.let_go();
+            self.drop_removed_followers();
             self.repeat_timeout_now();
             self.look_for_gone_servers();
-            self.tend_configuration();
-            self.tend_medium();
+            self.advance_configuration();
+            self.check_storage_health();
         }
     }
 }

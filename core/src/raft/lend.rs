@@ -198,7 +198,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let is_ready = self.hard.term == term && !self.is_witness;
         let has_them = is_ready && at.index >= self.log.base().index;
         let prev = has_them.then(|| self.log.last_index_at_or_below(at.index, at.term));
-        let run = if prev == Some(at) { self.lent_behind(peer, at, buffer.len()) } else { &[] };
+        let run = if prev == Some(at) { self.entries_to_lend(peer, at, buffer.len()) } else { &[] };
         let prev = prev.filter(|prev| *prev != at || !run.is_empty());
         let lend = Lend { term, last, prev, run };
         let link = self.links.get(peer).filter(|link| link.inside)?;
@@ -211,7 +211,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// As many entries as fit a datagram that any path carries. A larger entry is sent alone.
-    fn lent_behind(&self, peer: usize, at: EntryId, buffer: usize) -> &[u8] {
+    fn entries_to_lend(&self, peer: usize, at: EntryId, buffer: usize) -> &[u8] {
         let Some(link) = self.links.get(peer) else { return &[] };
         // The datagram size of a candidate outside our configuration is unknown.
         let most = if link.is_named { link.sizes.datagram } else { self.options.datagram };

@@ -115,7 +115,7 @@ pub(crate) enum Owed {
 
 impl Owed {
     /// The state to include in a fingerprint.
-    pub(crate) fn words(self) -> [u64; 6] {
+    pub(crate) fn fingerprint_words(self) -> [u64; 6] {
         match self {
             Self::Hello { to, nonce, same_ids } => [1, to.0, nonce.0, same_ids.into(), 0, 0],
             Self::Boot { to, epoch, accepted } => [2, to.0, epoch.0, accepted.into(), 0, 0],

@@ -20,7 +20,7 @@ pub(crate) struct Medium {
     durable: Index,
     saving: Index,
     /// Since when it has been stalled or full; `NEVER` while it is healthy.
-    ailing_since: Ticks,
+    unhealthy_since: Ticks,
     /// When we last tried to transfer leadership, and the delay before the next attempt, in
     /// multiples of the stall timeout.
     asked_at: Ticks,
@@ -28,21 +28,21 @@ pub(crate) struct Medium {
 }
 
 impl Medium {
-    pub(crate) const WELL: Self = Self {
+    pub(crate) const HEALTHY: Self = Self {
         durable: Index::ZERO,
         saving: Index::ZERO,
-        ailing_since: Ticks::NEVER,
+        unhealthy_since: Ticks::NEVER,
         asked_at: Ticks(0),
         pause: 0,
     };
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self, now: Ticks) -> [u64; 5] {
-        let Self { durable, saving, ailing_since, asked_at, pause } = *self;
-        let ails_for =
-            if ailing_since == Ticks::NEVER { Ticks::NEVER } else { now.since(ailing_since) };
+    pub(crate) fn fingerprint_words(&self, now: Ticks) -> [u64; 5] {
+        let Self { durable, saving, unhealthy_since, asked_at, pause } = *self;
+        let unhealthy_for =
+            if unhealthy_since == Ticks::NEVER { Ticks::NEVER } else { now.since(unhealthy_since) };
         let asked_for = if pause == 0 { 0 } else { now.since(asked_at).0 };
-        [durable.0, saving.0, ails_for.0, asked_for, pause]
+        [durable.0, saving.0, unhealthy_for.0, asked_for, pause]
     }
 }
 
@@ -59,7 +59,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Checks the leader's storage on each heartbeat, and transfers leadership if it has been
     /// stalled or full for too long.
-    pub(super) fn tend_medium(&mut self) {
+    pub(super) fn check_storage_health(&mut self) {
         let durable = self.durability.durable_last();
         let saving = self.saving.map_or(Index::ZERO, |saving| saving.applied.index);
         // A large snapshot is slow, which matters only while the log is full.
@@ -70,13 +70,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (self.medium.durable, self.medium.saving) = (durable, saving);
         if !is_stuck && !self.is_medium_full() {
             // The delay grows only while leadership circulates among members that are all full.
-            (self.medium.ailing_since, self.medium.pause) =
+            (self.medium.unhealthy_since, self.medium.pause) =
                 (Ticks::NEVER, self.medium.pause.min(PAUSE));
             return;
         }
         let patience = self.options.timing.election_max.times(PATIENCE);
-        self.medium.ailing_since = self.medium.ailing_since.min(self.now);
-        let has_waited = self.now.since(self.medium.ailing_since) >= patience;
+        self.medium.unhealthy_since = self.medium.unhealthy_since.min(self.now);
+        let has_waited = self.now.since(self.medium.unhealthy_since) >= patience;
         let (paused, pause) = (self.now.since(self.medium.asked_at), self.medium.pause);
         if !has_waited || paused < patience.times(pause) || self.is_changing() {
             return;

@@ -176,7 +176,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         (self.quorums, self.witnesses) = (quorums, witnesses);
         self.followers = named.with(self.leaving());
-        self.rest_others();
+        self.reset_non_followers();
         self.keep_to_sizes();
     }
 
@@ -206,19 +206,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Stops replicating to removed members whose grace period has ended.
-    pub(super) fn let_go(&mut self) {
+    pub(super) fn drop_removed_followers(&mut self) {
         for (peer, link) in self.links.iter().enumerate() {
             if !link.is_named && link.leaves_at <= self.now {
                 self.followers.remove(peer);
                 self.sends.remove(peer);
             }
         }
-        self.rest_others();
+        self.reset_non_followers();
     }
 
     /// Resets the progress of peers that are not followers, so that nothing waits for them and they
     /// start afresh if they return.
-    fn rest_others(&mut self) {
+    fn reset_non_followers(&mut self) {
         self.chunks = self.chunks.both(self.followers);
         for peer in 0..self.links.len() {
             if !self.followers.contains(peer) {

@@ -10,7 +10,7 @@ pub(crate) struct Pace {
     /// The window, in chunks.
     most: u16,
     /// The estimated number of chunks in flight.
-    flying: u16,
+    in_flight: u16,
     /// The chunks acknowledged since the window last grew. Used only after a loss.
     taken: u16,
     /// Whether slow start has ended.
@@ -21,7 +21,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) const fn new() -> Self {
-        Self { most: FIRST, flying: 0, taken: 0, has_lost: false, is_probing: true }
+        Self { most: FIRST, in_flight: 0, taken: 0, has_lost: false, is_probing: true }
     }
 
     /// Whether a single chunk is being tried, and all others in flight count as lost.
@@ -30,29 +30,29 @@ impl Pace {
     }
 
     pub(crate) const fn may_send(&self) -> bool {
-        self.flying < if self.is_probing { 1 } else { self.most }
+        self.in_flight < if self.is_probing { 1 } else { self.most }
     }
 
     pub(crate) const fn on_sent(&mut self) {
-        self.flying = self.flying.saturating_add(1);
+        self.in_flight = self.in_flight.saturating_add(1);
     }
 
     /// Handles a timeout by allowing one probe.
     pub(crate) const fn on_silence(&mut self) {
-        (self.flying, self.is_probing) = (0, true);
+        (self.in_flight, self.is_probing) = (0, true);
     }
 
     /// Handles a reply that acknowledges `chunks` new chunks.
     pub(crate) fn on_answer(&mut self, chunks: u32) {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
         if self.is_probing {
-            (self.flying, self.is_probing) = (0, false);
+            (self.in_flight, self.is_probing) = (0, false);
             if chunks == 0 {
                 // Only a heartbeat was answered, and the link may still be dropping every chunk.
                 return self.on_lost(0);
             }
         }
-        self.flying = self.flying.saturating_sub(chunks);
+        self.in_flight = self.in_flight.saturating_sub(chunks);
         if !self.has_lost {
             self.most = self.most.saturating_add(chunks).min(LIMIT);
             return;
@@ -69,18 +69,18 @@ impl Pace {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
         (self.has_lost, self.taken) = (true, 0);
         self.most = (self.most / 2).max(1);
-        self.flying = self.flying.saturating_sub(chunks).min(self.most - 1);
+        self.in_flight = self.in_flight.saturating_sub(chunks).min(self.most - 1);
     }
 
     /// Forgets the chunks in flight.
     pub(crate) const fn forget(&mut self) {
-        self.flying = 0;
+        self.in_flight = 0;
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> [u64; 5] {
-        let Self { most, flying, taken, has_lost, is_probing } = *self;
-        [most, flying, taken, has_lost.into(), is_probing.into()].map(u64::from)
+    pub(crate) fn fingerprint_words(&self) -> [u64; 5] {
+        let Self { most, in_flight, taken, has_lost, is_probing } = *self;
+        [most, in_flight, taken, has_lost.into(), is_probing.into()].map(u64::from)
     }
 }
 

@@ -155,7 +155,7 @@ impl Path {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> [u64; 10] {
+    pub(crate) fn fingerprint_words(&self) -> [u64; 10] {
         let Self { in_doubt, limit, passes, size, rest, lost, beats, failures, .. } = *self;
         let [limit, passes, size, rest] = [limit, passes, size, rest].map(u64::from);
         let [lost, beats, failures] = [lost, beats, failures].map(u64::from);

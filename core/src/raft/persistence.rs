@@ -96,7 +96,7 @@ impl Durability {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> [u64; 6] {
+    pub(crate) fn fingerprint_words(&self) -> [u64; 6] {
         let is_installing = self.is_installing().into();
         let hard = [self.is_hard_submitted(), self.is_hard_durable()].map(u64::from);
         let [is_submitted, is_durable] = hard;

@@ -88,7 +88,7 @@ impl ReadQueue {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> [u64; 7] {
+    pub(crate) fn fingerprint_words(&self) -> [u64; 7] {
         let (stage, number) = match self.batch.map(|batch| batch.stage) {
             None => (0, 0),
             Some(Stage::Round) => (1, 0),

@@ -89,7 +89,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             memory,
             random,
             seal,
-            (saved.hard, Durability::default()),
+            saved.hard,
+            Durability::default(),
         );
         if let Ok(raft) = &mut set_up
             && let Err(error) = raft.take_saved(saved)

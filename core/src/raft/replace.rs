@@ -48,7 +48,7 @@ impl Question {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn words(&self) -> [u64; 4] {
+    pub(crate) fn fingerprint_words(&self) -> [u64; 4] {
         let Self { member, nonce, again_at: _, span: _, configuration } = self;
         [u64::from(member.id.0), member.incarnation.0, nonce.0, configuration.0]
     }

@@ -156,10 +156,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::PreCandidate(campaign) => campaign.round,
             Role::Blank(_) | Role::Follower(_) | Role::Candidate(_) | Role::Leader(_) => {
                 // Use a new term, so that replies to earlier rounds do not count.
-                PreVoteRound::first(self.hard.term.max(self.surveyed).next(), self.now)
+                PreVoteRound::first(self.hard.term.max(self.pre_vote_term).next(), self.now)
             }
         };
-        self.surveyed = round.term;
+        self.pre_vote_term = round.term;
         let is_repeated = matches!(self.role, Role::PreCandidate(_) | Role::Candidate(_));
         let campaign = self.begin_campaign(round);
         self.role = Role::PreCandidate(Campaign { is_repeated, ..campaign });
@@ -260,7 +260,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let unheard = self.unheard_servers();
         self.role = Role::Leader(Leader::new(first, self.now, &self.options.timing, chunks));
         if let Role::Leader(leader) = &mut self.role {
-            leader.watch(self.links.len(), next, self.now);
+            leader.track_followers(self.links.len(), next, self.now);
             // Allow time for the first replies to arrive.
             leader.quorum_at = leader.quorum_at.max(self.now.plus(self.broadcast.times(2)));
         }

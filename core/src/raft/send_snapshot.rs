@@ -79,20 +79,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             match progress.catch_up {
                 CatchUp::Log if progress.next <= base => {
                     let is_heard = silence < self.options.timing.election_min;
-                    self.send_anew(peer, is_heard && progress.matched > Index::ZERO);
+                    self.restart_transfer(peer, is_heard && progress.matched > Index::ZERO);
                 }
                 CatchUp::Sending(chunks) if chunks.name.last.index < base => {
-                    self.send_anew(peer, chunks.has_begun());
+                    self.restart_transfer(peer, chunks.has_begun());
                 }
                 CatchUp::Log | CatchUp::Wanting | CatchUp::Sending(_) => {}
             }
         }
     }
 
-    /// Restarts a follower's obsolete transfer. `was_taking` says whether it was making progress.
-    pub(super) fn send_anew(&mut self, peer: usize, was_taking: bool) {
+    /// Restarts a follower's obsolete transfer. `had_progress` says whether it was making progress.
+    pub(super) fn restart_transfer(&mut self, peer: usize, had_progress: bool) {
         self.begin_sending(peer);
-        if was_taking {
+        if had_progress {
             self.owe_wait(peer);
         }
     }
@@ -169,7 +169,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let written = wire::encode_with(&header, Kind::Chunk, &self.seal, buffer, write);
         if self.next_number(peer).is_none() || written.is_none() {
             self.chunks.remove(peer);
-            self.put_chunks_off(peer);
+            self.retry_chunks_later(peer);
             return None;
         }
         self.on_chunk_sent(peer, header.number, number, written?);
@@ -178,7 +178,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Retries a failed read when the timer expires.
     #[cold]
-    fn put_chunks_off(&mut self, peer: usize) {
+    fn retry_chunks_later(&mut self, peer: usize) {
         let (now, limits) = (self.now, self.retransmission());
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(progress) = leader.progress.get_mut(peer) {

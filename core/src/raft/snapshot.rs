@@ -76,7 +76,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             match progress.catch_up {
                 CatchUp::Log => {}
                 CatchUp::Wanting => self.begin_sending(peer),
-                CatchUp::Sending(chunks) => self.send_anew(peer, chunks.has_begun()),
+                CatchUp::Sending(chunks) => self.restart_transfer(peer, chunks.has_begun()),
             }
         }
     }

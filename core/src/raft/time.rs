@@ -122,10 +122,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Handles an election timeout by campaigning, if our configuration allows it (section 5.2). A
     /// candidate starts over with a pre-vote, so that its term does not run away.
     fn on_election_time(&mut self) {
-        let is_in_vain = !matches!(self.role, Role::Follower(_));
+        let has_failed = !matches!(self.role, Role::Follower(_));
         if self.may_campaign() {
             self.become_pre_candidate();
-            if is_in_vain {
+            if has_failed {
                 self.ask_others();
             }
         } else if self.was_cut_off_forming() {

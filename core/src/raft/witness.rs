@@ -153,7 +153,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Counts a server as available again once it is storing entries and lags by at most half a
     /// window. One that only replies would be marked as gone again on the next heartbeat.
-    pub(super) fn welcome_back(&mut self, peer: usize) {
+    pub(super) fn readmit_server(&mut self, peer: usize) {
         let Role::Leader(leader) = &self.role else { return };
         let Some(progress) = leader.progress.get(peer) else { return };
         if leader.gone.contains(peer)

@@ -90,7 +90,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     }
 
     /// Becomes blank with a new incarnation, knowing only the initial id list.
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn become_blank(&mut self) {
         let incarnation = self.new_incarnation();
         self.hard = HardState { incarnation, ..HardState::default() };
         self.seen = EntryId::default();
@@ -196,7 +196,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         self.round.has_changed |=
             (before.incarnation, before.epoch) != (server.answer.incarnation, server.answer.epoch);
         if self.is_epoch_dead() {
-            self.begin_anew();
+            self.become_blank();
         }
     }
 

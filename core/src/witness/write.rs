@@ -104,8 +104,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 return self.seal(route, Kind::BootReply, buffer, |it| it.postcard(&reply));
             }
             Owed::Matched { echo } => {
-                let is_of_now = self.seen.term == term;
-                let matched = if is_of_now { self.seen.index } else { Index::ZERO };
+                let is_current = self.seen.term == term;
+                let matched = if is_current { self.seen.index } else { Index::ZERO };
                 return self.write_append_reply(
                     inside,
                     echo,

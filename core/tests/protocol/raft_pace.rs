@@ -94,7 +94,7 @@ fn what_is_known_of_the_pace_is_in_its_words() {
             _ => pace.on_sent(),
         }
         let text = format!("{pace:?}");
-        assert_eq!(known.entry(pace.words()).or_insert(text.clone()), &text);
+        assert_eq!(known.entry(pace.fingerprint_words()).or_insert(text.clone()), &text);
     }
     assert!(known.len() > 100);
 }

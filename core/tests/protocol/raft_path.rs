@@ -248,7 +248,7 @@ fn what_is_known_of_a_path_is_in_its_words() {
             _ => drop(link.beat(ANY)),
         }
         let text = format!("{:?}", link.path);
-        assert_eq!(known.entry(link.path.words()).or_insert(text.clone()), &text);
+        assert_eq!(known.entry(link.path.fingerprint_words()).or_insert(text.clone()), &text);
     }
     assert!(known.len() > 100, "{} states", known.len());
 }

@@ -5,7 +5,7 @@ fn state(client: &Small) -> std::string::String {
     std::format!(
         "{:?}",
         (
-            (&client.servers, client.target, client.tour, client.now, client.number),
+            (&client.servers, client.target, client.round_robin, client.now, client.number),
             (client.session, &client.phase, client.bytes, client.length, &client.random),
             (client.command_room, client.query_room),
         )
@@ -124,7 +124,7 @@ fn an_answer_to_another_question_is_dropped() {
             to: 1,
             number: client.number,
             route: ClientRoute { cluster: CLUSTER, epoch: WORLD, client: client.id() },
-            wish: Wish::Open,
+            wish: Wanted::Open,
             bytes: 0,
             padding: 0,
         };

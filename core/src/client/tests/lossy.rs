@@ -17,12 +17,12 @@ impl Cluster {
             return reply(asked, Answer::NotLeader(Some(NodeId(u32::from(self.leader) * 10))));
         }
         match &asked.wish {
-            Wish::Open => {
+            Wanted::Open => {
                 self.sessions.push((0, Vec::new()));
                 let id = u64::try_from(self.sessions.len()).unwrap();
                 reply(asked, Answer::Opened(SessionId(id)))
             }
-            Wish::Command { session, sequence, command } => {
+            Wanted::Command { session, sequence, command } => {
                 let place = usize::try_from(session - 1).unwrap();
                 let (last, response) = &mut self.sessions[place];
                 if *sequence < *last {
@@ -34,7 +34,7 @@ impl Cluster {
                 }
                 reply(asked, applied(*last, response))
             }
-            Wish::Query(_) | Wish::Status | Wish::Peers(_) | Wish::Admin(_) => {
+            Wanted::Query(_) | Wanted::Status | Wanted::Peers(_) | Wanted::Admin(_) => {
                 panic!("not asked here")
             }
         }

@@ -114,7 +114,7 @@ fn a_leader_that_is_named_too_late_is_asked_next() {
     nothing(&mut client);
     for to in [4, 3, 4] {
         wait(&mut client);
-        assert_eq!(asked(&mut client).to, to, "then the tour goes on");
+        assert_eq!(asked(&mut client).to, to, "then the round robin goes on");
     }
 }
 
@@ -209,7 +209,7 @@ fn the_status_of_one_server_is_asked_of_no_other() {
     client.status(Some(2)).unwrap();
     for _ in 0..4 {
         let sent = asked(&mut client);
-        assert_eq!((sent.to, &sent.wish), (3, &Wish::Status));
+        assert_eq!((sent.to, &sent.wish), (3, &Wanted::Status));
         assert_eq!(drops(&mut client, &sent, led_by(10)), ClientDropped::Unexpected);
         wait(&mut client);
     }
@@ -264,7 +264,7 @@ fn what_an_operator_wants_is_asked_of_the_server_that_is_meant() {
     assert_eq!(client.cancel(), Fate::NothingHappened, "it was not sent");
     client.admin(Some(1), Admin::Members).unwrap();
     let sent = asked(&mut client);
-    assert_eq!((sent.to, &sent.wish), (2, &Wish::Admin(Admin::Members)));
+    assert_eq!((sent.to, &sent.wish), (2, &Wanted::Admin(Admin::Members)));
     let members = |members| {
         let (version, is_committed) = (Index(4), true);
         Answer::Admin(AdminAnswer::Members { version, is_committed, members })
@@ -311,7 +311,7 @@ fn the_others_are_asked_for_by_the_page() {
     assert_eq!(client.peers(Some(3), 0), Err(StartError::NoSuchServer));
     client.peers(Some(2), 4).unwrap();
     let sent = asked(&mut client);
-    assert_eq!((sent.to, &sent.wish), (3, &Wish::Peers(4)));
+    assert_eq!((sent.to, &sent.wish), (3, &Wanted::Peers(4)));
     let member = crate::types::MemberId { id: NodeId(5), ..Default::default() };
     let peer = crate::status::PeerStatus { member, has_answered: true, progress: None };
     let mut bytes = [0; 64];

@@ -5,7 +5,7 @@ fn the_first_command_opens_a_session_and_is_its_first() {
     let mut client = client(3);
     client.command(b"one").unwrap();
     let open = asked(&mut client);
-    assert_eq!((open.to, open.number, &open.wish), (1, 1, &Wish::Open));
+    assert_eq!((open.to, open.number, &open.wish), (1, 1, &Wanted::Open));
     assert_eq!(open.route, ClientRoute { cluster: CLUSTER, epoch: Epoch(0), client: client.id() });
     assert_ne!(client.id(), ClientId(0));
     answer(&mut client, &open, Answer::Opened(SessionId(7)));
@@ -96,12 +96,12 @@ fn an_expired_session_is_reported_and_the_next_command_opens_another() {
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::SessionExpired);
     client.command(b"two").unwrap();
     let open = asked(&mut client);
-    assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wish::Open));
+    assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wanted::Open));
     assert_ne!(open.route.client, sent.route.client, "the same id could get the same session");
     assert_eq!(drops(&mut client, &open, Answer::SessionExpired), ClientDropped::Unexpected);
     client.receive(1, &reply_in(Epoch(2), &open, Answer::Opened(SessionId(3)))).unwrap();
     let sent = asked(&mut client);
-    let first = Wish::Command { session: 3, sequence: 1, command: b"two".to_vec() };
+    let first = Wanted::Command { session: 3, sequence: 1, command: b"two".to_vec() };
     assert_eq!((sent.route.epoch, sent.wish), (Epoch(2), first));
 }
 
@@ -114,7 +114,7 @@ fn a_session_whose_epoch_is_over_is_told_so_and_the_next_command_opens_another()
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::EpochEnded);
     client.command(b"two").unwrap();
     let open = asked(&mut client);
-    assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wish::Open));
+    assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wanted::Open));
     assert_ne!(open.route.client, sent.route.client);
 }
 
@@ -152,7 +152,7 @@ fn a_query_learns_that_the_session_has_expired() {
     answer(&mut client, &sent, Answer::SessionExpired);
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::SessionExpired);
     client.command(b"two").unwrap();
-    assert_eq!(asked(&mut client).wish, Wish::Open);
+    assert_eq!(asked(&mut client).wish, Wanted::Open);
 }
 
 #[test]
