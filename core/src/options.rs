@@ -299,7 +299,7 @@ impl core::fmt::Display for SetupError {
                 "the election timeout must be longer than the heartbeat, its maximum not below its minimum",
             ),
             Self::Lease => f.write_str(
-                "the drift of the clocks leaves less than a heartbeat of the election timeout for a lease",
+                "the election timeout, minus the clock drift, must be longer than a heartbeat for a lease",
             ),
             Self::Window => f.write_str(
                 "the window is zero bytes, so that no entry could be sent",
@@ -314,14 +314,14 @@ impl core::fmt::Display for SetupError {
                 "the log has fewer than {MIN_LOG_SLOTS} slots, or too few bytes for the members"
             ),
             Self::LogShrunk => f.write_str(
-                "the log is smaller than when the node was taken in, and the others count on its size",
+                "the log is smaller than when the node was added, and the other members rely on its size",
             ),
             Self::DatagramShrunk => f.write_str(
-                "datagrams are smaller than when the node was taken in, and the log has entries that need them",
+                "datagrams are smaller than when the node was added, and the log's entries may not fit them",
             ),
             Self::Stored => f.write_str("the parts of the stored state contradict each other"),
             Self::FirstStart => {
-                f.write_str("a node either joins a cluster or starts one for the first time")
+                f.write_str("a node cannot both join a cluster and start a new one")
             }
         }
     }

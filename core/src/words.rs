@@ -32,22 +32,22 @@ words! {
         Self { needed } => ("the buffer needs {needed} bytes"),
     }
     Full {
-        Self => "there is no room for the snapshot",
+        Self => "the snapshot does not fit",
     }
     BadSnapshot {
-        Self => "this is no snapshot of the state machine",
+        Self => "this is not a snapshot of this state machine",
     }
     DecodeError {
         Self::TooShort => "the datagram is too short",
-        Self::Version => "the datagram is of another version",
-        Self::Kind => "the datagram is of an unknown kind",
+        Self::Version => "the datagram has an unsupported version",
+        Self::Kind => "the datagram has an unknown message kind",
         Self::Tag => "the datagram's tag does not match its address",
-        Self::Seal => "the datagram is damaged, or sealed in another way",
+        Self::Seal => "the datagram is damaged, or has a different seal",
         Self::Body => "the datagram's message is malformed",
     }
     Dropped {
         Self::Undecodable(why) => ("{why}"),
-        Self::UnknownSender => "the sender is no known member",
+        Self::UnknownSender => "the sender is not a known member",
         Self::Misdirected => "the datagram is for another cluster, node, incarnation or epoch",
         Self::Impossible => "no correct node sends such a message",
         Self::Failed => "the node has failed",
@@ -62,14 +62,14 @@ words! {
         Self::NoServers => "there are no servers",
         Self::TooManyServers { limit } => ("there are more than {limit} servers"),
         Self::Servers => "two servers have the same address or the same id",
-        Self::Retry => "the shortest time between two tries is zero, or above the longest",
+        Self::Retry => "the shortest retry timeout is zero, or above the longest",
         Self::DatagramTooSmall { minimum } => ("datagrams must have at least {minimum} bytes"),
     }
     StartError {
         Self::Busy => "another operation is under way",
         Self::TooLarge { limit } => ("only {limit} bytes fit"),
         Self::NoSuchServer => "there is no such server",
-        Self::Exhausted => "the client has used up its numbers: create a new one",
+        Self::Exhausted => "the client has exhausted its datagram numbers: create a new one",
     }
     RetryError {
         Self::Busy => "an operation is under way",
@@ -82,11 +82,11 @@ words! {
     }
     ProposeError {
         Self::NotLeader(leader) => ("{}", Elsewhere(*leader)),
-        Self::NotReady => "the leader does not take commands yet, or hands over: try again",
+        Self::NotReady => "the leader is not ready yet, or is transferring leadership: try again",
         Self::LogFull => "the log is full: try again",
         Self::TooLarge { limit } => ("the command has more than {limit} bytes"),
         Self::Failed => "the node has failed",
-        Self::TooFewCopies => "too few servers are there to hold the command",
+        Self::TooFewCopies => "too few servers are available to store the command",
         Self::Undecodable => "the command cannot be decoded from its own encoding",
     }
     ReadError {
@@ -95,15 +95,15 @@ words! {
     }
     ChangeError {
         Self::NotLeader(leader) => ("{}", Elsewhere(*leader)),
-        Self::NotReady => "the leader takes no changes yet, or hands over: try again",
+        Self::NotReady => "the leader is not ready yet, or is transferring leadership: try again",
         Self::InProgress => "another change is under way",
         Self::AlreadyMember => "the node is a member already",
         Self::UnknownMember => "there is no such member",
-        Self::NothingToDo => "the member has this part already",
+        Self::NothingToDo => "the member already has this role",
         Self::LastVoter => "no voter would be left",
-        Self::TooManyMembers { capacity } => ("a node has room for {capacity} members only"),
-        Self::DatagramTooSmall { least } => ("the new member must take datagrams of {least} bytes"),
-        Self::FixedVoters => "a cluster that stores nothing keeps its voters",
+        Self::TooManyMembers { capacity } => ("a node's capacity is {capacity} members"),
+        Self::DatagramTooSmall { least } => ("the new member must accept datagrams of {least} bytes"),
+        Self::FixedVoters => "a cluster that stores nothing cannot change its voters",
         Self::LogFull => "the log is full: try again",
         Self::Failed => "the node has failed",
         Self::TooManyWitnesses => "witnesses would be a majority of the voters",
@@ -113,7 +113,7 @@ words! {
         Self::InProgress => "a transfer or a change of members is under way",
         Self::UnknownMember => "there is no such other member",
         Self::NotAVoter => "the member does not vote",
-        Self::Unreachable => "no voter that answers has enough of the log",
+        Self::Unreachable => "no responsive voter has enough of the log",
         Self::Failed => "the node has failed",
         Self::Witness => "a witness has no log to lead with",
     }
@@ -121,8 +121,8 @@ words! {
         Self::OtherEpoch(Epoch(0)) => "the node is in no epoch",
         Self::OtherEpoch(epoch) => ("the node is in epoch {epoch}"),
         Self::Blank => "the node holds no data",
-        Self::HasLeader(Some(leader)) => ("node {leader} leads, or did just now"),
-        Self::HasLeader(None) => "there was a leader just now",
+        Self::HasLeader(Some(leader)) => ("node {leader} is or recently was the leader"),
+        Self::HasLeader(None) => "a leader was heard recently",
         Self::HasQuorum => "a majority of the voters answers, and will elect a leader",
         Self::TooEarly => "the node has not asked the other voters yet",
         Self::Stored => "the node stores its state: stop it, and recover from its storage",
@@ -136,11 +136,11 @@ words! {
     Violation {
         Self::Commit => "the commit index would fall, or pass the end of the log",
         Self::Apply => "an entry would be applied out of order",
-        Self::Durable => "more would be durable than there is",
+        Self::Durable => "the durable index is past the end of the log",
         Self::Progress => "a follower would have more than it was sent",
         Self::Truncate => "a committed entry would be removed",
-        Self::NumbersExhausted => "the numbers of datagrams are used up: start the node again",
-        Self::Install => "a snapshot would be installed that is not wanted",
+        Self::NumbersExhausted => "the datagram numbers are exhausted: restart the node",
+        Self::Install => "the wrong snapshot would be installed",
         Self::MissingEntry => "the log lacks an entry",
         Self::Level => "the log has a command that this program does not know, or has no room for",
         Self::Configuration => "the voters would change without a joint configuration",
@@ -168,14 +168,14 @@ impl<E: Debug + Display> Error for NodeError<E> {}
 #[cfg(feature = "envelope")]
 words! {
     crate::envelope::Refused {
-        Self::Malformed => "the datagram is no envelope",
+        Self::Malformed => "the datagram is not an envelope",
         Self::Plain => "the datagram is not sealed",
         Self::OtherKey(name) => ("the datagram is sealed with another key: {name}"),
-        Self::Unknown => "the sender was not met",
-        Self::Late => "the sender has not proved lately that it runs",
-        Self::Repeated => "the datagram was heard before",
-        Self::Forged => "the datagram was changed, or its sender has not the key",
+        Self::Unknown => "the sender has not completed a handshake",
+        Self::Late => "the sender has not recently proved that it is alive",
+        Self::Repeated => "the datagram is a replay",
+        Self::Forged => "the datagram was modified, or its sender lacks the key",
         Self::NotAllowed => "the sender's key does not allow this",
-        Self::Full => "there is no room for another client",
+        Self::Full => "the client table is full",
     }
 }

@@ -36,10 +36,10 @@ impl core::fmt::Display for RetireError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::TooSmall { needed } => write!(f, "the image needs {needed} bytes"),
-            Self::Durable => {
-                f.write_str("a node with a durable storage is recovered from its storage")
-            }
-            Self::Dead => f.write_str("the node had stopped before"),
+            Self::Durable => f.write_str(
+                "a node with durable storage needs no image: recover it from its storage",
+            ),
+            Self::Dead => f.write_str("the node has already stopped"),
             Self::State => f.write_str("the state machine could not write its state"),
         }
     }

@@ -64,13 +64,15 @@ impl core::fmt::Display for ResumeError {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str(match self {
             Self::NoImage => "there is no image",
-            Self::Version => "the image is of another version",
+            Self::Version => "the image has an unsupported version",
             Self::Damaged => "the image is damaged",
-            Self::Other => "the image is of another node or another set-up",
-            Self::TooSmall => "there is no room for the image's members or entries",
+            Self::Other => "the image belongs to another node or configuration",
+            Self::TooSmall => "the image's members or entries do not fit",
             Self::State => "the image's state does not belong to this state machine",
-            Self::Durable => "a node with a durable storage is recovered from its storage",
-            Self::Running => "the node has run already",
+            Self::Durable => {
+                "a node with durable storage needs no image: recover it from its storage"
+            }
+            Self::Running => "the node has already run",
         })
     }
 }

@@ -47,7 +47,7 @@ impl core::fmt::Display for RecoverError {
         match self {
             Self::Malformed => f.write_str("the stored entries are damaged"),
             Self::Shrunk(error) => error.fmt(f),
-            Self::Running => f.write_str("the node has run already"),
+            Self::Running => f.write_str("the node has already run"),
         }
     }
 }

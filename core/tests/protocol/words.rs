@@ -30,9 +30,9 @@ fn errors_are_sentences_and_can_be_boxed() {
         said,
         [
             "node 3 leads",
-            "the datagram is damaged, or sealed in another way",
+            "the datagram is damaged, or has a different seal",
             "only 7 bytes fit",
-            "the storage has failed: there is no room for the snapshot",
+            "the storage has failed: the snapshot does not fit",
             "the node is in no epoch",
             "the memory cannot hold a log: the log has fewer than 256 bytes",
             "the image needs 9 bytes",

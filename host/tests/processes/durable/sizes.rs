@@ -39,7 +39,7 @@ fn a_node_does_not_come_back_with_a_smaller_log_than_it_had() {
     cluster.more = SMALL;
     let errors = cluster.refused(2);
     for said in [
-        "not started: the log is smaller than when the node was taken in",
+        "not started: the log is smaller than when the node was added",
         "start it with at least --log-bytes 1048576 and --log-entries 1024",
     ] {
         assert!(errors.contains(said), "{said}: {errors}");
