@@ -7,15 +7,20 @@
 //! | run a member | [`Node`], [`Platform`], [`Options`], [`Timing`], [`Event`] |
 //! | define the replicated state | [`StateMachine`], with [`Sink`] and [`Source`] for snapshots |
 //! | send commands from any member | [`Caller`] |
-//! | send commands from outside | [`Client`], [`MachineClient`] |
+//! | send commands from outside | [`Client`], [`MachineClient`], [`ServerAddress`], [`Ticket`] |
+//! | read without a round trip | [`ReadLease`] |
+//! | upgrade the state machine in a running cluster | [`Era`], [`StateMachine::level_of`] |
 //! | store state | [`Storage`], [`Volatile`], [`VolatileSnapshots`] |
 //! | change the members | [`Change`], [`Configuration`] |
 //! | monitor a member | [`Status`], [`Condition`] |
 //! | add a third vote on a small board | [`Witness`] |
+//! | encrypt and authenticate datagrams | `Envelope` and `Key`, with the `envelope` feature |
 //! | use the protocol alone | [`Raft`], [`Output`], [`wire`] |
 //!
 //! On a server, `coracle-server` provides the socket, threads and disk. There are also C bindings
-//! (`docs/embed/c.md`) and a firmware template (`docs/embed/boards.md`).
+//! (`docs/embed/c.md`) and a firmware template (`docs/embed/boards.md`). Where a sibling crate
+//! uses one of these names for something else, import an alias: [`ServerAddress`], [`ReadLease`],
+//! [`MembershipChange`], [`NodeCondition`] or [`NodeEvent`].
 //!
 //! # Overview
 //!
@@ -255,6 +260,7 @@
 extern crate alloc;
 
 mod admin;
+mod aliases;
 mod bytes;
 mod client;
 mod configuration;
@@ -295,6 +301,9 @@ use table::Table;
 #[allow(deprecated, reason = "users of an earlier version have it")]
 pub use admin::FoundError;
 pub use admin::{Change, ChangeError, FoundAloneError, TransferError};
+#[cfg(feature = "envelope")]
+pub use aliases::EnvelopeKey;
+pub use aliases::{MembershipChange, NodeCondition, NodeEvent, ReadLease, ServerAddress};
 pub use client::{
     AnswerBytes, Client, ClientCounters, ClientDropped, ClientEvent, ClientOptions,
     ClientSetupError, Fate, MachineClient, MachineEvent, Outcome, RetryError, Server, StartError,
