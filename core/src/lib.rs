@@ -265,6 +265,9 @@ mod bytes;
 mod client;
 mod configuration;
 mod destination;
+#[cfg(test)]
+#[path = "../tests/protocol/support/dice.rs"]
+mod dice;
 mod encode;
 #[cfg(feature = "envelope")]
 mod envelope;

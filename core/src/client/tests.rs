@@ -1,12 +1,12 @@
 extern crate std;
 
-use core::convert::Infallible;
 use std::vec;
 use std::vec::Vec;
 
 use rand_core::TryRng;
 
 use super::*;
+use crate::dice::Dice;
 use crate::message::{Admin, Answer, Message, Reply, Request, Want};
 use crate::seal::Checksum;
 use crate::types::{ClusterId, Term};
@@ -18,38 +18,12 @@ mod routing;
 mod sessions;
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
-const WORLD: Epoch = Epoch(0xe1);
+const EPOCH: Epoch = Epoch(0xe1);
 const DATAGRAM: u16 = 600;
 const RETRY_MIN: u64 = 100;
 const RETRY_MAX: u64 = 1_500;
 
-type Small = Client<u8, Checksum, Splitmix, 4, 200>;
-
-/// splitmix64.
-#[derive(Debug)]
-struct Splitmix(u64);
-
-impl TryRng for Splitmix {
-    type Error = Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        self.try_next_u64().map(|word| u32::try_from(word >> 32).unwrap())
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        Ok(mixed ^ (mixed >> 31))
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        for byte in bytes {
-            [*byte, ..] = self.try_next_u64()?.to_le_bytes();
-        }
-        Ok(())
-    }
-}
+type Small = Client<u8, Checksum, Dice, 4, 200>;
 
 fn options() -> ClientOptions {
     ClientOptions {
@@ -65,13 +39,13 @@ fn client(servers: u8) -> Small {
     let servers: Vec<_> = (1..=servers)
         .map(|address| Server { address, id: Some(NodeId(u32::from(address) * 10)) })
         .collect();
-    Client::new(options(), &servers, Splitmix(1), Checksum).unwrap()
+    Client::new(options(), &servers, Dice(1), Checksum).unwrap()
 }
 
 /// A client of the same servers that knows only their addresses.
 fn stranger(servers: u8) -> Small {
     let servers: Vec<_> = (1..=servers).map(|address| Server { address, id: None }).collect();
-    Client::new(options(), &servers, Splitmix(1), Checksum).unwrap()
+    Client::new(options(), &servers, Dice(1), Checksum).unwrap()
 }
 
 /// A request as a server sees it.
@@ -80,7 +54,7 @@ struct Asked {
     to: u8,
     number: u64,
     route: ClientRoute,
-    wish: Wanted,
+    wanted: Wanted,
     bytes: usize,
     padding: usize,
 }
@@ -102,7 +76,7 @@ fn understand(to: u8, datagram: &[u8]) -> Asked {
     let (first, rest) = padding.split_first().unwrap_or((&0, &[]));
     assert_eq!(*first, u8::from(want == Want::Status), "only a status has more than zeros there");
     assert!(rest.iter().all(|byte| *byte == 0));
-    let wish = match want {
+    let wanted = match want {
         Want::Open => Wanted::Open,
         Want::Command { session, sequence, command } => {
             Wanted::Command { session: session.0, sequence, command: command.to_vec() }
@@ -113,7 +87,7 @@ fn understand(to: u8, datagram: &[u8]) -> Asked {
         Want::Admin(admin) => Wanted::Admin(admin),
     };
     let (number, bytes, padding) = (header.number, datagram.len(), padding.len());
-    Asked { to, number, route, wish, bytes, padding }
+    Asked { to, number, route, wanted, bytes, padding }
 }
 
 /// The one request that the client has to send.
@@ -148,7 +122,7 @@ fn reply_in(epoch: Epoch, asked: &Asked, answer: Answer<'_>) -> Vec<u8> {
 }
 
 fn reply(asked: &Asked, answer: Answer<'_>) -> Vec<u8> {
-    reply_in(WORLD, asked, answer)
+    reply_in(EPOCH, asked, answer)
 }
 
 fn answer(client: &mut Small, asked: &Asked, answer: Answer<'_>) {
@@ -175,7 +149,7 @@ fn answered(index: u64, answer: &[u8]) -> Answer<'_> {
 fn asked_in_session(client: &mut Small, command: &[u8]) -> Asked {
     client.command(command).unwrap();
     let open = asked(client);
-    assert_eq!(open.wish, Wanted::Open);
+    assert_eq!(open.wanted, Wanted::Open);
     answer(client, &open, Answer::Opened(SessionId(7)));
     asked(client)
 }
@@ -204,7 +178,7 @@ fn status_bytes() -> &'static [u8] {
 fn status() -> Status {
     Status {
         member: crate::types::MemberId::default(),
-        epoch: WORLD,
+        epoch: EPOCH,
         role: crate::status::RoleName::Leader,
         condition: crate::status::Condition::Ready,
         term: Term(3),
@@ -230,7 +204,7 @@ fn status() -> Status {
 
 #[test]
 fn a_microcontroller_has_room_for_a_client() {
-    type Tiny = Client<u8, Checksum, Splitmix, 3, 64>;
+    type Tiny = Client<u8, Checksum, Dice, 3, 64>;
     std::println!("client of 3 servers and 64 bytes: {} bytes", size_of::<Tiny>());
     std::println!("of that, what a finished status takes: {} bytes", size_of::<Phase>());
     assert!(size_of::<Tiny>() <= 1_024);
@@ -262,7 +236,7 @@ fn a_client_that_makes_no_sense_is_refused() {
             .iter()
             .map(|(address, id)| Server { address: *address, id: Some(NodeId(*id)) })
             .collect();
-        Small::new(options, &servers, Splitmix(1), Checksum).err()
+        Small::new(options, &servers, Dice(1), Checksum).err()
     };
     let none = ClientOptions { retry_min: Ticks(0), ..options() };
     let swapped = ClientOptions { retry_max: Ticks(RETRY_MIN - 1), ..options() };
@@ -295,7 +269,7 @@ fn an_operation_too_large_for_client_or_datagram_is_not_started() {
 
     let narrow = ClientOptions { datagram: 143, ..options() };
     let servers = [Server { address: 1, id: None }];
-    let mut narrow = Small::new(narrow, &servers, Splitmix(1), Checksum).unwrap();
+    let mut narrow = Small::new(narrow, &servers, Dice(1), Checksum).unwrap();
     let Err(StartError::TooLarge { limit }) = narrow.command(&[0; 200]) else { panic!() };
     narrow.command_with(|room| Some(room.len())).unwrap();
     let open = asked(&mut narrow);
@@ -364,7 +338,7 @@ fn a_longer_answer_makes_requests_longer_once_and_for_all() {
     let longer = Answer::Refused(Refusal::AnswerLongerThanRequest(400));
     answer(&mut client, &short, longer);
     let long = asked(&mut client);
-    assert_eq!((long.bytes, long.number, &long.wish), (400, 2, &short.wish));
+    assert_eq!((long.bytes, long.number, &long.wanted), (400, 2, &short.wanted));
     assert_eq!(drops(&mut client, &short, longer), ClientDropped::Stale);
     answer(&mut client, &long, answered(4, &[5; 150]));
     assert_eq!(
@@ -409,7 +383,7 @@ fn a_response_that_fits_nowhere_is_reported_and_the_command_is_spent() {
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::AnswerTooLong { bytes: 201 });
     client.command(b"two").unwrap();
     let sent = asked(&mut client);
-    assert_eq!(sent.wish, command(2, b"two"));
+    assert_eq!(sent.wanted, command(2, b"two"));
     answer(&mut client, &sent, applied(10, &[1; 200]));
     assert_eq!(finished(&mut client, &mut [0; 199]), Outcome::AnswerTooLong { bytes: 200 });
     assert!(client.is_idle());

@@ -1,8 +1,5 @@
-use core::convert::Infallible;
-
-use rand_core::TryRng;
-
 use super::*;
+use crate::dice::Dice;
 use crate::message::{Answer, Append, Message, Request, VoteRequest, Want};
 use crate::options::Timing;
 use crate::seal::Checksum;
@@ -12,26 +9,7 @@ use crate::types::{ClientId, ClusterId, Index, Term};
 mod epochs;
 mod votes;
 
-struct Random(u64);
-
-impl TryRng for Random {
-    type Error = Infallible;
-
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(7)
-    }
-
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        self.0 += 1;
-        Ok(self.0)
-    }
-
-    fn try_fill_bytes(&mut self, _: &mut [u8]) -> Result<(), Infallible> {
-        Ok(())
-    }
-}
-
-type Third = Witness<u16, Random, Checksum, 4>;
+type Third = Witness<u16, Dice, Checksum, 4>;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const LEADER: MemberId = MemberId { id: NodeId(1), incarnation: Incarnation(11) };
@@ -69,7 +47,7 @@ fn tell_in(
 /// A witness beside the servers 1 and 2. The first one leads in term 5, and has shown it entry 10.
 fn follower() -> Third {
     let others = [LEADER.id, OTHER.id];
-    let mut witness = Third::new(&options(false), &others, Random(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(false), &others, Dice(1), Checksum).unwrap();
     tell(&mut witness, LEADER, &heartbeat(5, SEEN));
     drain(&mut witness);
     witness
@@ -96,7 +74,7 @@ fn offered(witness: &mut Third) -> Option<[u8; WITNESS_RECORD]> {
 #[test]
 fn nothing_is_said_until_the_record_that_was_offered_is_stored() {
     let others = [NodeId(1), NodeId(2)];
-    let mut witness = Third::recover(&options(false), &others, None, Random(1), Checksum).unwrap();
+    let mut witness = Third::recover(&options(false), &others, None, Dice(1), Checksum).unwrap();
     let request = VoteRequest { term: Term(2), last: EntryId::default(), is_handover: false };
     tell(&mut witness, LEADER, &Message::Vote(request));
     let record = offered(&mut witness).expect("its vote");
@@ -108,7 +86,7 @@ fn nothing_is_said_until_the_record_that_was_offered_is_stored() {
 #[test]
 fn what_changes_while_a_record_is_written_is_stored_before_anything_is_said() {
     let others = [NodeId(1), NodeId(2)];
-    let mut witness = Third::recover(&options(false), &others, None, Random(1), Checksum).unwrap();
+    let mut witness = Third::recover(&options(false), &others, None, Dice(1), Checksum).unwrap();
     assert!(offered(&mut witness).is_some());
     let last = EntryId::default();
     let request = VoteRequest { term: Term(2), last, is_handover: false };
@@ -124,7 +102,7 @@ fn what_changes_while_a_record_is_written_is_stored_before_anything_is_said() {
 /// may still rely on what it has seen.
 #[test]
 fn a_witness_that_was_added_later_asks_nobody_and_stays() {
-    let mut witness = Third::new(&options(true), &[], Random(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
     tell(&mut witness, LEADER, &heartbeat(2, EntryId { term: Term(2), index: Index(5) }));
     while witness.poll(&mut [0; 1200]).unwrap().is_some() {}
     for _ in 0..100 {
@@ -152,7 +130,7 @@ fn answer(witness: &mut Third, want: Want<'_>, take: impl FnOnce(Answer<'_>)) {
 
 #[test]
 fn a_client_is_told_how_a_witness_is() {
-    let mut witness = Third::new(&options(true), &[], Random(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
     let status = |witness: &mut Third| {
         let mut status = None;
         answer(witness, Want::Status, |answer| {
@@ -180,7 +158,7 @@ fn a_client_is_told_how_a_witness_is() {
 #[test]
 fn no_answer_of_a_witness_is_longer_than_the_request() {
     for want in [Want::Open, Want::Status, Want::Peers { first: 0 }] {
-        let mut witness = Third::new(&options(true), &[], Random(1), Checksum).unwrap();
+        let mut witness = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
         let last = EntryId { term: Term(u64::MAX - 1), index: Index(u64::MAX) };
         tell(&mut witness, LEADER, &heartbeat(u64::MAX - 1, last));
         drain(&mut witness);

@@ -1,15 +1,16 @@
 //! What nodes answer to clients' requests.
 
-use coracle::message::{Answer, Message, Refusal, Reply, Request, Want};
-use coracle::wire::{self, ClientRoute, Header, Route};
+use coracle::message::{Answer, Refusal, Reply, Request, Want};
+use coracle::wire::ClientRoute;
 use coracle::{
-    BadSnapshot, Checksum, ClientId, ClientRequest, ClusterId, Dropped, Epoch, Full, NodeId,
-    PeerStatus, SessionId, Sink, Source, StateMachine, Status,
+    BadSnapshot, ClientId, ClientRequest, ClusterId, Dropped, Epoch, Full, NodeId, PeerStatus,
+    Sink, Source, StateMachine, Status,
 };
 
+use crate::support::client::decode_reply;
 use crate::support::cluster::{ClusterOf, FirstState, HEARTBEAT};
 
-/// Counts the bytes of all commands.
+/// Counts the bytes of all commands. Unlike `Sum`, it has commands of any length.
 pub struct Machine(usize);
 
 impl StateMachine for Machine {
@@ -41,13 +42,6 @@ impl FirstState for Machine {
 
 type Cluster = ClusterOf<Machine, 4>;
 
-fn formed() -> (Cluster, usize) {
-    let mut cluster = Cluster::new(1);
-    (0..3).for_each(|place| cluster.start(place, true));
-    let leader = cluster.leader();
-    (cluster, leader)
-}
-
 /// Asks a node, and hands over what it has answered within half a heartbeat, and how long the request was.
 fn ask<R>(
     cluster: &mut Cluster,
@@ -60,39 +54,20 @@ fn ask<R>(
     cluster.pass(HEARTBEAT / 2);
     let [answer] = &cluster.answers[..] else { panic!("{} answers", cluster.answers.len()) };
     assert!(answer.len() <= length, "no answer is longer than its request");
-    assert!(wire::is_reply(answer) && !wire::is_request(answer));
-    let Ok((_, Message::Reply(reply))) = wire::decode(answer, &Checksum) else {
-        panic!("no reply")
-    };
-    let Reply { echo, from, answer } = reply;
+    let (_, Reply { echo, from, answer }) = decode_reply(answer);
     assert_eq!((echo, from), (number, cluster.member(place).id));
     take(answer, length)
 }
 
 /// Hands a request to a node. Gives its number and its length.
 fn send(cluster: &mut Cluster, place: usize, request: Request<'_>) -> (u64, usize) {
-    let epoch = cluster.node(place).raft().hard_state().epoch;
-    let route = ClientRoute { cluster: ClusterId(7), epoch, client: ClientId(5) };
     let number = cluster.now;
-    let (mut buffer, header) = ([0; 1200], Header { number, route: Route::Client(route) });
-    let length = wire::encode(&header, &Message::Request(request), &Checksum, &mut buffer).unwrap();
-    assert!(wire::is_request(&buffer[..length]) && !wire::is_reply(&buffer[..length]));
-    cluster.node(place).receive(9, &buffer[..length]).unwrap();
-    cluster.settle();
-    (number, length)
-}
-
-fn open(cluster: &mut Cluster, leader: usize) -> SessionId {
-    let request = Request { want: Want::Open, padding: &[0; 100] };
-    ask(cluster, leader, request, |answer, _| match answer {
-        Answer::Opened(session) => session,
-        answer => panic!("{answer:?}"),
-    })
+    (number, cluster.request(place, 5, number, request))
 }
 
 #[test]
 fn health_is_told_to_clients_that_ask_for_more() {
-    let (mut cluster, leader) = formed();
+    let (mut cluster, leader) = Cluster::formed(true);
     cluster.node(leader).name_key(53);
     for (first, told) in [(0, None), (1, Some((true, 53)))] {
         let mut padding = [0; 400];
@@ -109,7 +84,7 @@ fn health_is_told_to_clients_that_ask_for_more() {
 /// Some drivers look at requests before they hand them over.
 #[test]
 fn a_request_that_was_decoded_before_is_answered_too() {
-    let (mut cluster, leader) = formed();
+    let (mut cluster, leader) = Cluster::formed(true);
     let request = Request { want: Want::Query { query: &[] }, padding: &[0; 100] };
     let route = ClientRoute { cluster: ClusterId(7), epoch: Epoch(0), client: ClientId(5) };
     let request = ClientRequest { route, number: 3, length: 150, request };
@@ -128,7 +103,7 @@ fn a_request_that_was_decoded_before_is_answered_too() {
 
 #[test]
 fn the_others_are_told_in_pages_that_fit_the_request() {
-    let (mut cluster, leader) = formed();
+    let (mut cluster, leader) = Cluster::formed(true);
     let mut pages = Vec::new();
     for room in 16..400 {
         let request = Request { want: Want::Peers { first: 0 }, padding: &[0; 400][..room] };
@@ -163,8 +138,8 @@ fn count(mut peers: &[u8]) -> usize {
 
 #[test]
 fn a_command_that_is_too_long_hears_from_the_leader_how_long_it_may_be() {
-    let (mut cluster, leader) = formed();
-    let session = open(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::formed(true);
+    let session = cluster.open(leader, 5);
     let bytes = [7; 1100];
     let mut sequence = 0;
     let mut say = |cluster: &mut Cluster, place, length: usize| {
@@ -190,8 +165,8 @@ fn a_command_that_is_too_long_hears_from_the_leader_how_long_it_may_be() {
 
 #[test]
 fn a_command_that_a_later_one_has_overtaken_is_not_known_any_more() {
-    let (mut cluster, leader) = formed();
-    let session = open(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::formed(true);
+    let session = cluster.open(leader, 5);
     let mut entries = Vec::new();
     for sequence in [2, 2, 1] {
         let want = Want::Command { session, sequence, command: &[1, 7] };
@@ -209,8 +184,8 @@ fn a_command_that_a_later_one_has_overtaken_is_not_known_any_more() {
 /// The client has given the first one up.
 #[test]
 fn another_command_is_no_copy_of_the_one_that_waits() {
-    let (mut cluster, leader) = formed();
-    let session = open(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::formed(true);
+    let session = cluster.open(leader, 5);
     let last = cluster.node(leader).raft().last().index;
     cluster.is_cut[leader] = true;
     let mut number = 0;
@@ -223,9 +198,7 @@ fn another_command_is_no_copy_of_the_one_that_waits() {
     cluster.answers.clear();
     cluster.is_cut[leader] = false;
     cluster.until("all is applied", |it| it.running().all(|node| node.machine().0 == 3));
-    let Ok((_, Message::Reply(reply))) = wire::decode(&cluster.answers[0], &Checksum) else {
-        panic!("no reply")
-    };
+    let (_, reply) = decode_reply(&cluster.answers[0]);
     assert_eq!((reply.echo, cluster.answers.len()), (number, 1), "the last copy is answered");
 }
 

@@ -6,29 +6,19 @@ use coracle::message::{Answer, Message, Reply};
 use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Array, Caller, Checksum, ClientId, ClusterId, Destination, Epoch, Event, MachineEvent, Node,
-    NodeId, Options, Platform, Raft, RoleName, Ticks, Timing, Volatile,
+    NodeId, Options, Raft, RoleName, Ticks, Timing, Volatile,
 };
 
+use crate::support::board::Board;
 use crate::support::dice::Dice;
 use crate::support::sum::Sum;
 
-struct Board;
-
-impl Platform for Board {
-    type Memory = Array<4096, 128>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = Volatile;
-    type Machine = Sum;
-    type Address = u32;
-}
-
-type Member = Node<Board, 4, 4, 8>;
+type Member = Node<Board<Sum>, 4, 4, 8>;
 
 /// Three programs, each with a node and a caller; addresses are ids.
 struct Programs {
     now: u64,
-    members: Vec<(Member, Caller<Board, Dice, 64>)>,
+    members: Vec<(Member, Caller<Board<Sum>, Dice, 64>)>,
     network: VecDeque<(u32, u32, Vec<u8>)>,
     /// The one whose datagrams are all lost.
     cut: Option<u32>,

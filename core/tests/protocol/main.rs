@@ -19,7 +19,6 @@ mod raft_path;
 mod room;
 mod setup;
 mod snapshot_md;
-mod snapshots;
 mod starts;
 mod support;
 mod time;

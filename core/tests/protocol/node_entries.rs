@@ -1,23 +1,13 @@
 //! Entries that no node writes: a leader that is broken or hostile may send them.
 
 use coracle::{
-    Array, Checksum, ClusterId, Event, Node, NodeId, Options, Output, Platform, Raft, RoleName,
-    Ticks, Timing, Volatile,
+    Array, Checksum, ClusterId, Event, Node, NodeId, Options, Output, Raft, RoleName, Ticks,
+    Timing, Volatile,
 };
 
+use crate::support::board::Board;
 use crate::support::dice::Dice;
 use crate::support::sum::Sum;
-
-struct Board;
-
-impl Platform for Board {
-    type Memory = Array<2048, 64>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = Volatile;
-    type Machine = Sum;
-    type Address = u8;
-}
 
 type Leader = Raft<Array<2048, 64>, Dice, Checksum, 3>;
 
@@ -26,7 +16,7 @@ fn options(id: u32) -> Options {
 }
 
 /// Lets both do all that there is to do in ten ticks.
-fn run(leader: &mut Leader, follower: &mut Node<Board, 3, 4, 4>) {
+fn run(leader: &mut Leader, follower: &mut Node<Board<Sum, Volatile, 2048, 64>, 3, 4, 4>) {
     let mut buffer = [0; 1200];
     for _ in 0..10 {
         leader.tick(Ticks(1));

@@ -6,11 +6,12 @@ use std::rc::Rc;
 
 use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Contents, Destination, Event, FoundAloneError, Full,
-    Node, NodeError, NodeId, Options, Persisted, Place, Platform, Raft, Receipt, ResumeError,
-    RetireError, RoleName, Saving, Sink, Snapshot, SnapshotName, Source, Staging, StateMachine,
-    Storage, Ticks, Timing, Volatile, VolatileSnapshots, Write,
+    Node, NodeError, NodeId, Options, Persisted, Place, Raft, Receipt, ResumeError, RetireError,
+    RoleName, Saving, Sink, Snapshot, SnapshotName, Source, Staging, StateMachine, Storage, Ticks,
+    Timing, Volatile, VolatileSnapshots, Write,
 };
 
+use crate::support::board::Board;
 use crate::support::dice::Dice;
 
 /// The sum of all commands, and how many bytes it wants of a snapshot: it writes eight.
@@ -37,6 +38,7 @@ impl StateMachine for Machine {
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
+        assert_eq!(source.left(), Some(8), "the source ends with what the machine wrote");
         let mut bytes = [0; 8];
         for byte in bytes.iter_mut().take(self.wants) {
             source.read(std::slice::from_mut(byte))?;
@@ -49,14 +51,16 @@ impl StateMachine for Machine {
     }
 }
 
-/// What a snapshot takes on its way.
+/// A fault in the handling of snapshots.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Trouble {
+enum Fault {
     None,
     /// This call is refused, of those that concern snapshots.
     Refuses(u64),
     /// This byte is another one in each snapshot that is saved.
     Writes(usize),
+    /// The last byte of a staged snapshot is misread, this many more times.
+    Misreads(u32),
 }
 
 #[derive(Debug, PartialEq)]
@@ -64,17 +68,17 @@ struct Refused;
 
 struct Shaky {
     snapshots: VolatileSnapshots<Vec<u8>>,
-    trouble: Trouble,
+    fault: Fault,
     calls: Rc<Cell<u64>>,
-    /// The length of the snapshot that was saved last.
+    /// The length of the snapshot that was last saved or staged.
     length: u64,
     room: usize,
 }
 
 impl Shaky {
-    fn new(trouble: Trouble) -> Self {
+    fn new(fault: Fault) -> Self {
         let snapshots = VolatileSnapshots::new(vec![0; 2048], vec![0; 2048]);
-        Self { snapshots, trouble, calls: Rc::default(), length: 0, room: 4096 }
+        Self { snapshots, fault, calls: Rc::default(), length: 0, room: 4096 }
     }
 
     fn call(&self) -> Result<(), Refused> {
@@ -83,7 +87,7 @@ impl Shaky {
     }
 
     fn has_refused(&self) -> bool {
-        self.trouble == Trouble::Refuses(self.calls.get())
+        self.fault == Fault::Refuses(self.calls.get())
     }
 }
 
@@ -106,7 +110,7 @@ impl Storage for Shaky {
         self.call()?;
         let mut bytes = heapless::Vec::<u8, 2048>::new();
         with(&mut bytes).unwrap();
-        if let Trouble::Writes(at) = self.trouble {
+        if let Fault::Writes(at) = self.fault {
             bytes[at] ^= 1;
         }
         self.length = bytes.len() as u64;
@@ -117,11 +121,17 @@ impl Storage for Shaky {
     fn read_snapshot(&mut self, at: Place, from: u64, into: &mut [u8]) -> Result<(), Refused> {
         self.call()?;
         let Ok(()) = self.snapshots.read_snapshot(at, from, into);
+        let is_last = at == Place::Staged && from + into.len() as u64 == self.length;
+        if is_last && let Fault::Misreads(left @ 1..) = &mut self.fault {
+            *left -= 1;
+            *into.last_mut().unwrap() ^= 1;
+        }
         Ok(())
     }
 
     fn stage(&mut self, name: SnapshotName, at: u64, bytes: &[u8]) -> Result<Staging, Refused> {
         self.call()?;
+        self.length = name.length;
         let Ok(staging) = self.snapshots.stage(name, at, bytes);
         Ok(staging)
     }
@@ -133,18 +143,7 @@ impl Storage for Shaky {
     }
 }
 
-struct Board<S>(S);
-
-impl<S: Storage> Platform for Board<S> {
-    type Memory = Array<1024, 32>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = S;
-    type Machine = Machine;
-    type Address = ();
-}
-
-type Member<S> = Node<Board<S>, 3, 2, 2>;
+type Member<S> = Node<Board<Machine, S, 1024, 32>, 3, 2, 2>;
 
 fn start<S: Storage>(id: u32, others: &[NodeId], storage: S, wants: usize) -> Member<S> {
     let options = Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(10)));
@@ -163,13 +162,13 @@ struct Trio {
 
 impl Trio {
     /// Runs until node 2 has all, or a node has ended, or for three seconds.
-    fn run(troubles: [Trouble; 2], wants: usize) -> Self {
-        let [first, second] = troubles;
+    fn run(faults: [Fault; 2], wants: usize) -> Self {
+        let [first, second] = faults;
         let others = |id| [1, 2, 3].map(NodeId).into_iter().filter(move |it| *it != NodeId(id));
-        let node = |(id, trouble, wants)| {
-            start(id, &others(id).collect::<Vec<_>>(), Shaky::new(trouble), wants)
+        let node = |(id, fault, wants)| {
+            start(id, &others(id).collect::<Vec<_>>(), Shaky::new(fault), wants)
         };
-        let nodes = [(1, first, 8), (2, second, wants), (3, Trouble::None, 8)].map(node).into();
+        let nodes = [(1, first, 8), (2, second, wants), (3, Fault::None, 8)].map(node).into();
         let (network, ended) = (VecDeque::new(), [None, None, None]);
         let mut trio = Self { nodes, network, is_cut: false, ended };
         trio.nodes[1..].iter_mut().for_each(Node::never_lead);
@@ -201,7 +200,7 @@ impl Trio {
         for (to, datagram) in std::mem::take(&mut self.network) {
             if !self.is_cut || to != 1 {
                 // It may be late.
-                let _dropped = self.nodes[to].receive((), &datagram);
+                let _dropped = self.nodes[to].receive(0, &datagram);
                 if self.nodes[to].storage().has_refused() {
                     has_stopped(&mut self.nodes[to]);
                 }
@@ -242,9 +241,9 @@ fn a_node_stops_for_good_at_the_first_thing_that_its_storage_refuses() {
     for place in 0..2 {
         let mut refused = 0;
         loop {
-            let mut troubles = [Trouble::None; 2];
-            troubles[place] = Trouble::Refuses(refused + 1);
-            let trio = Trio::run(troubles, 8);
+            let mut faults = [Fault::None; 2];
+            faults[place] = Fault::Refuses(refused + 1);
+            let trio = Trio::run(faults, 8);
             if trio.nodes[place].storage().calls.get() <= refused {
                 break;
             }
@@ -260,18 +259,32 @@ fn a_node_stops_for_good_at_the_first_thing_that_its_storage_refuses() {
 #[test]
 fn a_snapshot_that_is_of_something_else_than_it_is_said_to_be_is_not_taken() {
     for at in [1, 17] {
-        let trio = Trio::run([Trouble::Writes(at), Trouble::None], 8);
+        let trio = Trio::run([Fault::Writes(at), Fault::None], 8);
         assert_eq!(trio.ended, [None, None, None]);
         assert_eq!(trio.nodes[1].machine().sum, 0, "with another byte {at}");
     }
-    let trio = Trio::run([Trouble::None; 2], 8);
+    let trio = Trio::run([Fault::None; 2], 8);
     assert!(trio.nodes[1].machine().sum > 0);
+}
+
+#[test]
+fn a_damaged_snapshot_is_sent_again_and_never_taken() {
+    for misreads in [0, 1, 3] {
+        let trio = Trio::run([Fault::None, Fault::Misreads(misreads)], 8);
+        let (leader, follower) = (&trio.nodes[0], &trio.nodes[1]);
+        assert_eq!(trio.ended, [None, None, None]);
+        assert_eq!(follower.storage().fault, Fault::Misreads(0));
+        let counters = follower.raft().counters();
+        assert_eq!((counters.snapshots_damaged, counters.snapshots_installed), (misreads, 1));
+        assert!(leader.machine().sum > 0);
+        assert_eq!(follower.machine().sum, leader.machine().sum);
+    }
 }
 
 #[test]
 fn a_machine_that_takes_less_of_a_snapshot_or_more_is_not_the_one_that_has_written_it() {
     for wants in [7, 9] {
-        let trio = Trio::run([Trouble::None; 2], wants);
+        let trio = Trio::run([Fault::None; 2], wants);
         assert_eq!(trio.ended[1], Some(NodeError::Snapshot), "{wants} bytes");
         let mut image = [0; 2048];
         start(1, &[], Volatile, 8).retire(&mut image).unwrap();
@@ -282,10 +295,10 @@ fn a_machine_that_takes_less_of_a_snapshot_or_more_is_not_the_one_that_has_writt
 
 #[test]
 fn a_kept_snapshot_is_restored_through_the_storage() {
-    let trio = Trio::run([Trouble::None; 2], 8);
+    let trio = Trio::run([Fault::None; 2], 8);
     let kept = trio.nodes[0].storage();
-    let restore = |trouble, wants| {
-        let storage = Shaky { snapshots: kept.snapshots.clone(), ..Shaky::new(trouble) };
+    let restore = |fault, wants| {
+        let storage = Shaky { snapshots: kept.snapshots.clone(), ..Shaky::new(fault) };
         let mut node = start(1, &[], storage, wants);
         node.restore_kept(kept.length).map(|()| node.machine().sum)
     };
@@ -293,15 +306,15 @@ fn a_kept_snapshot_is_restored_through_the_storage() {
     let Ok(()) = kept.snapshots.clone().read_snapshot(Place::Kept, kept.length - 8, &mut sum);
     let sum = u64::from_le_bytes(sum);
     assert!(sum > 0);
-    assert_eq!(restore(Trouble::None, 8), Ok(sum));
-    assert_eq!(restore(Trouble::None, 9), Err(NodeError::Snapshot));
-    assert_eq!(restore(Trouble::Refuses(1), 8), Err(NodeError::Storage(Refused)));
+    assert_eq!(restore(Fault::None, 8), Ok(sum));
+    assert_eq!(restore(Fault::None, 9), Err(NodeError::Snapshot));
+    assert_eq!(restore(Fault::Refuses(1), 8), Err(NodeError::Storage(Refused)));
 }
 
 #[test]
 fn a_node_whose_storage_is_full_says_so() {
     for (room, is_full) in [(0, true), (4096, false)] {
-        let mut node = start(1, &[], Shaky { room, ..Shaky::new(Trouble::None) }, 8);
+        let mut node = start(1, &[], Shaky { room, ..Shaky::new(Fault::None) }, 8);
         let _refused = node.propose(&1);
         assert_eq!(node.status().health.unwrap().is_full, is_full, "{room} bytes");
     }

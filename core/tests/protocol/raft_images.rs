@@ -2,10 +2,11 @@
 
 use coracle::{
     Array, Checksum, ClusterId, EntryId, HardState, Incarnation, Index, MemberId, Node, NodeId,
-    Options, Platform, Raft, RecoverError, ResumeError, RoleName, Saved, SetupError, Term, Ticks,
-    Timing, Volatile,
+    Options, Raft, RecoverError, ResumeError, RoleName, Saved, SetupError, Term, Ticks, Timing,
+    Volatile,
 };
 
+use crate::support::board::Board;
 use crate::support::dice::Dice;
 use crate::support::sum::Sum;
 
@@ -13,18 +14,7 @@ use crate::support::sum::Sum;
 #[allow(dead_code, reason = "the rest is for names")]
 mod hash;
 
-struct Board<const SLOTS: usize>;
-
-impl<const SLOTS: usize> Platform for Board<SLOTS> {
-    type Memory = Array<1024, SLOTS>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = Volatile;
-    type Machine = Sum;
-    type Address = u8;
-}
-
-type Member<const SLOTS: usize = 16> = Node<Board<SLOTS>, 2, 2, 2>;
+type Member<const SLOTS: usize = 16> = Node<Board<Sum, Volatile, 1024, SLOTS>, 2, 2, 2>;
 
 /// Where the words of an image begin, behind mark, version, length and sum.
 const WORDS: usize = 24;

@@ -4,12 +4,13 @@ use std::any::Any;
 
 use coracle::{
     Address, Array, BadSnapshot, Checksum, ClusterId, Full, Incarnation, LogSize, MAX_MEMBERS,
-    Member, MemberId, Node, NodeId, Options, Platform, Raft, RandomFn, SetupError, Sink, Sizes,
-    SnapshotName, Source, Staging, Storage, Ticks, Timing, Volatile, VolatileSnapshots, Witness,
-    encode_members,
+    Member, MemberId, Node, NodeId, Options, Raft, RandomFn, SetupError, Sink, Sizes, SnapshotName,
+    Source, Staging, Storage, Ticks, Timing, Volatile, VolatileSnapshots, Witness, encode_members,
 };
 use rand_core::Rng;
 
+use crate::support::board::Board;
+use crate::support::dice::Dice;
 use crate::support::sum::Sum;
 
 #[test]
@@ -87,20 +88,10 @@ fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
 /// The others wait for a node that is known to store its state.
 #[test]
 fn a_node_without_a_durable_storage_says_so() {
-    struct Board<S>(S);
-    impl<S: Storage> Platform for Board<S> {
-        type Memory = Array<4096, 128>;
-        type Random = RandomFn<fn() -> u64>;
-        type Seal = Checksum;
-        type Storage = S;
-        type Machine = Sum;
-        type Address = u8;
-    }
     fn is_stored<S: Storage>(storage: S) -> (bool, bool) {
         let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
-        let random = RandomFn((|| 7) as fn() -> u64);
-        let raft = Raft::new(&options, &[NodeId(2)], Array::zeroed(), random, Checksum).unwrap();
-        let node = Node::<Board<S>, 4, 4, 4>::new(raft, storage, Sum(0));
+        let raft = Raft::new(&options, &[NodeId(2)], Array::zeroed(), Dice(7), Checksum).unwrap();
+        let node = Node::<Board<Sum, S>, 4, 4, 4>::new(raft, storage, Sum(0));
         (node.raft().member().incarnation.is_stored(), node.status().health.unwrap().is_durable)
     }
     assert_eq!(is_stored(Volatile), (false, false));

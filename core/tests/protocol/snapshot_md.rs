@@ -4,11 +4,12 @@ use coracle::message::{Message, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
 use coracle::{
     Array, Checksum, ClientId, ClusterId, Destination, Event, Head, Members, Node, NodeId, Options,
-    Platform, Raft, SessionId, Ticks, Timing, Volatile,
+    Raft, SessionId, Ticks, Timing, Volatile,
 };
 use postcard::fixint::le;
 use serde::{Deserialize, Serialize};
 
+use crate::support::board::Board;
 use crate::support::dice::Dice;
 use crate::support::sum::Sum;
 
@@ -116,20 +117,9 @@ fn a_snapshot_with_another_front_is_none() {
     assert!(!with(33, &[0xff, 0xff]), "more members than there is room for");
 }
 
-struct Board;
-
-impl Platform for Board {
-    type Memory = Array<1024, 16>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = Volatile;
-    type Machine = Sum;
-    type Address = u8;
-}
-
 /// A cluster of one node, and the number of its clients' last request.
 struct Alone {
-    node: Node<Board, 4, 4, 4>,
+    node: Node<Board<Sum, Volatile, 1024, 16>, 4, 4, 4>,
     number: u64,
 }
 

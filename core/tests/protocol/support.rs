@@ -1,5 +1,7 @@
-//! Shared by all tests: a cluster, a random number generator and a state machine.
+//! The test kit: a platform, a state machine, a random generator, a cluster and its clients.
 
+pub mod board;
+pub mod client;
 pub mod cluster;
 pub mod dice;
 pub mod sum;

@@ -49,16 +49,9 @@ impl FirstState for Total {
     }
 }
 
-fn formed() -> (ClusterOf<Total, 4>, usize) {
-    let mut cluster = ClusterOf::new(1);
-    (0..3).for_each(|place| cluster.start(place, true));
-    let leader = cluster.leader();
-    (cluster, leader)
-}
-
 #[test]
 fn a_leader_does_not_propose_what_it_cannot_decode() {
-    let (mut cluster, leader) = formed();
+    let (mut cluster, leader) = ClusterOf::<Total, 4>::formed(true);
     let last = cluster.node(leader).raft().last();
     assert_eq!(cluster.node(leader).propose(&Positive(0)), Err(ProposeError::Undecodable));
     assert_eq!(cluster.node(leader).raft().last(), last);
@@ -69,7 +62,7 @@ fn a_leader_does_not_propose_what_it_cannot_decode() {
 
 #[test]
 fn a_member_stops_before_a_committed_command_that_it_cannot_decode() {
-    let (mut cluster, leader) = formed();
+    let (mut cluster, leader) = ClusterOf::<Total, 4>::formed(true);
     // The same log, as a program with more commands continues it.
     let mut raft = cluster.node(leader).raft().clone();
     let mut follower = cluster.nodes[(leader + 1) % 3].take().unwrap();

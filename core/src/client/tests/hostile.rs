@@ -64,7 +64,7 @@ fn a_damaged_reply_changes_nothing() {
 
 #[test]
 fn random_bytes_change_nothing() {
-    let mut random = Splitmix(5);
+    let mut random = Dice(5);
     for (mut client, reply) in cases() {
         let before = state(&client);
         for round in 0..2_000 {
@@ -123,8 +123,8 @@ fn an_answer_to_another_question_is_dropped() {
         let question = Asked {
             to: 1,
             number: client.number,
-            route: ClientRoute { cluster: CLUSTER, epoch: WORLD, client: client.id() },
-            wish: Wanted::Open,
+            route: ClientRoute { cluster: CLUSTER, epoch: EPOCH, client: client.id() },
+            wanted: Wanted::Open,
             bytes: 0,
             padding: 0,
         };

@@ -16,7 +16,7 @@ impl Cluster {
         if asked.to != self.leader {
             return reply(asked, Answer::NotLeader(Some(NodeId(u32::from(self.leader) * 10))));
         }
-        match &asked.wish {
+        match &asked.wanted {
             Wanted::Open => {
                 self.sessions.push((0, Vec::new()));
                 let id = u64::try_from(self.sessions.len()).unwrap();
@@ -46,11 +46,11 @@ impl Cluster {
 #[test]
 fn a_command_takes_effect_once_whatever_is_lost_doubled_or_late() {
     for seed in 0..200 {
-        let mut random = Splitmix(seed);
+        let mut random = Dice(seed);
         let mut percent = |chance: u64| random.try_next_u64().unwrap() % 100 < chance;
         let mut cluster = Cluster { leader: 1, ..Cluster::default() };
         let servers = [1, 2, 3].map(|address| Server { address, id: None });
-        let mut client = Small::new(options(), &servers, Splitmix(!seed), Checksum).unwrap();
+        let mut client = Small::new(options(), &servers, Dice(!seed), Checksum).unwrap();
         let (mut late, mut done) = (Vec::new(), 0);
         client.command(&[0]).unwrap();
         for _ in 0..20_000 {

@@ -124,7 +124,7 @@ fn a_redirect_from_another_epoch_is_a_redirect() {
     let sent = asked_in_session(&mut client, b"one");
     client.receive(1, &reply_in(Epoch(0), &sent, NOT_LEADER)).unwrap();
     let again = asked(&mut client);
-    assert_eq!((again.to, again.route.epoch, again.wish), (2, WORLD, sent.wish));
+    assert_eq!((again.to, again.route.epoch, again.wanted), (2, EPOCH, sent.wanted));
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn busy_and_unknown_are_asked_again_after_a_wait_and_in_place() {
             nothing(&mut client);
             wait(&mut client);
             let again = asked(&mut client);
-            assert_eq!((again.to, &again.wish), (1, &command(1, b"one")));
+            assert_eq!((again.to, &again.wanted), (1, &command(1, b"one")));
             assert_eq!(again.number, sent.number + 1);
             sent = again;
         }
@@ -160,7 +160,7 @@ fn busy_and_unknown_are_asked_again_after_a_wait_and_in_place() {
 fn waits_grow_within_their_bounds_and_start_anew_after_an_answer() {
     for seed in 0..100 {
         let servers = [Server { address: 1, id: None }];
-        let mut client = Small::new(options(), &servers, Splitmix(seed), Checksum).unwrap();
+        let mut client = Small::new(options(), &servers, Dice(seed), Checksum).unwrap();
         for _ in 0..2 {
             client.query(b"q").unwrap();
             asked(&mut client);
@@ -184,7 +184,7 @@ fn waits_stay_within_bounds_that_lie_close_together() {
     for (seed, retry_max) in (0..100).flat_map(|seed| [(seed, 100), (seed, 101), (seed, 150)]) {
         let options = ClientOptions { retry_max: Ticks(retry_max), ..options() };
         let servers = [Server { address: 1, id: None }];
-        let mut client = Small::new(options, &servers, Splitmix(seed), Checksum).unwrap();
+        let mut client = Small::new(options, &servers, Dice(seed), Checksum).unwrap();
         client.query(b"q").unwrap();
         for _ in 0..5 {
             asked(&mut client);
@@ -209,7 +209,7 @@ fn the_status_of_one_server_is_asked_of_no_other() {
     client.status(Some(2)).unwrap();
     for _ in 0..4 {
         let sent = asked(&mut client);
-        assert_eq!((sent.to, &sent.wish), (3, &Wanted::Status));
+        assert_eq!((sent.to, &sent.wanted), (3, &Wanted::Status));
         assert_eq!(drops(&mut client, &sent, led_by(10)), ClientDropped::Unexpected);
         wait(&mut client);
     }
@@ -264,7 +264,7 @@ fn what_an_operator_wants_is_asked_of_the_server_that_is_meant() {
     assert_eq!(client.cancel(), Fate::NothingHappened, "it was not sent");
     client.admin(Some(1), Admin::Members).unwrap();
     let sent = asked(&mut client);
-    assert_eq!((sent.to, &sent.wish), (2, &Wanted::Admin(Admin::Members)));
+    assert_eq!((sent.to, &sent.wanted), (2, &Wanted::Admin(Admin::Members)));
     let members = |members| {
         let (version, is_committed) = (Index(4), true);
         Answer::Admin(AdminAnswer::Members { version, is_committed, members })
@@ -311,7 +311,7 @@ fn the_others_are_asked_for_by_the_page() {
     assert_eq!(client.peers(Some(3), 0), Err(StartError::NoSuchServer));
     client.peers(Some(2), 4).unwrap();
     let sent = asked(&mut client);
-    assert_eq!((sent.to, &sent.wish), (3, &Wanted::Peers(4)));
+    assert_eq!((sent.to, &sent.wanted), (3, &Wanted::Peers(4)));
     let member = crate::types::MemberId { id: NodeId(5), ..Default::default() };
     let peer = crate::status::PeerStatus { member, has_answered: true, progress: None };
     let mut bytes = [0; 64];

@@ -5,13 +5,13 @@ fn the_first_command_opens_a_session_and_is_its_first() {
     let mut client = client(3);
     client.command(b"one").unwrap();
     let open = asked(&mut client);
-    assert_eq!((open.to, open.number, &open.wish), (1, 1, &Wanted::Open));
+    assert_eq!((open.to, open.number, &open.wanted), (1, 1, &Wanted::Open));
     assert_eq!(open.route, ClientRoute { cluster: CLUSTER, epoch: Epoch(0), client: client.id() });
     assert_ne!(client.id(), ClientId(0));
     answer(&mut client, &open, Answer::Opened(SessionId(7)));
     let sent = asked(&mut client);
-    assert_eq!((sent.number, sent.route.epoch), (2, WORLD));
-    assert_eq!(sent.wish, command(1, b"one"));
+    assert_eq!((sent.number, sent.route.epoch), (2, EPOCH));
+    assert_eq!(sent.wanted, command(1, b"one"));
     answer(&mut client, &sent, applied(9, b"done"));
     let mut buffer = [0; 600];
     assert_eq!(client.next_timeout(), Some(Ticks(0)));
@@ -19,7 +19,7 @@ fn the_first_command_opens_a_session_and_is_its_first() {
         client.poll(&mut buffer),
         Some(ClientEvent::Finished {
             from: NodeId(10),
-            epoch: WORLD,
+            epoch: EPOCH,
             outcome: Outcome::Applied { entry: entry(9), response: b"done" },
         })
     );
@@ -36,7 +36,7 @@ fn each_command_has_the_next_sequence_number() {
         finished(&mut client, &mut [0; 600]);
         client.command(b"n").unwrap();
         sent = asked(&mut client);
-        assert_eq!(sent.wish, command(sequence, b"n"));
+        assert_eq!(sent.wanted, command(sequence, b"n"));
     }
 }
 
@@ -46,7 +46,7 @@ fn a_repeated_command_keeps_its_sequence_and_changes_its_number() {
     let first = asked_in_session(&mut client, b"one");
     wait(&mut client);
     let second = asked(&mut client);
-    assert_eq!(second.wish, first.wish);
+    assert_eq!(second.wanted, first.wanted);
     assert_eq!(second.number, first.number + 1);
     assert_eq!(client.counters().timeouts, 1);
 }
@@ -85,7 +85,7 @@ fn a_second_session_opened_by_a_copy_is_ignored() {
     answer(&mut client, &second, Answer::Opened(SessionId(7)));
     let sent = asked(&mut client);
     assert_eq!(drops(&mut client, &first, Answer::Opened(SessionId(6))), ClientDropped::Stale);
-    assert_eq!(sent.wish, command(1, b"one"));
+    assert_eq!(sent.wanted, command(1, b"one"));
 }
 
 #[test]
@@ -96,13 +96,13 @@ fn an_expired_session_is_reported_and_the_next_command_opens_another() {
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::SessionExpired);
     client.command(b"two").unwrap();
     let open = asked(&mut client);
-    assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wanted::Open));
+    assert_eq!((open.route.epoch, &open.wanted), (Epoch(0), &Wanted::Open));
     assert_ne!(open.route.client, sent.route.client, "the same id could get the same session");
     assert_eq!(drops(&mut client, &open, Answer::SessionExpired), ClientDropped::Unexpected);
     client.receive(1, &reply_in(Epoch(2), &open, Answer::Opened(SessionId(3)))).unwrap();
     let sent = asked(&mut client);
     let first = Wanted::Command { session: 3, sequence: 1, command: b"two".to_vec() };
-    assert_eq!((sent.route.epoch, sent.wish), (Epoch(2), first));
+    assert_eq!((sent.route.epoch, sent.wanted), (Epoch(2), first));
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_session_whose_epoch_is_over_is_told_so_and_the_next_command_opens_another()
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::EpochEnded);
     client.command(b"two").unwrap();
     let open = asked(&mut client);
-    assert_eq!((open.route.epoch, &open.wish), (Epoch(0), &Wanted::Open));
+    assert_eq!((open.route.epoch, &open.wanted), (Epoch(0), &Wanted::Open));
     assert_ne!(open.route.client, sent.route.client);
 }
 
@@ -148,11 +148,11 @@ fn a_query_learns_that_the_session_has_expired() {
     finished(&mut client, &mut [0; 600]);
     client.query(b"q").unwrap();
     let sent = asked(&mut client);
-    assert_eq!(sent.route.epoch, WORLD);
+    assert_eq!(sent.route.epoch, EPOCH);
     answer(&mut client, &sent, Answer::SessionExpired);
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::SessionExpired);
     client.command(b"two").unwrap();
-    assert_eq!(asked(&mut client).wish, Wanted::Open);
+    assert_eq!(asked(&mut client).wanted, Wanted::Open);
 }
 
 #[test]
@@ -187,19 +187,19 @@ fn cancel_says_unknown_only_of_a_command_that_was_sent() {
     assert_eq!(client.retry(), Err(RetryError::NothingToRetry));
     client.command(b"one").unwrap();
     let sent = asked(&mut client);
-    assert_eq!(sent.wish, command(1, b"one"));
+    assert_eq!(sent.wanted, command(1, b"one"));
     assert_eq!(client.cancel(), Fate::Unknown);
     assert_eq!(client.cancel(), Fate::Unknown);
     assert_eq!((client.next_timeout(), client.is_idle()), (None, true));
     assert_eq!(drops(&mut client, &sent, applied(9, b"")), ClientDropped::Stale);
     client.command(b"two").unwrap();
     let sent = asked(&mut client);
-    assert_eq!(sent.wish, command(2, b"two"));
+    assert_eq!(sent.wanted, command(2, b"two"));
     answer(&mut client, &sent, applied(9, b""));
     assert_eq!(client.cancel(), Fate::Unknown);
     nothing(&mut client);
     client.command(b"three").unwrap();
-    assert_eq!(asked(&mut client).wish, command(3, b"three"));
+    assert_eq!(asked(&mut client).wanted, command(3, b"three"));
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn a_cancelled_command_is_retried_under_its_sequence_number() {
     assert_eq!(client.command(&[0; 201]), Err(StartError::TooLarge { limit: 200 }));
     client.retry().unwrap();
     let second = asked(&mut client);
-    assert_eq!((second.number, &second.wish), (first.number + 1, &first.wish));
+    assert_eq!((second.number, &second.wanted), (first.number + 1, &first.wanted));
     client.cancel();
     client.retry().unwrap();
     asked(&mut client);
@@ -222,7 +222,7 @@ fn a_cancelled_command_is_retried_under_its_sequence_number() {
     );
     assert_eq!(client.retry(), Err(RetryError::NothingToRetry));
     client.command(b"two").unwrap();
-    assert_eq!(asked(&mut client).wish, command(2, b"two"));
+    assert_eq!(asked(&mut client).wanted, command(2, b"two"));
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn a_query_spends_the_sequence_number_of_an_abandoned_command() {
     client.cancel();
     assert_eq!(client.retry(), Err(RetryError::NothingToRetry));
     client.command(b"two").unwrap();
-    assert_eq!(asked(&mut client).wish, command(2, b"two"));
+    assert_eq!(asked(&mut client).wanted, command(2, b"two"));
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_refusal_is_certain_only_of_a_command_sent_once() {
     let fate = Fate::NothingHappened;
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::Refused { refusal, fate });
     client.command(b"two").unwrap();
-    assert_eq!(asked(&mut client).wish, command(2, b"two"));
+    assert_eq!(asked(&mut client).wanted, command(2, b"two"));
     wait(&mut client);
     let sent = asked(&mut client);
     answer(&mut client, &sent, Answer::Refused(refusal));
@@ -298,12 +298,12 @@ fn another_client_goes_on_with_an_abandoned_command() {
     let ticket = Ticket::decode(&bytes[..length]).unwrap();
     assert_eq!((Some(ticket), ticket.command()), (first.ticket(), &b"one"[..]));
     let servers = [Server { address: 9, id: None }];
-    let mut second = Small::new(options(), &servers, Splitmix(2), Checksum).unwrap();
+    let mut second = Small::new(options(), &servers, Dice(2), Checksum).unwrap();
     assert_ne!(second.id(), first.id());
     second.resume(&ticket).unwrap();
     assert_eq!(second.id(), first.id());
     let again = asked(&mut second);
-    assert_eq!((&again.wish, again.route), (&sent.wish, sent.route));
+    assert_eq!((&again.wanted, again.route), (&sent.wanted, sent.route));
     assert_eq!(again.number, sent.number + 1);
     second.cancel();
     let later = second.ticket().unwrap();
@@ -316,7 +316,7 @@ fn another_client_goes_on_with_an_abandoned_command() {
     assert_eq!(outcome, Outcome::Applied { entry: entry(9), response: b"once" });
     assert_eq!(third.ticket(), None);
     third.command(b"two").unwrap();
-    assert_eq!(asked(&mut third).wish, command(2, b"two"));
+    assert_eq!(asked(&mut third).wanted, command(2, b"two"));
 }
 
 #[test]
@@ -361,7 +361,7 @@ fn a_ticket_is_taken_up_by_a_client_whose_datagrams_have_room_for_its_command() 
     for (datagram, taken) in [(DATAGRAM, Ok(())), (143, Err(StartError::TooLarge { limit: 73 }))] {
         let options = ClientOptions { datagram, ..options() };
         let servers = [Server { address: 1, id: None }];
-        let mut other = Small::new(options, &servers, Splitmix(2), Checksum).unwrap();
+        let mut other = Small::new(options, &servers, Dice(2), Checksum).unwrap();
         assert_eq!(other.resume(&ticket), taken);
         assert_eq!(other.is_idle(), taken.is_err());
     }

@@ -1,12 +1,11 @@
 //! The cluster's time: nothing ends early, whatever happens to nodes and their clocks.
 
-use coracle::{
-    Array, Checksum, ClusterId, Node, NodeId, Options, Platform, Raft, Ticks, Timing, Volatile,
-};
+use coracle::{Array, Checksum, ClusterId, Node, NodeId, Options, Raft, Ticks, Timing, Volatile};
 
 use super::lamps::{Command, Lamps};
 use super::upgrade::propose;
 use super::{Cluster, formed};
+use crate::support::board::Board;
 use crate::support::cluster::{HEARTBEAT, LATENCY};
 use crate::support::dice::Dice;
 
@@ -167,22 +166,10 @@ fn a_node_says_for_how_long_it_has_been_in_its_epoch() {
     );
 }
 
-/// A node without a disk, alone.
-struct Board;
-
-impl Platform for Board {
-    type Memory = Array<4096, 128>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = Volatile;
-    type Machine = Lamps;
-    type Address = u8;
-}
-
 /// Its clock begins at zero again, and the cluster's time goes on from where it was.
 #[test]
 fn a_lamp_goes_out_in_time_behind_an_update_of_the_program() {
-    type Alone = Node<Board, 1, 1, 1>;
+    type Alone = Node<Board<Lamps>, 1, 1, 1>;
     let start = |seed| {
         let timing = Timing::from_heartbeat(Ticks(HEARTBEAT));
         let options = Options::new(ClusterId(7), NodeId(1), timing);

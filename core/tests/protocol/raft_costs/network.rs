@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Destination, EntryId, Event, Full, Index, Node,
-    NodeId, Options, Platform, Raft, RoleName, Sink, Source, StateMachine, Ticks, Timing,
-    VolatileSnapshots,
+    NodeId, Options, Raft, RoleName, Sink, Source, StateMachine, Ticks, Timing, VolatileSnapshots,
 };
 
+use crate::support::board::Board;
 use crate::support::dice::Dice;
 
 /// How a network is.
@@ -160,18 +160,7 @@ fn member(id: u32, seed: u64, is_witness: bool) -> Member {
     Node::new(raft, VolatileSnapshots::new(areas(), areas()), Commands(Vec::new()))
 }
 
-pub type Member = Node<Board, 4, 1, 1>;
-
-pub struct Board;
-
-impl Platform for Board {
-    type Memory = Array<4096, 128>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = VolatileSnapshots<Vec<u8>>;
-    type Machine = Commands;
-    type Address = u8;
-}
+pub type Member = Node<Board<Commands, VolatileSnapshots<Vec<u8>>>, 4, 1, 1>;
 
 /// The last commands, one behind the other.
 pub struct Commands(Vec<u8>);

@@ -4,15 +4,15 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::marker::PhantomData;
 use std::rc::Rc;
 
 use coracle::{
     Array, Checksum, ClusterId, Contents, Destination, EntryId, Event, HardState, Index, MemberId,
-    Node, NodeId, Options, Persisted, Place, Platform, Raft, Receipt, RoleName, SaveOutcome, Saved,
-    Saving, Snapshot, SnapshotName, Staging, StateMachine, Storage, Ticks, Timing, Write,
+    Node, NodeId, Options, Persisted, Place, Raft, Receipt, RoleName, SaveOutcome, Saved, Saving,
+    Snapshot, SnapshotName, Staging, StateMachine, Storage, Ticks, Timing, Write,
 };
 
+use super::board::Board;
 use super::dice::Dice;
 use super::sum::Sum;
 
@@ -23,7 +23,7 @@ pub const LATENCY: u64 = 200;
 
 pub type Cluster = ClusterOf<Sum, 4>;
 pub type Member = MemberOf<Sum, 4>;
-pub type MemberOf<M, const ROOM: usize> = Node<Board<M>, ROOM, 4, 4>;
+pub type MemberOf<M, const ROOM: usize> = Node<Board<M, Medium>, ROOM, 4, 4>;
 
 /// A state machine that a cluster can create for its nodes.
 pub trait FirstState: StateMachine {
@@ -34,17 +34,6 @@ impl FirstState for Sum {
     fn first_state(_: usize) -> Self {
         Self(0)
     }
-}
-
-pub struct Board<M>(PhantomData<M>);
-
-impl<M: StateMachine> Platform for Board<M> {
-    type Memory = Array<4096, 128>;
-    type Random = Dice;
-    type Seal = Checksum;
-    type Storage = Medium;
-    type Machine = M;
-    type Address = u8;
 }
 
 /// Nodes 1 to 3, some of which run. Each has room for `ROOM` members.
@@ -80,6 +69,14 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
             sent: 0,
             dice: Dice(seed),
         }
+    }
+
+    /// Starts all three nodes, and returns the cluster with the place of its first leader.
+    pub fn formed(has_disk: bool) -> (Self, usize) {
+        let mut cluster = Self::new(1);
+        (0..3).for_each(|place| cluster.start(place, has_disk));
+        let leader = cluster.leader();
+        (cluster, leader)
     }
 
     /// A random number below this one.

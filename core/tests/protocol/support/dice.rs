@@ -1,6 +1,6 @@
-//! Random numbers that repeat.
+//! A seeded random generator (splitmix64), shared with the unit tests.
 
-use std::convert::Infallible;
+use core::convert::Infallible;
 
 #[derive(Clone, Debug)]
 pub struct Dice(pub u64);
