@@ -33,8 +33,8 @@ pub const COMMANDS: &[(&str, &[Command])] = &[
     ("Datagrams", links::COMMANDS),
     ("Members and leadership", members::COMMANDS),
     ("Power and disks", power::COMMANDS),
-    ("Questions", ask::COMMANDS),
-    ("What is so", show::COMMANDS),
+    ("Requests", ask::COMMANDS),
+    ("Inspection", show::COMMANDS),
 ];
 
 /// The command of this name.

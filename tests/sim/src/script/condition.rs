@@ -49,34 +49,33 @@ pub const CONDITIONS: &[Condition] = &[
     Condition {
         name: "leader",
         usage: "leader [NODE|none]",
-        about: "that node leads, no node does, or any node does; of several the one of the latest \
-                term",
+        about: "that node leads, none does, or any does. Of several leaders, the latest term \
+                counts",
         check: leader,
     },
     Condition {
         name: "role",
         usage: "role NODES blank|follower|pre-candidate|candidate|leader|down",
-        about: "that is their role",
+        about: "they have that role",
         check: role,
     },
     Condition {
         name: "condition",
         usage: "condition NODES blank|catching-up|ready|hopeless|halted",
-        about: "that is their condition, as `coracle status` shows it",
+        about: "they are in that condition, as `coracle status` shows it",
         check: condition,
     },
     Condition {
         name: "epoch",
         usage: "epoch NODES NUMBER|none",
-        about: "they are in that one of the epochs that any node was ever in, the first of which \
-                is 1, or in none",
+        about: "they are in that epoch, numbered from 1 in order of appearance, or in none",
         check: epoch,
     },
     Condition {
         name: "life",
         usage: "life NODES NUMBER",
-        about: "they are in that one of their lives, the first of which is 1: the next begins with \
-                a restart from nothing, or when a node leaves a dead epoch",
+        about: "they are in that life, numbered from 1. A new life starts with a restart without \
+                data, or when a node leaves a dead epoch",
         check: life,
     },
     Condition {
@@ -88,31 +87,31 @@ pub const CONDITIONS: &[Condition] = &[
     Condition {
         name: "commit",
         usage: "commit NODES INDEX",
-        about: "they know that to be committed, and no more",
+        about: "their commit index is exactly that",
         check: |world, words| figure(world, words, |raft| raft.commit().0),
     },
     Condition {
         name: "applied",
         usage: "applied NODES INDEX",
-        about: "they have applied that, and no more",
+        about: "their applied index is exactly that",
         check: |world, words| figure(world, words, |raft| raft.applied().0),
     },
     Condition {
         name: "durable",
         usage: "durable NODES INDEX",
-        about: "they know that to be on their disks, and no more",
+        about: "their durable index is exactly that",
         check: |world, words| figure(world, words, |raft| raft.durable_index().0),
     },
     Condition {
         name: "vote",
         usage: "vote NODE NODE|none",
-        about: "the first has voted for the second in its term",
+        about: "the first has voted for the second in its current term",
         check: vote,
     },
     Condition {
         name: "log",
         usage: "log NODE [RUNS]",
-        about: "exactly these entries are in its log, or on its disk when it is down",
+        about: "its log, or its disk if it is down, has exactly these entries",
         check: log,
     },
     Condition {
@@ -124,44 +123,44 @@ pub const CONDITIONS: &[Condition] = &[
     Condition {
         name: "members",
         usage: "members NODES WHO",
-        about: "exactly these are the members in their logs: `1 2 3`, and `4:learner` for what is no \
-                ordinary voter",
+        about: "their configuration is exactly this: `1 2 3`, with roles other than voter written \
+                as `4:learner`",
         check: members,
     },
     Condition {
         name: "value",
         usage: "value NODES KEY NUMBER",
-        about: "the number under that key of their state machines",
+        about: "their state machines hold that number under that key",
         check: value,
     },
     Condition {
         name: "counter",
         usage: "counter NODE NAME NUMBER",
-        about: "what the node has counted since it was started",
+        about: "the node's counter has that value",
         check: counter,
     },
     Condition {
         name: "refused",
         usage: "refused WHY",
-        about: "the last thing that a node refused was refused with this reason, or one that begins so",
+        about: "the reason for the latest refusal starts with this",
         check: refused,
     },
     Condition {
         name: "read",
         usage: "read NODE waiting|ready|failed",
-        about: "what has come of the last read that was begun there",
+        about: "the state of the node's latest read",
         check: read,
     },
     Condition {
         name: "told",
         usage: "told CLIENT WHAT",
-        about: "what a client was told last, or how it begins",
+        about: "the client's latest outcome starts with this",
         check: told,
     },
     Condition {
         name: "wire",
         usage: "wire FROM->TO [KINDS] COUNT",
-        about: "COUNT datagrams are on their way",
+        about: "COUNT such datagrams are in flight",
         check: wire,
     },
 ];

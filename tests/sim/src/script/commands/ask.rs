@@ -13,15 +13,15 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "propose",
         usage: "propose NODE [COUNT] [bytes BYTES]",
-        about: "commands of the node's own, each of which adds one under key 0 and is BYTES longer \
-                than it must be; those that are refused are told once for each reason",
+        about: "proposes commands on this node, each adding one to key 0 and padded by BYTES. \
+                Refusals are printed once per reason",
         loudness: Loudness::Loud,
         run: propose,
     },
     Command {
         name: "read",
         usage: "read NODE",
-        about: "a linearizable read of the node's own state",
+        about: "starts a linearizable read on this node",
         loudness: Loudness::Loud,
         run: read,
     },
@@ -29,8 +29,8 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "client",
         usage: "client NAME add KEY [bytes BYTES] | client NAME write KEY NUMBER | \
                 client NAME get KEY | client NAME cancel | client NAME retry",
-        about: "a client, `a` to `d`, asks in its session, gives up, or takes up again what it \
-                gave up; a number that is written is taken times 1048576",
+        about: "makes a client, `a` to `d`, send a request in its session, cancel it, or retry \
+                it. A written number is multiplied by 1048576",
         loudness: Loudness::Loud,
         run: client,
     },

@@ -12,16 +12,16 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "change",
         usage: "change NODE add NODE [learner] | change NODE remove NODE | \
                 change NODE promote NODE | change NODE demote NODE",
-        about: "the first node, if it leads, begins to add the second one as it is now, to remove \
-                it, to give it a vote, or to remove its vote",
+        about: "asks the first node, if it leads, to add the current life of the second, or to \
+                remove, promote or demote it",
         loudness: Loudness::Loud,
         run: change,
     },
     Command {
         name: "transfer",
         usage: "transfer NODE [NODE]",
-        about: "the first node hands leadership over to the second one, or to the voter that has \
-                most of the log",
+        about: "transfers leadership from the first node to the second, or to the most up-to-date \
+                voter",
         loudness: Loudness::Loud,
         run: transfer,
     },

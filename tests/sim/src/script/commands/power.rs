@@ -12,23 +12,23 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "crash",
         usage: "crash NODES [keep COUNT] | crash NODE before KIND | crash NODE after KIND | \
                 crash NODE in-write",
-        about: "the power goes now, and of the writes that are not done the first COUNT survive; \
-                or just before or after it sends its next datagram of that kind, all of whose \
-                reasons are written; or in its next write, which is lost",
+        about: "cuts the power now, keeping the first COUNT unfinished writes; or just before or \
+                after the node next sends that kind of datagram, once the writes that it depends \
+                on are done; or during its next write, which is lost",
         loudness: Loudness::Loud,
         run: crash,
     },
     Command {
         name: "restart",
         usage: "restart NODES",
-        about: "they start from what their disks hold, or as another life where nothing is stored",
+        about: "restarts them from their disks, or as a new life if they have no storage",
         loudness: Loudness::Loud,
         run: restart,
     },
     Command {
         name: "wipe",
         usage: "wipe NODES",
-        about: "the disks of nodes that are down are replaced by empty ones",
+        about: "replaces the disks of stopped nodes with empty ones",
         loudness: Loudness::Loud,
         run: wipe,
     },
@@ -36,9 +36,9 @@ pub(super) const COMMANDS: &[Command] = &[
         name: "disk",
         usage: "disk NODES hold|go | disk NODE sync [COUNT] [late] | disk NODE tell [COUNT] | \
                 disk NODE fail",
-        about: "`hold`: writes are not done until `sync`, which the node hears of at once or, with \
-                `late`, when it is told; `go`: writes are done as they are asked for; `fail`: all \
-                writes fail",
+        about: "`hold` keeps writes pending until `sync`, which notifies the node at once or, \
+                with `late`, on `tell`. `go` completes writes immediately, and `fail` fails them \
+                all",
         loudness: Loudness::Loud,
         run: disk,
     },

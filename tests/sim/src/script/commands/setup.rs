@@ -17,27 +17,26 @@ pub(super) const COMMANDS: &[Command] = &[
         usage: "cluster NODES [volatile] [spare NODES] [first-start NODES] [seed N] [heartbeat T] [election MIN MAX] [log BYTES SLOTS] \
                 [datagram BYTES] [window BYTES] [tables tiny|small|roomy] \
                 [lease PERMILLE] [latency T]",
-        about: "makes nodes 1 to NODES with empty disks and starts them, and behind them spare \
-                ones that know no other node and wait to be added; `volatile` nodes store nothing, \
-                so that a crash forgets everything; with `first-start` all are told that this is a \
-                first start, and only as many as it names are started, the lowest ids; datagrams \
-                take `latency` ticks when time passes; with a `lease` clocks drift by at most \
-                PERMILLE thousandths",
+        about: "starts nodes 1 to NODES with empty disks, followed by spare ones that know no \
+                other node and wait to be added. `volatile` nodes have no storage. With \
+                `first-start`, all nodes declare a first start, and only that many of the lowest \
+                ids are started. Datagrams take `latency` ticks. With a `lease`, clocks drift by \
+                at most PERMILLE thousandths",
         loudness: Loudness::Quiet,
         run: cluster,
     },
     Command {
         name: "form",
         usage: "form",
-        about: "lets time pass until node 1 has formed the epoch and all nodes are in it",
+        about: "runs until node 1 has formed the epoch and all nodes have joined it",
         loudness: Loudness::Events,
         run: form,
     },
     Command {
         name: "stored",
         usage: "stored NODE term TERM [vote NODE] [log RUNS]",
-        about: "puts this on the disk of a node that is down: entries without content, behind the \
-                first one, which names the members",
+        about: "writes this state to the disk of a stopped node. The entries are empty, and \
+                follow the initial configuration",
         loudness: Loudness::Events,
         run: stored,
     },

@@ -12,44 +12,44 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "expect",
         usage: "expect [not] CONDITION",
-        about: "the script fails unless the condition holds",
+        about: "fails the scenario unless the condition holds",
         loudness: Loudness::Events,
         run: expect,
     },
     Command {
         name: "status",
         usage: "status [NODES]",
-        about: "role, term and leader, vote, log as runs of TERM.INDEX, how much of it is \
-                committed, applied and durable, and whether it is hopeless or halted",
+        about: "shows role, term, leader, vote, the log as runs of TERM.INDEX, the commit, \
+                applied and durable indices, and whether the node is hopeless or halted",
         loudness: Loudness::Events,
         run: status,
     },
     Command {
         name: "log",
         usage: "log NODES",
-        about: "their logs alone, or what is on their disks when they are down",
+        about: "shows only their logs, or their disks if they are down",
         loudness: Loudness::Events,
         run: log,
     },
     Command {
         name: "members",
         usage: "members NODE",
-        about: "the members as its log says, what each counts for unless it is an ordinary voter, \
-                and the entry that says so",
+        about: "shows the node's configuration, with each role other than voter, and the entry \
+                that holds it",
         loudness: Loudness::Events,
         run: members,
     },
     Command {
         name: "progress",
         usage: "progress NODE",
-        about: "how far a leader knows each follower to be",
+        about: "shows a leader's progress for each follower",
         loudness: Loudness::Events,
         run: progress,
     },
     Command {
         name: "counters",
         usage: "counters NODE [NAMES]",
-        about: "what it has counted since it was started, of these or of all that are not zero",
+        about: "shows these counters, or all that are not zero",
         loudness: Loudness::Events,
         run: counters,
     },

@@ -16,51 +16,51 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "tick",
         usage: "tick NODES TICKS",
-        about: "time passes for these nodes alone; nothing arrives",
+        about: "advances only these nodes, and delivers nothing",
         loudness: Loudness::Loud,
         run: tick,
     },
     Command {
         name: "campaign",
         usage: "campaign NODE",
-        about: "time passes for this node alone until its election timeout; nothing arrives",
+        about: "advances only this node until its election timeout, and delivers nothing",
         loudness: Loudness::Loud,
         run: campaign,
     },
     Command {
         name: "elect",
         usage: "elect NODE",
-        about: "the others' time passes until they may vote, this node campaigns, everything \
-                arrives, and the node must lead",
+        about: "advances the others until they may vote, lets this node campaign, delivers \
+                everything, and checks that it leads",
         loudness: Loudness::Events,
         run: elect,
     },
     Command {
         name: "settle",
         usage: "settle",
-        about: "everything arrives, and what follows from it, in no time",
+        about: "delivers all datagrams, and those that follow from them, without advancing time",
         loudness: Loudness::Loud,
         run: settle,
     },
     Command {
         name: "run",
         usage: "run TICKS",
-        about: "time passes for all, and datagrams arrive when they are due",
+        about: "advances all nodes, and delivers datagrams when they are due",
         loudness: Loudness::Events,
         run,
     },
     Command {
         name: "until",
         usage: "until [not] CONDITION [within TICKS]",
-        about: "time passes for all until the condition holds, and the output says how many ticks; \
-                within 20 of the longest election timeouts, unless said otherwise",
+        about: "runs until the condition holds, and prints the ticks that took. The default limit \
+                is 20 of the longest election timeouts",
         loudness: Loudness::Events,
         run: until,
     },
     Command {
         name: "pause",
         usage: "pause NODES",
-        about: "they do nothing while time passes, and leave unread what arrives",
+        about: "freezes these nodes; incoming datagrams stay unread",
         loudness: Loudness::Events,
         run: |world, words| {
             let places = nodes(world, words)?;
@@ -75,15 +75,14 @@ pub(super) const COMMANDS: &[Command] = &[
     Command {
         name: "resume",
         usage: "resume NODES",
-        about: "they go on: their clocks show the time that has passed, and then they read what \
-                arrived",
+        about: "unfreezes them: their clocks catch up, and then they read what has arrived",
         loudness: Loudness::Loud,
         run: resume,
     },
     Command {
         name: "clock",
         usage: "clock NODES NUMBER/64",
-        about: "their clocks run at this rate from now on when time passes for all; 64/64 is right",
+        about: "sets the rate of their clocks while all nodes run; 64/64 is exact",
         loudness: Loudness::Events,
         run: clock,
     },
