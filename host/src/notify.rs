@@ -1,4 +1,4 @@
-//! What a service manager such as systemd is told: one datagram to the socket in `NOTIFY_SOCKET`.
+//! systemd's notification protocol: datagrams to the socket in `NOTIFY_SOCKET`.
 
 use std::env;
 use std::ffi::OsStr;
@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Tells a service manager how it is going, if there is one.
+/// A connection to the service manager, if there is one.
 #[derive(Debug)]
 pub struct Notifier {
     manager: Option<(UnixDatagram, SocketAddr)>,
@@ -16,7 +16,7 @@ pub struct Notifier {
 }
 
 impl Notifier {
-    /// As the environment says.
+    /// Reads the socket and the watchdog interval from the environment.
     pub fn new() -> Self {
         let socket = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty());
         let manager =
@@ -27,21 +27,21 @@ impl Notifier {
         Self { manager, watchdog: watchdog.map(|it| Duration::from_micros(it) / 3) }
     }
 
-    /// Shows this state.
+    /// Sets the text that `systemctl status` shows.
     pub fn show(&self, state: &str) {
         self.tell(&format!("STATUS={state}"));
     }
 
-    /// Tells this, as `sd_notify` has it. A manager that does not listen is no failure.
+    /// Sends lines in the format of `sd_notify`. A failure is only logged.
     pub fn tell(&self, lines: &str) {
         if let Some((socket, manager)) = &self.manager
             && let Err(error) = socket.send_to_addr(lines.as_bytes(), manager)
         {
-            log::debug!("the service manager is not told: {error}");
+            log::debug!("cannot notify the service manager: {error}");
         }
     }
 
-    /// How often the manager wants a sign of life, if it wants any.
+    /// The interval between watchdog pings, if the watchdog is on.
     pub const fn watchdog(&self) -> Option<Duration> {
         self.watchdog
     }

@@ -1,4 +1,4 @@
-//! Signals that ask for the end of this process.
+//! Termination signals: the first requests a shutdown, and the second exits at once.
 
 use std::io;
 use std::process::Command;
@@ -8,14 +8,14 @@ use std::thread;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-/// Has them noted from now on, and tells of the first one on a thread of its own. At the second one
-/// it tells of that, and the process ends at once, with [`ENDED_BY_SIGNAL`].
+/// Catches termination signals on a thread. Calls `first` at the first one. At the second, calls
+/// `second` and exits with [`ENDED_BY_SIGNAL`].
 ///
-/// A terminal that closes may send several hang-up signals, so these are never the second one. They stay
-/// ignored in a process that was started so, as by `nohup`.
+/// SIGHUP never counts as the second signal, because a closing terminal may send several. It stays
+/// ignored if it was at the start, as under `nohup`.
 ///
 /// # Errors
-/// When signals cannot be caught: they end the process at once.
+/// When the handlers cannot be installed; the signals then keep their default action.
 pub fn heed(
     mut first: impl FnMut() + Send + 'static,
     second: impl FnOnce() + Send + 'static,
@@ -36,12 +36,12 @@ pub fn heed(
     Ok(())
 }
 
-/// Whether one was noted.
+/// Whether a shutdown was requested.
 pub fn is_wanted() -> bool {
     IS_WANTED.load(Ordering::Relaxed)
 }
 
-/// Whether this process was started with hang-up signals ignored. There is no safe call that tells.
+/// Whether this process was started with SIGHUP ignored. No safe call reports that.
 fn ignores_hang_up() -> bool {
     if cfg!(target_os = "linux") {
         let status = std::fs::read_to_string("/proc/self/status");
@@ -53,7 +53,7 @@ fn ignores_hang_up() -> bool {
     }
 }
 
-/// Whether the system's page on a process says that this signal is ignored.
+/// Whether the text of `/proc/PID/status` lists this signal as ignored.
 pub fn is_ignored(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
@@ -61,7 +61,7 @@ pub fn is_ignored(status: &str, signal: i32) -> bool {
 }
 
 static IS_WANTED: AtomicBool = AtomicBool::new(false);
-/// What a shell reports for a program that an interrupt ended.
+/// The status that a shell reports after SIGINT.
 pub const ENDED_BY_SIGNAL: i32 = 130;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `coracle client lease`: keys that end with the program that they stand for.
+//! `coracle client lease`: keys that expire with the program that owns them.
 
 #[cfg(target_os = "linux")]
 mod guarded;
@@ -20,10 +20,10 @@ use guarded::accompany;
 #[cfg(not(target_os = "linux"))]
 use plain::accompany;
 
-/// Does what is wished, and prints what came of it.
+/// Runs a lease command, and prints the result.
 ///
 /// # Errors
-/// When it was not done, or may not have been.
+/// When it failed, or its outcome is unknown.
 pub fn run(wish: &LeaseWish, is_json: bool, client: &mut Client) -> Result<ExitCode, Trouble> {
     match wish {
         LeaseWish::Grant(span) => {
@@ -45,12 +45,12 @@ pub fn run(wish: &LeaseWish, is_json: bool, client: &mut Client) -> Result<ExitC
                 lease.lost(Duration::ZERO);
                 return Err(Trouble::LeaseLost(*id));
             };
-            // The lease ends with the command: whoever waits for its keys need not wait for its span.
+            // The lease ends with the command: nobody has to wait for it to expire.
             accompany(program, arguments, lease)
         }
     }
 }
 
-/// A command has this part of the lease's span to end.
+/// The command gets one part in this many of the lease to stop.
 const MARGIN: u32 = 10;
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);

@@ -1,4 +1,4 @@
-//! The file by which `coracle holds` knows that this machine holds a lock, without asking anybody.
+//! The file that tells `coracle holds` that this machine holds a lock.
 
 use std::env;
 use std::fmt;
@@ -12,32 +12,32 @@ use coracle_store::lock::LONGEST_HOLD;
 use nix::fcntl::OFlag;
 use rustix::process::geteuid;
 
-/// That a lock is held for some time.
+/// A record that a lock is held until some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The name of the lock.
     pub name: String,
     /// Grows from holder to holder.
     pub token: u64,
-    /// When this was written, since the machine was started.
+    /// When this was written, as time since boot.
     pub written: Duration,
-    /// Until when the lock is held at least.
+    /// The lock is held at least until this time.
     pub until: Duration,
 }
 
-/// Why it is not certain that this machine holds a lock: the more is known, the greater.
+/// Why this machine may not hold a lock. More informative reasons compare greater.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Doubt {
     /// There is no claim.
     NoClaim,
-    /// It did hold it.
+    /// The claim has expired, for this reason.
     Over(&'static str),
-    /// This is wrong with the file.
+    /// The file is unusable, for this reason.
     Unknown(String),
 }
 
 impl Claim {
-    /// Writes it to this directory, in the place of an earlier one.
+    /// Writes it to this directory, replacing an earlier one.
     ///
     /// # Errors
     /// When that fails. The earlier one may still be there.
@@ -45,13 +45,13 @@ impl Claim {
         let file = file_name(&self.name);
         let new = directory.join(format!(".{file}.{}", std::process::id()));
         let written = File::create(&new).and_then(|mut file| {
-            // Other users may look too, whatever the mask of this process.
+            // Other users may read it, whatever the umask.
             file.set_permissions(Permissions::from_mode(0o644))?;
             file.write_all(self.text(&machine()?).as_bytes())
         });
         let renamed = written.and_then(|()| fs::rename(&new, directory.join(file)));
         if renamed.is_err() {
-            // It is incomplete, or not there.
+            // It is incomplete, or was never created.
             let _removed = fs::remove_file(&new);
         }
         renamed
@@ -71,10 +71,10 @@ impl Claim {
         if is_own { fs::remove_file(path) } else { Ok(()) }
     }
 
-    /// The claim in this directory that says that the lock is held now.
+    /// Finds a currently valid claim in this directory.
     ///
     /// # Errors
-    /// When there is any doubt about that.
+    /// When there is none, or any doubt about it.
     pub fn find(name: &str, directory: &Path, now: fn() -> Duration) -> Result<Self, Doubt> {
         let path = directory.join(file_name(name));
         let unknown = |why: &dyn fmt::Display| Doubt::Unknown(format!("{}: {why}", path.display()));
@@ -102,14 +102,14 @@ impl Claim {
         Ok(claim)
     }
 
-    /// All of the file, written on this machine.
+    /// The file's contents.
     fn text(&self, machine: &str) -> String {
         let Self { name, token, written, until } = self;
         let ([written, until], name) = ([written, until].map(Duration::as_nanos), escaped(name));
         format!("{HEAD}\n{machine}\n{written}\n{until}\n{token}\n{name}\n")
     }
 
-    /// A claim and its machine. A file that differs from this one in any byte is none.
+    /// Parses a claim and its machine. Accepts only the exact output of `text`.
     fn parse(text: &str) -> Option<(Self, &str)> {
         let lines: Vec<&str> = text.lines().collect();
         let [_, machine, written, until, token, name] = lines[..] else { return None };
@@ -120,7 +120,7 @@ impl Claim {
     }
 }
 
-/// Where `hold` writes, and `holds` looks first, unless another directory is named.
+/// This user's default for `--directory`.
 pub fn own_directory() -> PathBuf {
     if geteuid().is_root() {
         return PathBuf::from(SHARED);
@@ -149,7 +149,7 @@ pub fn marker_file(name: &str, directory: &Path) -> PathBuf {
     directory.join(format!(".{}.on-loss", file_name(name)))
 }
 
-/// Makes such a directory, if it is not there.
+/// Creates the directory if necessary.
 ///
 /// # Errors
 /// When that fails, or others could write to it.
@@ -161,11 +161,11 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     check(directory)
 }
 
-/// Whether only this user and root can have written what is there: a directory for temporary files is open to
-/// everybody.
+/// Checks that only this user and root can write to the directory. Anybody could have created it in
+/// `/tmp`.
 ///
 /// # Errors
-/// When it may be otherwise.
+/// When others can, or it cannot be examined.
 pub fn check(directory: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(directory)?;
     let is_trusted = [0, geteuid().as_raw()].contains(&found.uid()) && found.mode() & 0o022 == 0;
@@ -175,19 +175,19 @@ pub fn check(directory: &Path) -> io::Result<()> {
     Err(Error::new(ErrorKind::PermissionDenied, "other users may write there"))
 }
 
-/// A short file as text.
+/// Reads a short text file.
 fn read(path: &Path) -> io::Result<String> {
     let mut text = String::new();
-    // Whatever is there, nothing is waited for.
+    // A FIFO must not block the read.
     let file = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
     file.take(MAX_BYTES).read_to_string(&mut text)?;
     Ok(text)
 }
 
-/// What this start of this machine is called, and the clock that this process has.
+/// Identifies this boot and this process's clock.
 fn machine() -> io::Result<String> {
     let start = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    // A container may have a clock of its own. Kernels without such a thing have one clock.
+    // A container may have its own clock, unless the kernel lacks time namespaces.
     let clock = match fs::read_link("/proc/self/ns/time") {
         Err(error) if error.kind() == ErrorKind::NotFound => PathBuf::new(),
         clock => clock?,
@@ -195,17 +195,17 @@ fn machine() -> io::Result<String> {
     Ok(format!("{} {}", start.trim(), clock.display()))
 }
 
-/// A name as a file can have it.
+/// The file name for a lock's name.
 fn file_name(name: &str) -> String {
     let whole = escaped(name);
     if whole.len() <= LONGEST_FILE_NAME {
         return whole;
     }
-    // The file says the whole name, so that one that is mistaken for it does no harm.
+    // The file contains the full name, so a collision does no harm.
     format!("{}%{:08x}", &whole[..LONGEST_FILE_NAME], crc32fast::hash(name.as_bytes()))
 }
 
-/// All but letters, digits and a few signs as `%` and two hexadecimal digits.
+/// Percent-encodes all but letters, digits and a few punctuation marks.
 fn escaped(name: &str) -> String {
     let mut escaped = String::with_capacity(name.len());
     for (place, byte) in name.bytes().enumerate() {
@@ -228,7 +228,7 @@ fn unescaped(escaped: &str) -> Option<String> {
     String::from_utf8(name).ok()
 }
 
-/// Where the services of a machine look.
+/// Root's directory, which all users can read.
 pub const SHARED: &str = "/run/coracle";
 const HEAD: &str = "coracle hold 1";
 /// No lock is held for longer without a renewal.

@@ -9,14 +9,14 @@ use serde_json::json;
 use crate::commands::printable;
 use crate::print::{failed, give};
 
-/// Prints all locks, or this one alone.
+/// Prints all locks, or only the named one.
 pub fn run(name: Option<&str>, is_json: bool, mut client: Client) -> ExitCode {
     let lines = match client.lines(name) {
         Ok(lines) => lines,
         Err(why) => return failed(format_args!("error: {why}")),
     };
     if lines.is_empty() {
-        // Scripts read no line as no lock.
+        // Scripts expect empty output.
         return ExitCode::SUCCESS;
     }
     let shown: Vec<String> = lines.iter().map(if is_json { json } else { text }).collect();

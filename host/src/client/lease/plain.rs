@@ -14,8 +14,8 @@ use super::{LOOK_INTERVAL, MARGIN, Trouble};
 use crate::hold::code;
 use crate::signals;
 
-/// Runs a command as long as the lease is held. When little of that is left, or it has ended, the command is
-/// asked to end, and killed if it does not.
+/// Runs a command while the lease is held. Shortly before it expires, or once it is revoked, the
+/// command gets SIGTERM and then SIGKILL.
 pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<ExitCode, Trouble> {
     let failed = |error: io::Error| Trouble::Said(format!("error: {program}: {error}"));
     let margin = lease.left() / MARGIN;
@@ -50,10 +50,10 @@ pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<Ex
     }
 }
 
-/// Sends a signal to a process of this one that was not waited for, so that its number is no other's.
+/// Signals a child that was not reaped yet, so its id cannot have been reused.
 fn send(process: u32, signal: Signal) {
     let process = i32::try_from(process).ok().and_then(Pid::from_raw);
     if let Some(Err(error)) = process.map(|process| kill_process(process, signal)) {
-        log::debug!("the command gets no signal: {error}");
+        log::debug!("cannot signal the command: {error}");
     }
 }
