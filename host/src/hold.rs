@@ -8,6 +8,8 @@ mod copies;
 pub mod guard;
 mod list;
 #[cfg(target_os = "linux")]
+mod outage;
+#[cfg(target_os = "linux")]
 pub mod program;
 #[cfg(target_os = "linux")]
 mod pulse;
@@ -49,7 +51,7 @@ pub struct HoldArguments {
     /// Print the list as JSON, one object per line
     #[arg(long, requires = "list")]
     json: bool,
-    /// Exit with status 5 if the lock is not free
+    /// Exit with status 5 if the lock is not free, or with 1 if the cluster cannot tell
     #[arg(long = "try", conflicts_with_all = ["wait", "list"])]
     is_try: bool,
     /// Exit with status 5 if the lock is not acquired in this time [default: wait forever]
@@ -70,6 +72,12 @@ pub struct HoldArguments {
     /// Shell command to run after COMMAND, before releasing the lock
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     on_loss: Option<String>,
+    /// Keep the lock and retry a failed --on-loss every second for this long
+    ///
+    /// Then the lock is released anyway. Use a long time, such as 7d, if the next holder must not
+    /// start before the hook has succeeded.
+    #[arg(long, value_name = "TIME", default_value = "3s")]
+    on_loss_retry: Span,
     /// Kill --on-gain or --on-loss after this time
     #[arg(long, value_name = "TIME", default_value = "60s")]
     hook_timeout: Span,
@@ -112,7 +120,8 @@ pub struct HoldArguments {
     /// Do not run COMMAND in its own PID namespace
     ///
     /// The namespace ends all of COMMAND's descendants with it, but changes their process ids.
-    /// Without it, a helper process kills them, and must be alive to do so.
+    /// COMMAND itself keeps its id only if root runs `hold`. Without the namespace, a helper
+    /// process kills the descendants, and must be alive to do so.
     #[arg(long)]
     no_namespace: bool,
     /// Which servers to ask.
@@ -120,7 +129,7 @@ pub struct HoldArguments {
     servers: ServersArguments,
 }
 
-/// Holds the lock, or shows all of them.
+/// Holds a lock, or lists the locks.
 pub fn run(arguments: &HoldArguments) -> ExitCode {
     let session = arguments.servers.look_up().and_then(|servers| key::session(&servers));
     let client = match session {
@@ -132,7 +141,7 @@ pub fn run(arguments: &HoldArguments) -> ExitCode {
     }
     let name = arguments.name.as_deref().unwrap_or_default();
     if name.is_empty() || name.len() > MAX_NAME_BYTES {
-        return failed("error: the name of a lock has 1 to 128 bytes; nothing happened");
+        return failed("error: a lock's name must be 1 to 128 bytes; nothing happened");
     }
     hold(name, arguments, client)
 }
@@ -140,15 +149,13 @@ pub fn run(arguments: &HoldArguments) -> ExitCode {
 #[cfg(target_os = "linux")]
 use run::run as hold;
 
-/// Other systems have no timer that kills a process that is stopped.
+/// Only Linux has a timer that kills a suspended process.
 #[cfg(not(target_os = "linux"))]
 fn hold(_name: &str, _arguments: &HoldArguments, _client: Client) -> ExitCode {
-    failed(
-        "error: only Linux can end a command in time, so `hold` runs there alone; nothing happened",
-    )
+    failed("error: `hold` needs Linux to end its command in time; nothing happened")
 }
 
-/// The status of a command, as a shell has it.
+/// The exit status as a shell reports it.
 pub fn code(status: ExitStatus) -> u8 {
     use std::os::unix::process::ExitStatusExt as _;
     let code = status.code().or_else(|| Some(128 + status.signal()?));

@@ -1,4 +1,4 @@
-//! `coracle holds`: whether this machine holds a lock now. Asks nobody.
+//! `coracle holds`: whether this machine holds a lock now, from a local file.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,11 +16,12 @@ pub struct HoldsArguments {
     directory: Option<PathBuf>,
 }
 
-/// Looks, and says what it has seen.
+/// Reads the claim, and reports it.
 #[cfg(target_os = "linux")]
 pub fn run(arguments: &HoldsArguments) -> ExitCode {
     use coracle_store::lock::now;
 
+    use crate::commands::printable;
     use crate::hold::{Claim, Doubt, SHARED, check, own_directory, user_directories};
     use crate::print::{complain, failed, give};
 
@@ -28,14 +29,15 @@ pub fn run(arguments: &HoldsArguments) -> ExitCode {
     let own = own_directory();
     let places = match directory {
         Some(directory) => vec![directory.clone()],
-        // What was prepared by another user says nothing.
+        // A directory that another user created proves nothing.
         None if check(&own).is_err() => vec![PathBuf::from(SHARED)],
         None => vec![own, PathBuf::from(SHARED)],
     };
+    let shown = printable(name.as_bytes());
     let mut doubt = Doubt::NoClaim;
     for place in &places {
         match Claim::find(name, place, now) {
-            Ok(claim) => return give(&format_args!("{name}: held, with token {}", claim.token)),
+            Ok(claim) => return give(&format_args!("{shown}: held, with token {}", claim.token)),
             Err(why) => doubt = doubt.max(why),
         }
     }
@@ -46,7 +48,7 @@ pub fn run(arguments: &HoldsArguments) -> ExitCode {
     {
         let other = other.display();
         return failed(format_args!(
-            "error: {name}: another user's `coracle hold` may have it; to trust that user, pass \
+            "error: {shown}: another user's `coracle hold` may have it; to trust that user, pass \
              --directory {other}"
         ));
     }
@@ -55,17 +57,17 @@ pub fn run(arguments: &HoldsArguments) -> ExitCode {
         Doubt::Over(why) => why,
         Doubt::Unknown(why) => return failed(format_args!("error: {why}")),
     };
-    complain(format_args!("{name}: not held by this machine: {why}"));
+    complain(format_args!("{shown}: not held by this machine: {why}"));
     ExitCode::from(NOT_HELD)
 }
 
-/// There is no `coracle hold` whose lock it could be.
+/// Fails, because `coracle hold` does not run on this system.
 #[cfg(not(target_os = "linux"))]
 pub fn run(arguments: &HoldsArguments) -> ExitCode {
     let HoldsArguments { name, directory: _ } = arguments;
-    crate::print::failed(format_args!("error: {name}: locks are held on Linux alone"))
+    crate::print::failed(format_args!("error: {name}: `hold` and `holds` need Linux"))
 }
 
-/// As for a key that is not set.
+/// The same status as for a key that is not set.
 #[cfg(target_os = "linux")]
 const NOT_HELD: u8 = 2;

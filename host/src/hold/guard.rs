@@ -13,6 +13,7 @@
 mod account;
 mod cgroup;
 mod first;
+mod id;
 mod marker;
 mod reach;
 mod reaper;
@@ -55,6 +56,8 @@ pub struct Task {
     pub command: Vec<OsString>,
     /// Runs in a shell last, whatever has happened before.
     pub on_loss: Option<String>,
+    /// A failed `on_loss` is retried for this long, while the caller is alive.
+    pub on_loss_retry: Duration,
     /// A hook is killed after this time.
     pub hook_timeout: Duration,
     /// Which processes the kernel ends.
@@ -75,21 +78,21 @@ pub struct Task {
     pub stop_timeout: Option<Duration>,
 }
 
-/// Until when a task may run, in the time since the machine was started.
+/// A task's deadlines, as time since boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
-    /// Then it is asked to end, and there is no way back.
+    /// When it is asked to stop. Later renewals are ignored.
     pub stop: Duration,
-    /// Then the kernel kills all of it.
+    /// When the kernel kills it.
     pub kill: Duration,
 }
 
-/// What becomes of a task.
+/// An event in the life of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
     /// `--on-gain` has failed, so the command is not run.
     Failed,
-    /// The time is over, so the command is asked to end.
+    /// The deadline has passed, so the command is asked to stop.
     Late,
     /// The command has ended by itself, and the processes that it left are killed.
     Orphans,
@@ -97,11 +100,15 @@ pub enum Report {
     Killed,
     /// Some processes have outlived SIGKILL so far.
     Survivors,
+    /// `--on-loss` has failed, and is retried.
+    Retrying,
+    /// `--on-loss` has failed for the last time.
+    Unclean,
     /// The last report: the task's status, or `None` if its processes are not known to be gone.
     Ended(Option<u8>),
 }
 
-/// A task that runs.
+/// A running task.
 #[derive(Clone, Debug)]
 pub struct Guarded {
     orders: Arc<PipeWriter>,
@@ -158,12 +165,12 @@ impl Guarded {
         Ok((guarded, told))
     }
 
-    /// Lets the task run on until then, if it was not asked to end.
+    /// Extends the deadline, unless the task was asked to stop.
     pub fn renew(&self, deadline: Deadline) {
         self.order(nanoseconds(deadline.stop), nanoseconds(deadline.kill));
     }
 
-    /// Asks the task to end. It has the time that it was given last.
+    /// Asks the task to stop. Its last deadline still applies.
     pub fn end(&self) {
         self.order(0, 0);
     }
@@ -173,7 +180,7 @@ impl Guarded {
         self.pass_on(Signal::SIGKILL as i32);
     }
 
-    /// Passes a signal on to what runs now, unless it has got it itself, as from a terminal.
+    /// Forwards a signal to the hook or command, unless that got it too, as from a terminal.
     pub fn pass_on(&self, signal: i32) {
         self.order(0, u64::from(signal.unsigned_abs()));
     }
@@ -243,14 +250,13 @@ fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Has the next process that is started inherit one end of a pipe. This is the number that it has there.
+/// Lets the next child inherit one end of a pipe, and returns its descriptor number.
 fn inherit(end: &(impl AsRawFd + AsFd)) -> io::Result<String> {
     fcntl(end, FcntlArg::F_SETFD(FdFlag::empty()))?;
     Ok(end.as_raw_fd().to_string())
 }
 
-/// Takes over one end of a pipe that was inherited under this number. What this process starts does not
-/// inherit it.
+/// Reopens an inherited end of a pipe as non-blocking and close-on-exec.
 fn inherited(number: i32, is_written: bool) -> io::Result<File> {
     let file = File::options()
         .read(!is_written)
@@ -269,14 +275,18 @@ const LATE: u8 = b't';
 const ORPHANS: u8 = b'o';
 const KILLED: u8 = b'k';
 const SURVIVORS: u8 = b's';
+const RETRYING: u8 = b'r';
+const UNCLEAN: u8 = b'u';
 /// The reaper has no descendant left.
 const GONE: u8 = b'g';
-const REPORTS: [(u8, Report); 5] = [
+const REPORTS: [(u8, Report); 7] = [
     (FAILED, Report::Failed),
     (LATE, Report::Late),
     (ORPHANS, Report::Orphans),
     (KILLED, Report::Killed),
     (SURVIVORS, Report::Survivors),
+    (RETRYING, Report::Retrying),
+    (UNCLEAN, Report::Unclean),
 ];
 /// How long a warning waits for room.
 const WARN_MILLISECONDS: u8 = 100;

@@ -28,13 +28,16 @@ use crate::notify::Notifier;
 use crate::print::failed;
 use crate::signals::is_ignored;
 
-/// Holds the lock with this name while the task runs. Ends with the status of the command.
+/// Holds the named lock while the task runs, and returns the command's status.
 pub fn run(name: &str, arguments: &HoldArguments, client: Client) -> ExitCode {
     let signals = match heed() {
         Ok(signals) => signals,
         Err(why) => return failed(format_args!("error: signals cannot be caught: {why}")),
     };
-    let mut hold = Hold::new(name, arguments, signals);
+    let mut hold = match Hold::new(name, arguments, signals) {
+        Ok(hold) => hold,
+        Err(why) => return failed(format_args!("error: {why}; nothing happened")),
+    };
     if let Err(status) = hold.check_task() {
         return status;
     }
@@ -56,7 +59,7 @@ struct Hold<'a> {
     task: Task,
     signals: Receiver<i32>,
     notifier: Notifier,
-    /// When the service manager was given a sign of life.
+    /// When the watchdog was last pinged.
     alive: Instant,
     /// Where `coracle holds` looks, if it can be written.
     directory: Option<PathBuf>,
@@ -67,11 +70,25 @@ struct Hold<'a> {
     has_terminal: bool,
 }
 
-/// Why the command was not run, or not to its own end.
+/// What happened while the task ran.
+#[derive(Default)]
+struct Course {
+    is_lost: bool,
+    /// The guard was killed.
+    is_killed: bool,
+    /// A signal asked `hold` to stop.
+    is_stopped: bool,
+    /// `--on-gain` failed, so the command did not run.
+    is_skipped: bool,
+    /// `--on-loss` never succeeded.
+    is_unclean: bool,
+}
+
+/// Why the command was skipped or cut short.
 enum End {
     /// This signal came first.
     Signal(i32),
-    /// This is to be said, with this exit status.
+    /// A message and an exit status.
     Because(String, u8),
 }
 
@@ -85,15 +102,20 @@ impl End {
 }
 
 impl<'a> Hold<'a> {
-    fn new(name: &'a str, arguments: &'a HoldArguments, signals: Receiver<i32>) -> Self {
-        let reach = if arguments.no_namespace { Reach::Command } else { Reach::find() };
+    fn new(
+        name: &'a str,
+        arguments: &'a HoldArguments,
+        signals: Receiver<i32>,
+    ) -> io::Result<Self> {
+        let reach = if arguments.no_namespace { Reach::Command } else { Reach::find()? };
         let task = Task {
             on_gain: arguments.on_gain.clone(),
             command: arguments.command.clone(),
             on_loss: arguments.on_loss.clone(),
+            on_loss_retry: arguments.on_loss_retry.into(),
             hook_timeout: arguments.hook_timeout.into(),
             reach,
-            has_own_proc: reach.can_mount_proc(),
+            has_own_proc: reach.can_mount_proc()?,
             has_sockets: arguments.pass_systemd
                 && env::var("LISTEN_PID").is_ok_and(|id| id == std::process::id().to_string()),
             account: Account { user: arguments.user.clone(), group: arguments.group.clone() },
@@ -121,7 +143,7 @@ impl<'a> Hold<'a> {
         hold.check_claim(prepared);
         let directory = hold.directory.as_deref().filter(|_| arguments.on_loss.is_some());
         hold.marker = directory.map(|directory| claim::marker_file(name, directory).into());
-        hold
+        Ok(hold)
     }
 
     /// Finds out now, not at the failover, that the command cannot be run.
@@ -130,7 +152,7 @@ impl<'a> Hold<'a> {
             return Err(failed(format_args!("error: {error}; nothing happened")));
         }
         let Some(name) = self.task.command.first() else { return Ok(()) };
-        let Err(error) = program::check(name) else { return Ok(()) };
+        let Err(error) = self.task.account.check_program(name) else { return Ok(()) };
         let problem = format!("{}: {error}", name.display());
         if self.task.on_gain.is_some() {
             // The hook may mount it.
@@ -141,7 +163,7 @@ impl<'a> Hold<'a> {
         Err(ExitCode::from(program::status_of(&error)))
     }
 
-    /// Runs the task while the lock is held, and then gives the lock up.
+    /// Runs the task while the lock is held, and then releases the lock.
     fn run(&mut self, place: &Place, held: &Held) -> Result<u8, End> {
         let token = held.token.to_string();
         self.claim(held);
@@ -153,10 +175,44 @@ impl<'a> Hold<'a> {
             End::Because(format!("error: the guard cannot be started: {error}"), 1)
         })?;
         self.say(&format!("held, with token {token}"));
-        let (mut is_lost, mut is_killed) = (false, false);
-        let status = loop {
+        let (status, course) = self.supervise(place, held, &guarded, &reports);
+        self.notifier.tell("STOPPING=1");
+        self.give_back(held);
+        if status.is_none() {
+            self.clean_up(&token, self.marker.clone().as_ref());
+        }
+        HAS_ENDED.store(true, Ordering::Relaxed);
+        match status {
+            Some(status) if !course.is_killed && !course.is_lost => {
+                let status = self.conclude(status, &course);
+                self.linger();
+                place.leave();
+                Ok(status)
+            }
+            Some(_) if !course.is_killed => {
+                Err(End::Because("the command has ended".to_owned(), LOST))
+            }
+            _ => {
+                place.abandon();
+                let what = if status.is_some() { KILLED } else { UNCONFIRMED };
+                Err(End::Because(format!("{what}: the lock is free once its time is over"), LOST))
+            }
+        }
+    }
+
+    /// Passes renewals and signals on to the guard until the task has ended. Returns its status, if
+    /// its processes are known to be gone.
+    fn supervise(
+        &mut self,
+        place: &Place,
+        held: &Held,
+        guarded: &Guarded,
+        reports: &Receiver<Report>,
+    ) -> (Option<u8>, Course) {
+        let mut course = Course::default();
+        loop {
             let mut loss = match place.next(LOOK) {
-                Some(Stand::Held(held)) if !is_lost && !is_killed => {
+                Some(Stand::Held(held)) if !course.is_lost && !course.is_killed => {
                     guarded.renew(deadline(&held));
                     self.claim(&held);
                     None
@@ -168,28 +224,35 @@ impl<'a> Hold<'a> {
             let mut ended = None;
             for report in reports.try_iter() {
                 match report {
-                    Report::Failed => self.say("the command of --on-gain has failed"),
+                    Report::Failed => {
+                        course.is_skipped = true;
+                        self.say("the command of --on-gain has failed");
+                    }
                     Report::Late => loss = loss.or(Some(lost(Why::Silence))),
                     Report::Orphans => self.say(ORPHANS),
                     Report::Killed => {
-                        is_killed = true;
+                        course.is_killed = true;
                         self.give_back(held);
                     }
                     Report::Survivors => self.say(SURVIVORS),
+                    Report::Retrying if course.is_lost => self.say("retrying --on-loss"),
+                    Report::Retrying => self.say("keeping the lock, and retrying --on-loss"),
+                    Report::Unclean => course.is_unclean = true,
                     Report::Ended(status) => ended = Some(status),
                 }
             }
             if let Some(why) = loss
-                && !mem::replace(&mut is_lost, true)
+                && !mem::replace(&mut course.is_lost, true)
             {
                 guarded.end();
                 self.give_back(held);
                 self.say(&format!("lost, and the command is ended: {why}"));
             }
             if let Some(status) = ended {
-                break status;
+                return (status, course);
             }
             for signal in self.signals.try_iter() {
+                course.is_stopped |= matches!(signal, SIGINT | SIGQUIT | SIGTERM);
                 guarded.pass_on(signal);
             }
             if self.arguments.pass_systemd {
@@ -197,26 +260,20 @@ impl<'a> Hold<'a> {
             } else {
                 self.show_life();
             }
-        };
-        self.notifier.tell("STOPPING=1");
-        self.give_back(held);
-        if status.is_none() {
-            self.clean_up(&token, self.marker.clone().as_ref());
         }
-        HAS_ENDED.store(true, Ordering::Relaxed);
-        match status {
-            Some(status) if !is_killed && !is_lost => {
-                self.linger();
-                place.leave();
-                Ok(status)
-            }
-            Some(_) if !is_killed => Err(End::Because("the command has ended".to_owned(), LOST)),
-            _ => {
-                place.abandon();
-                let what = if status.is_some() { KILLED } else { UNCONFIRMED };
-                Err(End::Because(format!("{what}: the lock is free once its time is over"), LOST))
-            }
+    }
+
+    /// Explains a failure under a lock that was never lost, and returns the exit status.
+    fn conclude(&self, status: u8, course: &Course) -> u8 {
+        let has_failed = status != 0 && !course.is_stopped;
+        if has_failed && !course.is_skipped && self.task.reach == Reach::UserNamespace {
+            self.say(&format!("the command has failed with status {status}. {USER_NAMESPACE}"));
         }
+        if !course.is_unclean {
+            return status;
+        }
+        self.say("releasing the lock although --on-loss has failed; see --on-loss-retry");
+        if has_failed { status } else { UNCLEAN }
     }
 
     fn linger(&mut self) {
@@ -227,7 +284,7 @@ impl<'a> Hold<'a> {
         }
     }
 
-    /// Runs `--on-loss` for an earlier holder on this machine that was killed before it could.
+    /// Runs `--on-loss` for an earlier holder on this machine that was killed, or whose hook failed.
     /// Returns false while that holder is still alive.
     fn catch_up(&mut self) -> bool {
         let Some(marker) = self.marker.clone() else { return true };
@@ -248,8 +305,8 @@ impl<'a> Hold<'a> {
         true
     }
 
-    /// Runs `--on-loss` in the place of a reaper that was killed: an address that stays here would
-    /// be there twice.
+    /// Runs `--on-loss` on behalf of a reaper that was killed. Otherwise two machines could have
+    /// the same address.
     fn clean_up(&mut self, token: &str, marker: Option<&Marker>) {
         if self.task.on_loss.is_none() {
             return;
@@ -267,7 +324,7 @@ impl<'a> Hold<'a> {
         }
     }
 
-    /// What the command and the hooks are told, and what a service manager tells `hold` alone.
+    /// The variables to set or remove for the command and the hooks.
     fn environment(&self, token: &str) -> Vec<(&'static str, Option<String>)> {
         let mut environment = vec![
             ("CORACLE_LOCK", Some(self.name.to_owned())),
@@ -281,14 +338,14 @@ impl<'a> Hold<'a> {
         environment
     }
 
-    /// Lets `coracle holds` know how long the lock is held at least.
+    /// Writes the claim that `coracle holds` reads.
     fn claim(&mut self, held: &Held) {
         let claim = self.claim_of(held);
         let written = self.directory.as_deref().map_or(Ok(()), |directory| claim.write(directory));
         self.check_claim(written);
     }
 
-    /// Lets it know that the lock is not held any more.
+    /// Removes the claim.
     fn give_back(&mut self, held: &Held) {
         let claim = self.claim_of(held);
         let removed = self.directory.as_deref().map_or(Ok(()), |directory| claim.remove(directory));
@@ -323,8 +380,8 @@ impl<'a> Hold<'a> {
     }
 }
 
-/// The signals that ask for something, from now on. Those that this process was started to ignore stay ignored,
-/// here and in the command. Once all has ended, the next one ends this process at once.
+/// Catches the signals that `hold` passes on. Those ignored at the start stay ignored, also in the
+/// command. After the task has ended, a termination signal exits at once.
 fn heed() -> io::Result<Receiver<i32>> {
     let status = fs::read_to_string("/proc/self/status")?;
     let mut signals = Signals::new(SIGNALS.iter().filter(|signal| !is_ignored(&status, **signal)))?;
@@ -342,12 +399,12 @@ fn heed() -> io::Result<Receiver<i32>> {
     Ok(told)
 }
 
-/// Whether a signal is for the command alone.
+/// Whether a signal is meant only for the command.
 const fn is_message(signal: i32) -> bool {
     matches!(signal, SIGUSR1 | SIGUSR2)
 }
 
-/// Until when the task may run, without another renewal.
+/// The task's deadline, unless the lock is renewed.
 fn deadline(held: &Held) -> Deadline {
     Deadline { stop: held.at(STOP_PERCENT), kill: held.at(KILL_PERCENT) }
 }
@@ -364,14 +421,19 @@ const HUNG: &str = "the place was given up, because `hold` hung for longer than 
 const ORPHANS: &str = "the command has ended and left processes behind, which get SIGKILL; \
                        use --forking for a daemon that forks";
 const SURVIVORS: &str = "processes of the command still run in spite of SIGKILL; waiting for them";
+const USER_NAMESPACE: &str = "If it works without `hold`, the cause may be its user namespace, \
+                              which hides file owners and capabilities: run `hold` as root with \
+                              --user, or pass --no-namespace";
 const KILLED: &str = "the guard was killed, and the command with it";
 const UNCONFIRMED: &str = "the guard was killed, and the end of the command cannot be confirmed";
 const SIGNALS: [i32; 6] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2];
-/// All has ended that the lock protects.
+/// Whether everything that the lock protects has ended.
 static HAS_ENDED: AtomicBool = AtomicBool::new(false);
-/// Of the time for which the lock can be counted on: then the command is asked to end, and killed.
+/// The command is asked to stop, and killed, after these shares of a renewal's validity.
 const STOP_PERCENT: u32 = 60;
 const KILL_PERCENT: u32 = 90;
 const LOOK: Duration = Duration::from_millis(20);
-/// The status when a lease has ended, as there.
+/// The same status as for a lost lease.
 const LOST: u8 = 2;
+/// The status when only `--on-loss` has failed.
+const UNCLEAN: u8 = 123;

@@ -1,6 +1,7 @@
 //! `coracle hold` and `coracle holds`, with real nodes and real commands.
 
 mod nowhere;
+mod outages;
 mod stopping;
 mod twice;
 
@@ -45,6 +46,23 @@ impl Locks {
     /// One with the usual `--ttl`, which a slow machine does not lose.
     fn start_hold(&self, words: &[&str]) -> Process {
         Process::start(&self.words(words))
+    }
+
+    /// Like `start_hold`, as the arguments of another command.
+    fn start_within(&self, around: &[&str], words: &[&str]) -> Process {
+        let words = self.words(words);
+        let words = words.iter().map(String::as_str);
+        let words: Vec<_> = around.iter().copied().chain([CORACLE]).chain(words).collect();
+        Process::start_program(words[0], &words[1..])
+    }
+
+    /// Like `start_hold`, as a user who may not be able to reach the program's directory.
+    fn start_as(&self, user: &str, words: &[&str]) -> Process {
+        let script = format!(
+            "program=$1; shift; exec setpriv --reuid {user} --regid $(id -g {user}) --init-groups \
+             /proc/self/fd/9 \"$@\" 9<\"$program\""
+        );
+        self.start_within(&["unshare", "--ipc", "sh", "-c", &script, "sh"], words)
     }
 
     /// One that must end by itself.

@@ -18,8 +18,8 @@ use crate::scratch::Folder;
 use crate::trio::{Ended, run, status_of};
 
 /// Nodes 1 and 2 with data, and node 3, which is a witness.
-struct Team {
-    nodes: Vec<Process>,
+pub struct Team {
+    pub nodes: Vec<Process>,
     ports: [u16; 3],
     /// What all nodes are started with, and all who ask them.
     common: Vec<String>,
@@ -29,13 +29,13 @@ struct Team {
 
 impl Team {
     /// Not started yet.
-    fn new(name: &str, is_durable: bool) -> Self {
+    pub fn new(name: &str, is_durable: bool) -> Self {
         let folder = Folder::new(&format!("witness-{name}"));
         Self { nodes: Vec::new(), ports: free_ports(), common: Vec::new(), is_durable, folder }
     }
 
     /// Started, and with both servers there.
-    fn start(mut self, more: &[&str]) -> Self {
+    pub fn start(mut self, more: &[&str]) -> Self {
         for place in 0..3 {
             let more = if place == WITNESS { &[] } else { more };
             self.nodes.push(Process::start(&self.arguments(place, more)));
@@ -48,7 +48,7 @@ impl Team {
         format!("{}/{place}", self.folder.path())
     }
 
-    fn address(&self, place: usize) -> String {
+    pub fn address(&self, place: usize) -> String {
         format!("127.0.0.1:{}", self.ports[place])
     }
 
@@ -69,7 +69,7 @@ impl Team {
         words
     }
 
-    fn start_again(&mut self, place: usize, more: &[&str]) {
+    pub fn start_again(&mut self, place: usize, more: &[&str]) {
         self.nodes[place] = Process::start(&self.arguments(place, more));
     }
 
@@ -83,7 +83,7 @@ impl Team {
     }
 
     #[track_caller]
-    fn done(&self, words: &[&str]) -> String {
+    pub fn done(&self, words: &[&str]) -> String {
         let ended = self.ask(words);
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{words:?}: {ended:?}");
         ended.output.trim_end_matches('\n').to_owned()
@@ -104,7 +104,7 @@ impl Team {
 
     /// The place of the server that leads, once it says that new commands have this number of copies.
     #[track_caller]
-    fn leader_with(&self, copies: u64) -> usize {
+    pub fn leader_with(&self, copies: u64) -> usize {
         let mut leader = None;
         let is_there = eventually(|| {
             let leads = |place: &usize| {

@@ -42,7 +42,9 @@ pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<Ex
             Ok(Report::Late | Report::Killed) => is_lost = true,
             Ok(Report::Orphans) => say("it has left processes behind, which get SIGKILL"),
             Ok(Report::Survivors) => say("processes still run in spite of SIGKILL; waiting"),
-            Ok(Report::Failed) | Err(RecvTimeoutError::Timeout) => {}
+            // It has no hooks.
+            Ok(Report::Failed | Report::Retrying | Report::Unclean)
+            | Err(RecvTimeoutError::Timeout) => {}
         }
         let next = deadline(&lease, margin);
         if next.kill > last.kill + LOOK_INTERVAL && lease.is_held() {

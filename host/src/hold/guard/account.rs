@@ -1,18 +1,24 @@
 //! The user and group that run the command.
 
-use std::ffi::CString;
+use std::ffi::{CString, OsStr};
 use std::io::{self, Error};
 use std::process::Command;
 
+use clap::Args;
 use nix::unistd::{Gid, Group, Uid, User, geteuid, initgroups, setgid, setgroups, setuid};
 use serde::{Deserialize, Serialize};
 
+use super::super::{code, program};
+use super::stage;
+
 /// A user and a group, each by name or number. By default both stay as they are.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Args, Clone, Debug, Default, Deserialize, Serialize)]
 pub struct Account {
     /// Brings its own groups.
+    #[arg(long)]
     pub user: Option<String>,
     /// Replaces the primary group.
+    #[arg(long)]
     pub group: Option<String>,
 }
 
@@ -27,6 +33,27 @@ impl Account {
             return Err(Error::other("--user and --group need root"));
         }
         Ok(())
+    }
+
+    /// Checks that the account can run a program.
+    ///
+    /// # Errors
+    /// What running it would fail with.
+    pub fn check_program(&self, name: &OsStr) -> io::Result<()> {
+        if self.user.is_none() && self.group.is_none() {
+            return program::check(name);
+        }
+        match code(stage::command("check").args(self.words()).arg("--").arg(name).status()?) {
+            0 => Ok(()),
+            stage::BROKEN.. => Err(Error::other("cannot switch to --user and --group")),
+            number => Err(Error::from_raw_os_error(number.into())),
+        }
+    }
+
+    /// Its command-line arguments.
+    pub(super) fn words(&self) -> impl Iterator<Item = String> {
+        let user = self.user.iter().map(|user| format!("--user={user}"));
+        user.chain(self.group.iter().map(|group| format!("--group={group}")))
     }
 
     /// Switches this process to the account, and describes it in the environment of `command`.

@@ -9,15 +9,22 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::{set_child_subreaper, set_pdeathsig};
-use nix::sys::signal::{SigSet, Signal, kill};
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, getpgid};
 
+use super::id::Numbering;
 use super::{ORPHANS, Task, inherited, reach, report, stage, tree, warn};
 use crate::timing::Span;
 
 /// Runs the task's `--on-gain` or its command, and returns the status.
-pub fn run(task: &Task, is_hook: bool, orders: i32, reports: i32) -> io::Result<u8> {
+pub fn run(
+    task: &Task,
+    is_hook: bool,
+    numbering: Numbering,
+    orders: i32,
+    reports: i32,
+) -> io::Result<u8> {
     set_pdeathsig(Signal::SIGKILL)?;
     let orders = inherited(orders, false)?;
     let reports = inherited(reports, true)?;
@@ -27,14 +34,14 @@ pub fn run(task: &Task, is_hook: bool, orders: i32, reports: i32) -> io::Result<
     heeded.thread_block()?;
     let signals = SignalFd::with_flags(&heeded, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
     let mut first = First { orders, signals, heard: Vec::new(), due: Vec::new() };
-    // Had the guard died before this process was to die with it, nobody would hold the other end.
+    // The guard may have died before the parent-death signal was set.
     if first.wait(Some(Duration::ZERO))? {
-        return Err(io::Error::other("it has ended"));
+        return Err(io::Error::other("its parent has ended"));
     }
     let status = match task.on_gain.as_deref().filter(|_| is_hook) {
         Some(hook) => first.run_hook(hook, task)?,
         None => {
-            if let Err(error) = task.reach.vary_next_id() {
+            if let Err(error) = numbering.vary() {
                 warn(format!("the command may get the same process id as before: {error}"));
             }
             if task.has_own_proc
@@ -44,7 +51,7 @@ pub fn run(task: &Task, is_hook: bool, orders: i32, reports: i32) -> io::Result<
                     "the command sees the processes of the whole machine in /proc: {error}"
                 ));
             }
-            first.run_command(task, &reports)?
+            first.run_command(task, numbering, &reports)?
         }
     };
     first.kill_the_rest()?;
@@ -90,7 +97,7 @@ struct Service<'a> {
 
 impl First {
     fn run_hook(&mut self, hook: &str, task: &Task) -> io::Result<u8> {
-        let child = stage::spawn(&shell(hook), None)?.id();
+        let child = stage::child(&shell(hook), None).spawn()?.id();
         let begun = Instant::now();
         loop {
             let mut status = None;
@@ -111,8 +118,8 @@ impl First {
         }
     }
 
-    fn run_command(&mut self, task: &Task, reports: &File) -> io::Result<u8> {
-        let mut service = Service::start(task)?;
+    fn run_command(&mut self, task: &Task, numbering: Numbering, reports: &File) -> io::Result<u8> {
+        let mut service = Service::start(task, numbering)?;
         loop {
             let has_children = service.reap()?;
             if let Some(status) = service.status {
@@ -156,7 +163,7 @@ impl First {
         Ok(())
     }
 
-    /// Waits for a signal or an order, and notes both. Whether the guard has ended.
+    /// Waits for a signal or an order, and records it. Returns whether the guard has ended.
     fn wait(&mut self, longest: Option<Duration>) -> io::Result<bool> {
         let next =
             self.due.iter().map(|(_, due)| due.saturating_duration_since(Instant::now())).min();
@@ -214,10 +221,10 @@ impl First {
 }
 
 impl<'a> Service<'a> {
-    fn start(task: &'a Task) -> io::Result<Self> {
+    fn start(task: &'a Task, numbering: Numbering) -> io::Result<Self> {
         Ok(Self {
             task,
-            command: stage::spawn(&task.command, Some(task))?.id(),
+            command: numbering.spawn(&mut stage::child(&task.command, Some(task)))?,
             status: None,
             stopper: None,
             is_ending: false,
@@ -255,7 +262,7 @@ impl<'a> Service<'a> {
             self.kill_within(self.task.stop_timeout);
             if let Some(hook) = &self.task.stop_command {
                 if is_first {
-                    self.stopper = Some(stage::spawn(&shell(hook), Some(self.task))?.id());
+                    self.stopper = Some(stage::child(&shell(hook), Some(self.task)).spawn()?.id());
                 }
                 return Ok(());
             }
@@ -290,9 +297,9 @@ impl<'a> Service<'a> {
     }
 }
 
-/// Signals a child that was not reaped yet. If it has ended, that is seen next.
 fn send(child: u32, signal: Signal) {
-    let _sent = kill(pid(child), signal);
+    let signal = rustix::process::Signal::from_named_raw(signal as i32);
+    signal.into_iter().for_each(|signal| tree::signal_child(child, signal));
 }
 
 fn signal_all(signal: Signal) {
@@ -308,7 +315,7 @@ pub fn shell(hook: &str) -> [OsString; 3] {
     ["sh", "-c", hook].map(OsString::from)
 }
 
-/// What the guard says when the time is over. All else that it says is the number of a signal.
+/// The guard's order at the deadline. Every other order is a signal number.
 pub const END: u8 = 0;
 const SIGNALS: [Signal; 6] = [
     Signal::SIGHUP,
@@ -326,7 +333,7 @@ const GROUP_SPAN: Duration = Duration::from_secs(1);
 const REST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long this process waits for those that it has killed.
 const KILL_SPAN: Duration = Duration::from_millis(200);
-/// The status of a hook that took too long, as `timeout` has it.
+/// The status of a hook that took too long, the same as with `timeout`.
 const TIMED_OUT: u8 = 124;
 /// The status of a command that got SIGKILL.
 const KILLED: u8 = 137;

@@ -1,12 +1,9 @@
-//! Which processes are sure to end.
+//! Namespaces, which decide how many of the processes the kernel kills.
 
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::Stdio;
-use std::thread;
 
-use clap::ValueEnum;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid};
@@ -15,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::stage;
 
 /// Which processes end with the guard.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub enum Reach {
-    /// All that the command has started, as they have a PID namespace of their own.
+    /// All of the command's descendants, through a PID namespace.
     Namespace,
     /// The same for a user without privileges: the PID namespace needs a user namespace.
     UserNamespace,
@@ -27,18 +24,20 @@ pub enum Reach {
 }
 
 impl Reach {
-    /// The best one that this system allows.
-    pub fn find() -> Self {
-        let can_be_had = |reach: &Self| probe(&[reach.name()]);
-        if can_be_had(&Self::Namespace) {
-            return Self::Namespace;
+    /// Finds the best one that this system allows.
+    ///
+    /// # Errors
+    /// When the system cannot be examined.
+    pub fn find() -> io::Result<Self> {
+        if probe("namespace")? {
+            return Ok(Self::Namespace);
         }
         // In a user namespace a process has no privileges outside, such as that to set an address.
-        let is_wanted = has_no_privileges() && can_be_had(&Self::UserNamespace);
-        if is_wanted { Self::UserNamespace } else { Self::Command }
+        let is_wanted = has_no_privileges()? && probe("user-namespace")?;
+        Ok(if is_wanted { Self::UserNamespace } else { Self::Command })
     }
 
-    /// Has the next process that this one starts be the first in a namespace, if that is meant.
+    /// Makes the next child the first process of a new namespace, if there is to be one.
     pub fn enter(self) -> io::Result<()> {
         match self {
             Self::Namespace => unshare(CloneFlags::CLONE_NEWPID)?,
@@ -54,50 +53,17 @@ impl Reach {
         Ok(())
     }
 
-    /// Whether the namespace can have a `/proc` of its own, as scripts expect that look for a
-    /// process there.
-    pub fn can_mount_proc(self) -> bool {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        // A filter for system calls may kill the process that tries.
-        self == Self::Namespace
-            && has_shared_mounts(&mounts)
-            && !is_proc_restricted(&mounts)
-            && probe(&[self.name(), "--mount"])
-    }
-
-    /// Gives the next child of the namespace's first process an id that differs from run to run.
-    /// With a constant one, a daemon would take a stale pid file for a running instance.
-    pub fn vary_next_id(self) -> io::Result<()> {
-        if self == Self::Command || std::process::id() != 1 {
-            return Ok(());
+    /// Whether the namespace can have its own `/proc`, in which scripts find their processes.
+    ///
+    /// # Errors
+    /// When the system cannot be examined.
+    pub fn can_mount_proc(self) -> io::Result<bool> {
+        if self != Self::Namespace {
+            return Ok(false);
         }
-        let outside = fs::read_link("/proc/self")?;
-        let outside: u32 = outside.to_string_lossy().parse().map_err(io::Error::other)?;
-        // The id that this process has outside: a signal sent there by the pid file hits no stranger.
-        let last = outside.saturating_sub(1).to_string();
-        if fs::write("/proc/sys/kernel/ns_last_pid", last).is_err() {
-            // Without that privilege, each thread uses up an id.
-            for _ in 0..=outside % SKIPPED_IDS {
-                let _ended = thread::Builder::new().spawn(|| ())?.join();
-            }
-        }
-        Ok(())
+        let mounts = read("/proc/self/mountinfo")?;
+        Ok(has_shared_mounts(&mounts) && !is_proc_restricted(&mounts) && probe("mount")?)
     }
-
-    /// As it stands on a command line.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Namespace => "namespace",
-            Self::UserNamespace => "user-namespace",
-            Self::Command => "command",
-        }
-    }
-}
-
-fn probe(words: &[&str]) -> bool {
-    let mut probe = stage::command("probe");
-    probe.args(words).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    probe.status().is_ok_and(|status| status.success())
 }
 
 /// Mounts the `/proc` of this process's namespace. All other mounts stay shared with the machine.
@@ -109,7 +75,7 @@ pub fn mount_proc() -> nix::Result<()> {
     mount(Some("proc"), "/proc", Some("proc"), flags, nothing)
 }
 
-/// Whether what is mounted in a namespace for mounts is seen outside, as systemd has it.
+/// Whether mounts propagate out of a new mount namespace, as they do under systemd.
 fn has_shared_mounts(mounts: &str) -> bool {
     let is_root = |line: &&str| line.split(' ').nth(4) == Some("/");
     mounts.lines().rfind(is_root).is_some_and(|line| line.contains(" shared:"))
@@ -125,11 +91,18 @@ fn is_proc_restricted(mounts: &str) -> bool {
     })
 }
 
-fn has_no_privileges() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+fn has_no_privileges() -> io::Result<bool> {
+    let status = read("/proc/self/status")?;
     let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
-    effective.is_some_and(|mask| mask.trim().bytes().all(|digit| digit == b'0'))
+    Ok(effective.is_some_and(|mask| mask.trim().bytes().all(|digit| digit == b'0')))
 }
 
-/// At most this many ids are skipped. A prime, so that a regular stride outside reaches them all.
-const SKIPPED_IDS: u32 = 251;
+/// Reads a file of `/proc`, in which names need not be UTF-8.
+fn read(path: &str) -> io::Result<String> {
+    let named = |error: io::Error| io::Error::new(error.kind(), format!("{path}: {error}"));
+    Ok(String::from_utf8_lossy(&fs::read(path).map_err(named)?).into_owned())
+}
+
+fn probe(name: &str) -> io::Result<bool> {
+    Ok(stage::probe(name).status()?.success())
+}

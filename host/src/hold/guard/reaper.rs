@@ -6,11 +6,12 @@
 use std::env;
 use std::fs::File;
 use std::io::{self, Write};
+use std::mem;
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, poll};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl::set_child_subreaper;
 use nix::sys::signal::{SigEvent, SigSet, SigevNotify, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -20,8 +21,8 @@ use nix::time::ClockId;
 use super::super::code;
 use super::stage::{self, Link};
 use super::{
-    Cgroup, GONE, KILLED, Marker, SURVIVORS, TOKEN, Task, first, inherited, option, report, tree,
-    warn,
+    Cgroup, GONE, KILLED, Marker, RETRYING, SURVIVORS, TOKEN, Task, UNCLEAN, first, inherited,
+    option, report, tree, warn,
 };
 
 /// Runs the task under a guard. Returns its status once all its processes are gone.
@@ -51,14 +52,20 @@ pub fn run(task: &Task, link: &Link, marker: Option<&Marker>) -> io::Result<u8> 
         // An address must go even if they stay.
         reaper.sweep(CLEAN_AFTER)?;
     }
-    reaper.clean(task, marked)?;
+    if reaper.clean_with_retries(task, &reports)? {
+        clear(marked)?;
+    } else {
+        // The marker stays set, so the next `hold` on this machine tries once more.
+        drop(marked);
+        report(&reports, UNCLEAN);
+    }
     reaper.sweep(Duration::MAX)?;
     cgroup.iter().for_each(Cgroup::remove);
     report(&reports, GONE);
     Ok(code(status))
 }
 
-/// Runs only `--on-loss`: with a marker, only if that is still set.
+/// Runs only `--on-loss`, once: with a marker, only if that is still set.
 pub fn clean(task: &Task, marker: Option<&Marker>) -> io::Result<u8> {
     let mut reaper = Reaper::new()?;
     let marked = match marker.map(Marker::own).transpose()? {
@@ -67,7 +74,8 @@ pub fn clean(task: &Task, marker: Option<&Marker>) -> io::Result<u8> {
         // Another process was faster.
         Some(_) => return Ok(0),
     };
-    reaper.clean(task, marked)?;
+    reaper.clean(task)?.into_iter().for_each(warn);
+    clear(marked)?;
     reaper.sweep(CLEAN_AFTER)?;
     Ok(0)
 }
@@ -83,6 +91,15 @@ fn mark(marker: &Marker) -> Option<File> {
     let path = marker.path().display();
     let lost = |error: &io::Error| warn(format!("--on-loss is lost in a crash: {path}: {error}"));
     marked.inspect_err(lost).ok()
+}
+
+fn clear(marked: Option<File>) -> io::Result<()> {
+    marked.map_or(Ok(()), |file| file.set_len(0))
+}
+
+fn has_reader(pipe: &File) -> io::Result<bool> {
+    // Without flags, only a closed other end is an event.
+    Ok(poll(&mut [PollFd::new(pipe.as_fd(), PollFlags::empty())], PollTimeout::ZERO)? == 0)
 }
 
 /// A subreaper that does not stay stopped.
@@ -119,28 +136,52 @@ impl Reaper {
         Ok(true)
     }
 
-    /// Runs `--on-loss` until it ends or times out, and clears the marker.
-    fn clean(&mut self, task: &Task, marked: Option<File>) -> io::Result<()> {
-        let Some(hook) = &task.on_loss else { return Ok(()) };
-        let mut shell = stage::spawn(&first::shell(hook), None)?;
+    /// Runs `--on-loss` until it succeeds or may not be retried. Returns whether it succeeded.
+    fn clean_with_retries(&mut self, task: &Task, reports: &File) -> io::Result<bool> {
         let begun = Instant::now();
-        loop {
-            if let Some(status) = shell.try_wait()? {
-                if !status.success() {
-                    let status = code(status);
-                    warn(format!("the command of --on-loss has failed with status {status}"));
-                }
-                break;
+        let Some(mut problem) = self.clean(task)? else { return Ok(true) };
+        warn(&problem);
+        let mut is_told = false;
+        // Without `hold` nobody keeps the lock, and a retry could undo a later --on-gain.
+        while begun.elapsed() + RETRY_AFTER <= task.on_loss_retry && has_reader(reports)? {
+            if !mem::replace(&mut is_told, true) {
+                report(reports, RETRYING);
             }
-            if begun.elapsed() >= task.hook_timeout {
-                warn(first::timed_out("--on-loss", task));
-                break;
+            let failed = Instant::now();
+            while failed.elapsed() < RETRY_AFTER {
+                self.pause()?;
             }
-            self.pause()?;
+            let Some(next) = self.clean(task)? else { return Ok(true) };
+            if next != problem {
+                warn(&next);
+                problem = next;
+            }
         }
-        // What it has left must not disturb the next holder's --on-gain.
+        Ok(false)
+    }
+
+    /// Runs `--on-loss` once. Returns the problem, if it fails or times out.
+    fn clean(&mut self, task: &Task) -> io::Result<Option<String>> {
+        let Some(hook) = &task.on_loss else { return Ok(None) };
+        let mut shell = stage::child(&first::shell(hook), None).spawn()?;
+        let begun = Instant::now();
+        let problem = loop {
+            match shell.try_wait()?.map(code) {
+                Some(0) => break None,
+                Some(status) => {
+                    break Some(format!(
+                        "the command of --on-loss has failed with status {status}"
+                    ));
+                }
+                None if begun.elapsed() >= task.hook_timeout => {
+                    break Some(first::timed_out("--on-loss", task));
+                }
+                None => self.pause()?,
+            }
+        };
+        // Its leftovers must not disturb the next holder's --on-gain.
         self.sweep(REPORT_AFTER)?;
-        marked.map_or(Ok(()), |file| file.set_len(0))
+        Ok(problem)
     }
 
     /// Waits a moment, or until a child ends.
@@ -167,6 +208,7 @@ const PAUSE_MILLISECONDS: u8 = 40;
 /// The kernel may not repeat a signal that was ignored, so a second timer covers a stop that comes
 /// just after the first has fired.
 const WAKE_AFTER: [Duration; 2] = [Duration::from_millis(60), Duration::from_secs(1)];
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Processes that outlive SIGKILL this long are reported.
 const REPORT_AFTER: Duration = Duration::from_secs(1);
 /// After this much more time `--on-loss` runs in spite of them.

@@ -4,15 +4,16 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitCode};
+use std::process::{Command, ExitCode, Stdio};
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use nix::sys::prctl::set_pdeathsig;
+use clap::{Args, Subcommand, ValueEnum};
+use nix::sys::prctl::{set_dumpable, set_pdeathsig};
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::getppid;
 
-use super::super::program::status_of;
+use super::super::program::{self, status_of};
+use super::id::{self, Numbering};
 use super::{
     Account, Deadline, Marker, Reach, Task, first, nanoseconds, reach, reaper, warn, watch,
 };
@@ -27,11 +28,14 @@ pub struct GuardArguments {
 /// Which process this is.
 #[derive(Subcommand)]
 enum Stage {
-    /// Tries whether there can be such a namespace.
-    Probe {
-        reach: Reach,
-        #[arg(long)]
-        mount: bool,
+    /// Tries a feature, in a process of its own because a system call filter may kill it.
+    Probe { feature: Feature },
+    /// Checks that an account can run a program. The status is the error number.
+    Check {
+        #[command(flatten)]
+        account: Account,
+        #[arg(last = true)]
+        program: OsString,
     },
     /// The reaper.
     Reap {
@@ -63,20 +67,29 @@ enum Stage {
         #[arg(long)]
         hook: bool,
         #[command(flatten)]
+        numbering: Numbering,
+        #[command(flatten)]
         task: TaskArguments,
     },
-    /// What becomes the command.
+    /// The process that executes the command.
     Run {
         parent: i32,
-        #[arg(long)]
-        user: Option<String>,
-        #[arg(long)]
-        group: Option<String>,
+        #[command(flatten)]
+        account: Account,
         #[arg(long)]
         sockets: bool,
         #[arg(last = true)]
         command: Vec<OsString>,
     },
+}
+
+/// Something that a system may lack or forbid.
+#[derive(Clone, Copy, ValueEnum)]
+enum Feature {
+    Namespace,
+    UserNamespace,
+    Mount,
+    Id,
 }
 
 /// What the guard gets from its caller: the numbers of its pipes, and its first deadline.
@@ -101,7 +114,7 @@ struct TaskArguments {
 }
 
 impl GuardArguments {
-    /// Is the process that they name.
+    /// Runs the named process.
     pub fn run(&self) -> ExitCode {
         ExitCode::from(self.stage.run().unwrap_or_else(|error| {
             if !matches!(self.stage, Stage::Probe { .. }) {
@@ -116,20 +129,38 @@ impl Stage {
     fn run(&self) -> io::Result<u8> {
         let open = |marker: &Option<PathBuf>| marker.clone().map(Marker::from);
         match self {
-            Self::Probe { reach, mount: false } => reach.enter().map(|()| 0),
-            Self::Probe { mount: true, .. } => Ok(reach::mount_proc().map(|()| 0)?),
+            Self::Probe { feature } => feature.probe().map(|()| 0),
+            Self::Check { account, program } => {
+                account.enter(&mut Command::new(program))?;
+                let Err(error) = program::check(program) else { return Ok(0) };
+                error.raw_os_error().and_then(|number| number.try_into().ok()).ok_or(error)
+            }
             Self::Reap { marker, link, task } => {
                 reaper::run(&task.task()?, link, open(marker).as_ref())
             }
             Self::Clean { marker, task } => reaper::clean(&task.task()?, open(marker).as_ref()),
             Self::Watch { link, task } => watch::run(&task.task()?, link),
-            Self::First { orders, reports, hook, task } => {
-                first::run(&task.task()?, *hook, *orders, *reports)
+            Self::First { orders, reports, hook, numbering, task } => {
+                first::run(&task.task()?, *hook, *numbering, *orders, *reports)
             }
-            Self::Run { parent, user, group, sockets, command } => {
-                let account = Account { user: user.clone(), group: group.clone() };
-                become_command(*parent, &account, *sockets, command)
+            Self::Run { parent, account, sockets, command } => {
+                become_command(*parent, account, *sockets, command)
             }
+        }
+    }
+}
+
+impl Feature {
+    fn probe(self) -> io::Result<()> {
+        match self {
+            Self::Namespace => Reach::Namespace.enter(),
+            Self::UserNamespace => Reach::UserNamespace.enter(),
+            Self::Mount => {
+                // The usual filters forbid this one, and the kill must leave no core file.
+                set_dumpable(false)?;
+                Ok(reach::mount_proc()?)
+            }
+            Self::Id => id::probe(),
         }
     }
 }
@@ -142,14 +173,14 @@ impl Link {
 }
 
 impl Deadline {
-    /// The words that name it.
+    /// Its command-line arguments.
     pub(super) fn words(self) -> [String; 2] {
         [self.stop, self.kill].map(|it| nanoseconds(it).to_string())
     }
 }
 
 impl Task {
-    /// The words that name it.
+    /// Its command-line arguments.
     pub(super) fn words(&self) -> io::Result<Vec<OsString>> {
         let words = ["--task".into(), serde_json::to_string(self)?.into(), "--".into()];
         Ok([&words[..], &self.command].concat())
@@ -162,26 +193,32 @@ impl TaskArguments {
     }
 }
 
-/// This program as that process, also if its file was replaced since it began.
+/// This program as the given stage. It works even if an upgrade has replaced the file.
 pub fn command(stage: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("coracle").args(["guard", stage]);
     command
 }
 
-/// Starts a command that dies with this process, and has no signals blocked. With a `task`, it
-/// gets the account and sockets of that.
-pub fn spawn(words: &[OsString], task: Option<&Task>) -> io::Result<Child> {
-    let mut run = command("run");
-    if let Some(Task { account: Account { user, group }, has_sockets, .. }) = task {
-        run.args(has_sockets.then_some("--sockets"));
-        run.args(user.iter().map(|user| format!("--user={user}")));
-        run.args(group.iter().map(|group| format!("--group={group}")));
-    }
-    run.arg(std::process::id().to_string()).arg("--").args(words).spawn()
+/// A process that succeeds if the system has this [`Feature`].
+pub fn probe(feature: &str) -> Command {
+    let mut probe = command("probe");
+    probe.arg(feature).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    probe
 }
 
-/// Runs the command in the place of this process, so that it dies with its parent.
+/// A command that dies with this process, and has no signals blocked. With a `task`, it gets that
+/// task's account and sockets.
+pub fn child(words: &[OsString], task: Option<&Task>) -> Command {
+    let mut run = command("run");
+    if let Some(task) = task {
+        run.args(task.has_sockets.then_some("--sockets")).args(task.account.words());
+    }
+    run.arg(std::process::id().to_string()).arg("--").args(words);
+    run
+}
+
+/// Executes the command, after arranging that it dies with its parent.
 fn become_command(
     parent: i32,
     account: &Account,
@@ -198,7 +235,7 @@ fn become_command(
     account.enter(&mut command)?;
     set_pdeathsig(Signal::SIGKILL)?;
     if getppid().as_raw() != parent {
-        return Err(io::Error::other("it has ended"));
+        return Err(io::Error::other("its parent has ended"));
     }
     SigSet::empty().thread_set_mask()?;
     let error = command.args(arguments).exec();
@@ -207,4 +244,4 @@ fn become_command(
 }
 
 /// The guard itself has failed.
-const BROKEN: u8 = 125;
+pub const BROKEN: u8 = 125;

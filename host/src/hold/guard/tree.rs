@@ -1,20 +1,23 @@
-//! The descendants of this process: signals for all of them, and their exit statuses.
+//! Signals and reaps the descendants of this process.
 //!
 //! Only for processes of the guard. They have one thread, and no children but those they started or
 //! adopted, whereas `hold` may have inherited some.
 
-use std::fs;
-use std::io;
-use std::os::fd::OwnedFd;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::Once;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitOptions, getpid, kill_process, pidfd_open, pidfd_send_signal, wait,
+    Pid, Signal, WaitOptions, geteuid, getpid, kill_process, pidfd_send_signal, wait,
 };
 
-/// Reaps the children that have ended, and passes each to `ended` with its status as a shell has
-/// it. Returns whether any are left.
+use super::warn;
+
+/// Reaps the children that have ended, and passes each to `ended` with its status as a shell
+/// reports it. Returns whether any are left.
 pub fn reap(mut ended: impl FnMut(u32, u8)) -> io::Result<bool> {
     loop {
         match wait(WaitOptions::NOHANG) {
@@ -31,57 +34,139 @@ pub fn reap(mut ended: impl FnMut(u32, u8)) -> io::Result<bool> {
     }
 }
 
-/// Sends a signal to every descendant. One that forks meanwhile, or that this user may not signal,
-/// can be missed: only [`reap`] tells that all are gone.
+/// Signals a child that was not reaped yet. If it is a [wrapper](Process::is_wrapper), signals the
+/// process that it wraps instead.
+pub fn signal_child(child: u32, signal: Signal) {
+    let children = Process::own_children();
+    let wrapper = children.into_iter().find(|it| it.has_id(child) && it.is_wrapper());
+    let Some(wrapper) = wrapper else {
+        // If it has ended, that is seen next.
+        let _sent = Pid::from_raw(child.cast_signed()).map(|child| kill_process(child, signal));
+        return;
+    };
+    let mut unvisited = wrapper.children();
+    while let Some(process) = unvisited.pop() {
+        if process.is_wrapper() {
+            unvisited.extend(process.children());
+        } else {
+            process.signal(signal);
+        }
+    }
+}
+
+/// Signals every descendant; wrappers get only SIGKILL. A process that forks meanwhile, or that
+/// this user may not signal, can be missed: only [`reap`] tells that all are gone.
 pub fn signal_all(signal: Signal) {
-    let own = getpid();
-    if own.is_init() {
-        // The first process of a namespace reaches nobody outside.
+    let (is_kill, is_init) = (signal == Signal::KILL, getpid().is_init());
+    // All are found before any is signalled, since an orphan moves to another parent.
+    let mut all = if is_kill && is_init { Vec::new() } else { descendants() };
+    let found = all.len();
+    all.retain(|process| is_kill || !process.is_wrapper());
+    if is_init && all.len() == found {
+        // This misses nobody in the namespace, and reaches nobody outside.
         let signal = nix::sys::signal::Signal::try_from(signal.as_raw()).ok();
         let _sent = nix::sys::signal::kill(nix::unistd::Pid::from_raw(-1), signal);
         return;
     }
-    // The numbers in a /proc of another namespace are those of other processes.
-    let number = own.as_raw_pid().to_string();
-    if !fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == number.as_str()) {
-        return;
+    all.iter().for_each(|process| process.signal(signal));
+}
+
+fn descendants() -> Vec<Process> {
+    let (mut unvisited, mut all) = (Process::own_children(), Vec::new());
+    while let Some(process) = unvisited.pop() {
+        unvisited.extend(process.children());
+        all.push(process);
     }
-    // All are found before any is signalled, since an orphan moves to another parent.
-    let children = children(own);
-    let mut unvisited: Vec<_> = children.iter().copied().flat_map(open_children).collect();
-    let mut handles = Vec::new();
-    while let Some((process, handle)) = unvisited.pop() {
-        let below = open_children(process);
-        // Only if it still runs was the number its own while its children were listed.
-        let mut ends = [PollFd::new(&handle, PollFlags::IN)];
-        if poll(&mut ends, Some(&Timespec::default())) == Ok(0) {
-            unvisited.extend(below);
-        }
-        handles.push(handle);
+    all
+}
+
+/// A descendant, by a handle that never comes to mean another process. It also works if `/proc`
+/// belongs to an outer namespace.
+enum Process {
+    /// Its id in `/proc`, which it keeps until this process reaps it. It takes no descriptor, so
+    /// any number of processes can be killed, generation by generation.
+    Child(Pid),
+    /// Its open directory in `/proc`.
+    Other(File),
+}
+
+impl Process {
+    fn own_children() -> Vec<Self> {
+        list_children(Path::new("/proc/self")).into_iter().map(Self::Child).collect()
     }
-    for child in children {
-        // A child keeps its number until this process reaps it.
-        let _sent = kill_process(child, signal);
+
+    fn children(&self) -> Vec<Self> {
+        let open = |child| Some((child, check(File::open(Self::Child(child).path()))?));
+        let opened: Vec<_> = list_children(&self.path()).into_iter().filter_map(open).collect();
+        // An id may have been reused before it was opened.
+        let still = list_children(&self.path());
+        let opened = opened.into_iter().filter(|(child, _)| still.contains(child));
+        opened.map(|(_, directory)| Self::Other(directory)).collect()
     }
-    for handle in handles {
-        let _sent = pidfd_send_signal(handle, signal);
+
+    /// Whether it is `runuser` or `su` with a child. These answer SIGTERM by killing that child
+    /// 2 s later, and swallow other signals. They exit when the child does.
+    fn is_wrapper(&self) -> bool {
+        // Only root may signal the child.
+        geteuid().is_root()
+            && self.read("comm").is_some_and(|name| matches!(name.trim_end(), "runuser" | "su"))
+            && !list_children(&self.path()).is_empty()
+    }
+
+    /// Whether it has this id in its own namespace.
+    fn has_id(&self, id: u32) -> bool {
+        self.read("status").is_some_and(|status| {
+            let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+            ids.and_then(|ids| ids.split_whitespace().last()?.parse().ok()) == Some(id)
+        })
+    }
+
+    fn signal(&self, signal: Signal) {
+        // It may have ended, or belong to another user. Its parent waits for it either way.
+        let _sent = match self {
+            Self::Child(child) if is_proc_own() => kill_process(*child, signal),
+            Self::Child(_) => {
+                let Some(directory) = check(File::open(self.path())) else { return };
+                pidfd_send_signal(directory, signal)
+            }
+            Self::Other(directory) => pidfd_send_signal(directory, signal),
+        };
+    }
+
+    fn read(&self, name: &str) -> Option<String> {
+        let bytes = check(fs::read(self.path().join(name)))?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    fn path(&self) -> PathBuf {
+        PathBuf::from(match self {
+            Self::Child(child) => format!("/proc/{}", child.as_raw_pid()),
+            Self::Other(directory) => format!("/proc/self/fd/{}", directory.as_raw_fd()),
+        })
     }
 }
 
-/// The children of a process, with handles that cannot come to mean other processes.
-fn open_children(parent: Pid) -> Vec<(Pid, OwnedFd)> {
-    let open = |child| Some((child, pidfd_open(child, PidfdFlags::empty()).ok()?));
-    let mut opened: Vec<_> = children(parent).into_iter().filter_map(open).collect();
-    // A number may have been reused before it was opened.
-    let still = children(parent);
-    opened.retain(|(child, _)| still.contains(child));
-    opened
+/// Whether the ids in `/proc` are those of this process's namespace.
+fn is_proc_own() -> bool {
+    let own = getpid().as_raw_pid().to_string();
+    check(fs::read_link("/proc/self")).is_some_and(|link| link.as_os_str() == own.as_str())
 }
 
-fn children(parent: Pid) -> Vec<Pid> {
-    let threads = fs::read_dir(format!("/proc/{}/task", parent.as_raw_pid()));
-    let lists = threads.into_iter().flatten().flatten();
-    let lists = lists.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
+fn list_children(parent: &Path) -> Vec<Pid> {
+    let threads = check(fs::read_dir(parent.join("task"))).into_iter().flatten().filter_map(check);
+    let lists = threads.filter_map(|it| check(fs::read_to_string(it.path().join("children"))));
     let numbers = lists.collect::<Vec<_>>().join(" ");
     numbers.split_whitespace().filter_map(|number| Pid::from_raw(number.parse().ok()?)).collect()
+}
+
+/// The result of a read in `/proc`. Warns once of any error but that the process has ended. The
+/// search goes on, because the other processes must still get their signal.
+fn check<T>(read: io::Result<T>) -> Option<T> {
+    static WARNING: Once = Once::new();
+    let warn_of = |error: &io::Error| {
+        if error.kind() != ErrorKind::NotFound && Errno::from_io_error(error) != Some(Errno::SRCH) {
+            WARNING.call_once(|| warn(format!("some processes may miss a signal: /proc: {error}")));
+        }
+    };
+    read.inspect_err(warn_of).ok()
 }

@@ -1,4 +1,4 @@
-//! The guard: a process that a timer of the kernel kills, unless the lock is renewed.
+//! The guard: a process that a kernel timer kills, unless the lock is renewed.
 
 use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
@@ -15,6 +15,7 @@ use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
 
 use super::super::code;
+use super::id::Numbering;
 use super::stage::{self, Link};
 use super::{Cgroup, Deadline, FAILED, LATE, ORDER_BYTES, Task, first, inherit, inherited, report};
 
@@ -34,7 +35,7 @@ pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
     }
     // The hook runs before the namespace exists, so that it sees the machine as it is.
     if task.on_gain.is_some()
-        && let status @ 1.. = guard.supervise(task, true)?
+        && let status @ 1.. = guard.supervise(task, None)?
     {
         report(&guard.reports, FAILED);
         return Ok(status);
@@ -48,8 +49,9 @@ pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
     if guard.is_ending {
         return Ok(ENDED_BEFORE);
     }
+    let numbering = Numbering::choose(task.reach)?;
     task.reach.enter()?;
-    guard.supervise(task, false)
+    guard.supervise(task, Some(numbering))
 }
 
 /// The timer, and the orders that move it.
@@ -66,12 +68,16 @@ struct Guard {
 }
 
 impl Guard {
-    /// Runs a first process to its end.
-    fn supervise(&mut self, task: &Task, is_hook: bool) -> io::Result<u8> {
+    /// Runs a first process to its end: the command with a `numbering`, otherwise `--on-gain`.
+    fn supervise(&mut self, task: &Task, numbering: Option<Numbering>) -> io::Result<u8> {
         let (far, near) = io::pipe()?;
         let reports = self.reports.try_clone()?;
         let mut command = stage::command("first");
-        command.arg(inherit(&far)?).arg(inherit(&reports)?).args(is_hook.then_some("--hook"));
+        command.arg(inherit(&far)?).arg(inherit(&reports)?);
+        match numbering {
+            Some(numbering) => command.args(numbering.words()),
+            None => command.arg("--hook"),
+        };
         let mut first = command.args(task.words()?).spawn()?;
         drop((far, reports));
         while !self.step(Some(&near))? {}
@@ -124,14 +130,14 @@ impl Guard {
     }
 }
 
-/// What `hold` wants.
+/// An order from `hold`.
 enum Order {
     Renew(Deadline),
     PassOn(u8),
     End,
 }
 
-/// Why this process goes on.
+/// The events that ended a wait.
 struct Woken {
     has_order: bool,
     /// The first process has ended.
@@ -149,12 +155,12 @@ fn wait(
     near: Option<&PipeWriter>,
     left: Option<Duration>,
 ) -> io::Result<Woken> {
-    // One millisecond more, so that the time is over then.
+    // Rounded up, so that the deadline has passed on waking.
     let millis = |left: Duration| i32::try_from(left.as_millis() + 1).unwrap_or(i32::MAX);
     let timeout = left.map_or(PollTimeout::NONE, |left| {
         PollTimeout::try_from(millis(left)).unwrap_or(PollTimeout::MAX)
     });
-    // Without flags it tells of the other end alone.
+    // Without flags, only a closed other end is an event.
     let mut ends = Vec::from_iter(near.map(|near| PollFd::new(near.as_fd(), PollFlags::empty())));
     let orders_at = ends.len();
     ends.extend(orders.map(|orders| PollFd::new(orders.as_fd(), PollFlags::POLLIN)));
@@ -174,7 +180,7 @@ fn tell(near: Option<&PipeWriter>, word: u8) {
 /// The next order; `None` when `hold` has ended.
 fn read(orders: &mut File) -> io::Result<Option<Order>> {
     let mut order = [0; ORDER_BYTES];
-    // Each one is written at once, so that all of it is there.
+    // Writes of this size to a pipe are atomic.
     if orders.read(&mut order)? < ORDER_BYTES {
         return Ok(None);
     }
@@ -190,5 +196,5 @@ fn read(orders: &mut File) -> io::Result<Option<Order>> {
     }))
 }
 
-/// The end was asked for before the command began: what SIGTERM would have made of it.
+/// The status when a stop came before the command started, as if SIGTERM had ended it.
 const ENDED_BEFORE: u8 = 143;

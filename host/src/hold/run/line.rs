@@ -1,4 +1,4 @@
-//! The wait in line, until the lock is held.
+//! Waits in the queue until the lock is held.
 
 use std::mem;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use signal_hook::consts::SIGHUP;
 
 use super::{End, HAS_ENDED, HUNG, Hold, LOOK, LOST, deadline, is_message, lost};
 use crate::commands::{printable, refusal};
+use crate::hold::outage::Outage;
 use crate::hold::{HoldArguments, copies};
 
 impl Hold<'_> {
@@ -24,7 +25,7 @@ impl Hold<'_> {
         let watched = self.pulse.watch(Arc::downgrade(&place), self.arguments.ttl);
         watched.map_err(|error| End::Because(format!("error: no thread: {error}"), 1))?;
         let held = self.wait_in_line(&place, client, begun);
-        // Without an answer the place takes its time to go, and a signal need not wait for that.
+        // Leaving the queue is slow without an answer, and a signal need not wait for it.
         HAS_ENDED.store(held.is_err(), Ordering::Relaxed);
         Ok((place, held?))
     }
@@ -36,8 +37,9 @@ impl Hold<'_> {
         begun: Instant,
     ) -> Result<Held, End> {
         let (mut is_silent, mut held_since) = (false, None);
+        let (mut outage, mut obstacle) = (Outage::default(), None);
         loop {
-            self.check(begun)?;
+            self.check(begun, if is_silent { Some(SILENT) } else { obstacle.as_deref() })?;
             let news = place.next(LOOK * 5);
             let is_clean = self.catch_up();
             if mem::replace(&mut is_silent, place.silence() > SILENCE) != is_silent {
@@ -47,16 +49,25 @@ impl Hold<'_> {
                     "the cluster answers again; still waiting"
                 });
             }
+            if is_silent {
+                self.explain(&mut outage, &mut client);
+            } else {
+                outage = Outage::default();
+            }
             if let Stand::Held(held) = place.stand() {
                 // An earlier holder's late --on-loss would undo this one's --on-gain.
                 if !is_clean && held_since.is_none() {
                     self.say("waiting for the --on-loss of an earlier holder on this machine");
                 }
                 let waited = held_since.get_or_insert_with(Instant::now).elapsed();
+                let longest = self.task.hook_timeout + self.task.on_loss_retry;
                 // If it is late already, the next renewal will do.
-                if (is_clean || waited > self.task.hook_timeout) && now() < deadline(&held).stop {
+                if (is_clean || waited > longest) && now() < deadline(&held).stop {
                     return Ok(held);
                 }
+            }
+            if let Some(news) = &news {
+                obstacle = if let Stand::Refused(why) = news { Some(refusal(*why)) } else { None };
             }
             match news {
                 None | Some(Stand::Held(_) | Stand::Coming) => {}
@@ -88,26 +99,30 @@ impl Hold<'_> {
             None => wish,
         };
         let (mut is_told, mut is_checked) = (false, false);
+        let mut outage = Outage::default();
         loop {
             client.session().limit(SILENCE);
             let place = match client.stand_in_line(self.name, &wish) {
-                Ok(place) => Some(place),
+                Ok(place) => Ok(place),
                 Err(StoreError::Failure(failure)) => {
+                    let failure = failure.why();
                     if !mem::replace(&mut is_told, true) {
-                        self.say(&format!("{}; still trying", failure.why()));
+                        self.say(&format!("{failure}; still trying"));
                     }
-                    None
+                    Err(failure)
                 }
                 Err(why) => return Err(End::Because(format!("error: {why}"), 1)),
             };
             is_checked = is_checked || self.check_copies(client);
-            if let Some(place) = place {
-                return Ok(place);
-            }
+            let failure = match place {
+                Ok(place) => return Ok(place),
+                Err(failure) => failure,
+            };
             self.catch_up();
             let again = Instant::now() + AGAIN;
             while Instant::now() < again {
-                self.check(begun)?;
+                self.explain(&mut outage, client);
+                self.check(begun, Some(&failure))?;
                 thread::sleep(LOOK);
             }
         }
@@ -125,8 +140,15 @@ impl Hold<'_> {
         copies.is_ok()
     }
 
-    /// Whether to go on waiting.
-    fn check(&mut self, begun: Instant) -> Result<(), End> {
+    fn explain(&self, outage: &mut Outage, client: &mut Client) {
+        if let Some(cause) = outage.poll(client.session()) {
+            self.say(&cause);
+        }
+    }
+
+    /// Ends the wait at a signal or a timeout. The `obstacle` is what keeps any machine from
+    /// getting the lock, if known.
+    fn check(&mut self, begun: Instant, obstacle: Option<&str>) -> Result<(), End> {
         self.show_life();
         for signal in self.signals.try_iter().filter(|signal| !is_message(*signal)) {
             if signal != SIGHUP || self.has_terminal {
@@ -139,12 +161,16 @@ impl Hold<'_> {
             .map(Duration::from)
             .or(is_try.then_some(self.arguments.ttl.max(MAX_HOLD) + MORE_TO_TRY));
         if longest.is_some_and(|longest| begun.elapsed() >= longest) {
-            return Err(End::Because("not held in time; nothing happened".to_owned(), NOT_FREE));
+            let why = obstacle.map(|why| format!(": {why}")).unwrap_or_default();
+            // Had another machine held the lock, `--try` would have ended at once.
+            let (prefix, status) = if *is_try { ("error: ", 1) } else { ("", NOT_FREE) };
+            let text = format!("{prefix}not held in time{why}; nothing happened");
+            return Err(End::Because(text, status));
         }
         Ok(())
     }
 
-    /// Who has the lock.
+    /// Describes the current holder.
     fn holder(&self, client: &mut Client) -> String {
         client.session().limit(AGAIN);
         let line = client.lines(Some(self.name)).ok().and_then(|lines| lines.into_iter().next());
@@ -156,11 +182,12 @@ impl Hold<'_> {
     }
 }
 
-/// The pause before a cluster that has not answered is asked again.
+const SILENT: &str = "the cluster does not answer";
+/// The pause between attempts to reach the cluster.
 const AGAIN: Duration = Duration::from_secs(1);
 /// After this time without an answer the user is told.
 const SILENCE: Duration = Duration::from_secs(3);
-/// A cluster that was formed anew grants no lock for as long as one may be held, and then has to be asked.
+/// How long `--try` waits beyond the time in which a new cluster grants no lock.
 const MORE_TO_TRY: Duration = Duration::from_secs(5);
-/// The status when a condition did not hold, as of `coracle client`.
+/// The same status as for an unmet condition in `coracle client`.
 const NOT_FREE: u8 = 5;

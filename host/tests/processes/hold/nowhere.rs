@@ -1,5 +1,7 @@
 //! A holder or standby that cannot run the service says so, and does not keep the lock.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use rustix::process::Signal;
@@ -17,7 +19,7 @@ fn a_holder_whose_errors_nobody_reads_runs_and_stops_its_command() {
     let mut hold = Process::start_with_errors(&locks.words(&words), writer);
     hold.expect("up");
     signal(hold.id(), Signal::TERM);
-    assert_eq!(hold.status().code(), Some(143));
+    assert_eq!(hold.status().code(), Some(123));
 }
 
 #[test]
@@ -37,7 +39,7 @@ fn a_holder_that_hangs_loses_the_lock() {
 #[test]
 fn a_hook_that_hangs_is_killed_and_the_lock_is_freed() {
     let locks = Locks::start("hold-hook-timeout");
-    for (hook, status, output) in [("--on-gain", 124, ""), ("--on-loss", 0, "ran\n")] {
+    for (hook, status, output) in [("--on-gain", 124, ""), ("--on-loss", 123, "ran\n")] {
         let hang = "trap '' TERM; sleep 100; :";
         let ended = locks.ended(&["--hook-timeout", "200ms", hook, hang, "a", "--", "echo", "ran"]);
         assert_eq!((ended.code, &ended.output[..]), (Some(status), output), "{ended:?}");
@@ -68,6 +70,19 @@ fn a_standby_checks_its_command_at_the_start() {
 }
 
 #[test]
+#[ignore = "needs root: run tests/run namespaces"]
+fn a_standby_checks_that_its_user_may_run_the_command_in_the_namespace() {
+    let locks = Locks::start("hold-forbidden");
+    let holder = locks.start_hold(&["a"]);
+    holder.expect_error("held, with token");
+    let file = format!("{}/private", locks.folder.path());
+    fs::write(&file, "#!/bin/sh\n").unwrap();
+    fs::set_permissions(&file, Permissions::from_mode(0o700)).unwrap();
+    let ended = locks.ended(&["--user", "nobody", "a", "--", &file]);
+    assert!(ended.code == Some(126) && ended.errors.contains("Permission denied"), "{ended:?}");
+}
+
+#[test]
 fn a_standby_reports_that_the_cluster_is_silent_and_that_it_is_back() {
     let locks = Locks::start("hold-silence");
     let holder = locks.start_hold(&["a"]);
@@ -81,8 +96,10 @@ fn a_standby_reports_that_the_cluster_is_silent_and_that_it_is_back() {
 }
 
 #[test]
-fn the_documented_unit_has_no_start_limit() {
-    let page = page("use/failover.md");
-    let unit = page.split_once("[Unit]\n").unwrap().1.split_once("[Service]\n").unwrap().0;
-    assert!(unit.contains("\nStartLimitIntervalSec=0\n"), "{unit}");
+fn the_documented_units_have_no_start_limit() {
+    let files = ["use/failover.md", "operate/operating.md", "../host/package/coracle@.service"];
+    for text in files.map(page) {
+        let unit = text.split_once("[Unit]\n").unwrap().1.split_once("[Service]\n").unwrap().0;
+        assert!(unit.contains("\nStartLimitIntervalSec=0\n"), "{unit}");
+    }
 }

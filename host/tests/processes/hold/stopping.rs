@@ -35,6 +35,31 @@ fn the_children_of_a_start_script_are_asked_to_stop_and_waited_for() {
 }
 
 #[test]
+#[ignore = "needs root and runuser: run tests/run namespaces"]
+fn with_and_without_a_namespace_a_service_under_runuser_has_time_to_stop() {
+    let locks = Locks::start("hold-runuser");
+    // `runuser` would kill it after 2 s.
+    let service = format!("trap 'sleep 3; echo clean; exit' TERM; trap 'echo usr1' USR1; {IDLE}");
+    let runuser = ["runuser", "-u", "nobody", "--", "sh", "-c", &service];
+    let script = ["sh", "-c", "\"$@\"; :", "sh"];
+    let mut holds = Vec::new();
+    for reach in REACHES {
+        for around in [&[][..], &script] {
+            let name = holds.len().to_string();
+            let mut hold = locks.start_hold(&[reach, &[&name, "--"], around, &runuser].concat());
+            hold.expect("up");
+            if around.is_empty() {
+                signal(hold.id(), Signal::USR1);
+                hold.expect("usr1");
+            }
+            signal(hold.id(), Signal::TERM);
+            holds.push(hold);
+        }
+    }
+    holds.iter_mut().for_each(|hold| hold.expect("clean"));
+}
+
+#[test]
 fn a_command_is_stopped_by_the_chosen_signal_command_or_timeout() {
     let locks = Locks::start("hold-stop");
     let file = format!("{}/pid", locks.folder.path());
@@ -84,7 +109,8 @@ fn hooks_see_the_machine_as_it_is_and_a_failure_is_reported() {
     let own = names.each_ref().map(|name| format!("{}\n", fs::read_link(name).unwrap().display()));
     let look = format!("readlink {}", names.join(" "));
     let failing = format!("{look}; exit 9");
-    let ended = locks.ended(&["--on-gain", &look, "--on-loss", &failing, "a", "--", "true"]);
+    let hooks = ["--on-gain", &look, "--on-loss", &failing, "--on-loss-retry", "0s"];
+    let ended = locks.ended(&[&hooks[..], &["a", "--", "true"]].concat());
     assert_eq!(ended.output, own.concat().repeat(2), "{ended:?}");
     assert!(ended.errors.contains("--on-loss has failed with status 9"), "{ended:?}");
 }
@@ -130,6 +156,39 @@ fn the_id_of_the_command_differs_from_run_to_run() {
     let id = |_| locks.ended(&["a", "--", "sh", "-c", "echo $$"]).output;
     let ids: BTreeSet<String> = (0..5).map(id).collect();
     assert!(ids.len() > 1 && !ids.contains("2\n"), "{ids:?}");
+}
+
+#[test]
+#[ignore = "needs root and unshare: run tests/run namespaces"]
+fn the_command_has_the_same_id_inside_and_outside_its_namespace() {
+    let locks = Locks::start("hold-same-id");
+    // As with ProtectKernelTunables. The ids in a new namespace are small, as in a container.
+    let read_only = "mount --bind -o ro /proc/sys /proc/sys && \"$@\"";
+    let hardened = ["unshare", "--pid", "--fork", "--mount-proc", "sh", "-c", read_only, "sh"];
+    for around in [&[][..], &hardened] {
+        let words = ["--user", "nobody", "a", "--", "grep", "NSpid", "/proc/self/status"];
+        let line = locks.start_within(around, &words).line();
+        let ids: Vec<&str> = line.split('\t').collect();
+        assert!(matches!(ids[..], [_, outside, inside] if outside == inside), "{line}");
+    }
+}
+
+#[test]
+#[ignore = "needs root and setpriv: run tests/run namespaces"]
+fn a_failure_in_a_user_namespace_names_it_as_a_possible_cause() {
+    let locks = Locks::start("hold-user-namespace");
+    // In a user namespace, root's files seem to belong to nobody.
+    let check = ["a", "--", "sh", "-c", "test $(stat -c %u /) = 0"];
+    for (reach, status) in REACHES.into_iter().zip([1, 0]) {
+        let mut hold = locks.start_as("daemon", &[reach, &check].concat());
+        assert_eq!(hold.status().code(), Some(status), "{}", hold.errors());
+        assert_eq!(hold.errors().contains("its user namespace"), status != 0, "{}", hold.errors());
+    }
+    let mut stopped = locks.start_as("daemon", &["a", "--", "sh", "-c", IDLE]);
+    stopped.expect("up");
+    signal(stopped.id(), Signal::TERM);
+    assert_eq!(stopped.status().code(), Some(143));
+    assert!(!stopped.errors().contains("user namespace"), "{}", stopped.errors());
 }
 
 #[test]

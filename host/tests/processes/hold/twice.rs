@@ -32,10 +32,7 @@ fn outlive(around_hold: &[&str], around_command: &[&str]) {
     let cases = ["hold is killed", "all are stopped", "the guard is killed", "the first is killed"];
     let mut pairs = cases.map(|name| {
         let words = [&["--no-namespace", name, "--"], around_command, &["sh", "-c", STUBBORN]];
-        let words = locks.words(&words.concat());
-        let words = words.iter().map(String::as_str);
-        let words: Vec<_> = around_hold.iter().copied().chain([CORACLE]).chain(words).collect();
-        let mut first = Process::start_program(words[0], &words[1..]);
+        let mut first = locks.start_within(around_hold, &words.concat());
         let grandchild = first.line();
         let command = child(child(guard(&first)));
         let look = format!("test ! -e /proc/{command} -a ! -e /proc/{grandchild}");
@@ -54,6 +51,59 @@ fn outlive(around_hold: &[&str], around_command: &[&str]) {
         assert_eq!(second.status().code(), Some(0), "{name}: {}", second.errors());
     }
     pairs[2].1.expect_error("the guard was killed, and the command with it");
+}
+
+#[test]
+fn more_processes_than_descriptors_are_killed() {
+    let locks = Locks::start("hold-many");
+    let script = "for _ in $(seq 60); do setsid sleep 100 & done; exit 3";
+    let words = ["--no-namespace", "a", "--", "sh", "-c", script];
+    let mut hold = locks.start_within(&["sh", "-c", "ulimit -n 40; exec \"$@\"", "sh"], &words);
+    // This also waits for all that share its standard error.
+    assert_eq!(hold.status().code(), Some(3), "{}", hold.errors());
+}
+
+#[test]
+fn a_failed_on_loss_keeps_the_lock_until_a_retry_succeeds() {
+    let locks = Locks::start("hold-retry");
+    let file = format!("{}/unmounted", locks.folder.path());
+    let hook = format!("test -e {file}; status=$?; echo tried; exit $status");
+    let mut first = locks.start_hold(&["--on-loss", &hook, "--on-loss-retry", "1h", "a"]);
+    first.expect_error("held, with token");
+    let mut second = locks.start_hold(&["a", "--", "test", "-e", &file]);
+    second.expect_error("waiting behind 1");
+    signal(first.id(), Signal::TERM);
+    first.expect_error("a: keeping the lock, and retrying --on-loss\n");
+    (0..2).for_each(|_| first.expect("tried"));
+    assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(5));
+    fs::write(&file, "").unwrap();
+    assert_eq!(first.status().code(), Some(0), "{}", first.errors());
+    assert_eq!(second.status().code(), Some(0));
+}
+
+#[test]
+fn an_on_loss_that_never_succeeds_is_reported_and_run_again_at_the_next_start() {
+    let locks = Locks::start("hold-unclean");
+    let failed = locks.ended(&["--on-loss", "echo tried; exit 9", "a", "--", "true"]);
+    assert_eq!(failed.code, Some(123), "{failed:?}");
+    assert!(failed.output.starts_with("tried\ntried\n"), "{failed:?}");
+    assert!(failed.errors.contains("releasing the lock although --on-loss has"), "{failed:?}");
+    let next = locks.ended(&["--try", "--on-loss", "echo loss", "a", "--", "echo", "ran"]);
+    assert_eq!((next.code, &next.output[..]), (Some(0), "loss\nran\nloss\n"), "{next:?}");
+    // The command's own failure comes first.
+    let both = locks.ended(&["--on-loss", "false", "--on-loss-retry", "0s", "b", "--", "false"]);
+    assert_eq!(both.code, Some(1), "{both:?}");
+}
+
+#[test]
+fn retries_of_on_loss_end_with_hold() {
+    let locks = Locks::start("hold-retry-killed");
+    let words = ["--on-loss", "false", "--on-loss-retry", "1h", "a", "--", "true"];
+    let mut hold = locks.start_hold(&words);
+    hold.expect_error("retrying --on-loss");
+    hold.kill();
+    // The reaper shares its output.
+    assert_eq!(hold.rest(), "");
 }
 
 #[test]
