@@ -1,5 +1,6 @@
 //! `coracle hold` and `coracle holds`, with real nodes and real commands.
 
+mod daemons;
 mod nowhere;
 mod outages;
 mod stopping;

@@ -59,6 +59,7 @@ const LONG: [(&str, &str); 34] = [
     ("tests/failover/profiles --write", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
+    ("tests/run daemons", "daemons"),
     ("tests/run exhaustive", "exhaustive"),
     ("tests/run footprint", "footprint"),
     ("tests/run fuzz", "fuzz"),
