@@ -6,6 +6,7 @@
 //!
 //! A lock is a line of keys that begin with a zero byte, each with a lease of its own. The first one holds the lock.
 
+mod claim;
 mod contender;
 mod date;
 mod driver;
@@ -28,6 +29,7 @@ use crate::client::clock;
 use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
+pub use claim::{Claim, ParseClaimError};
 pub use contender::{Contender, Held, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, Stand, Why};
 pub use date::agreed_date;
 pub use driver::Driver;

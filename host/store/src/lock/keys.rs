@@ -28,6 +28,11 @@ pub(super) fn place(line: &[u8], number: u64) -> Vec<u8> {
     [line, format!("{number:016x}").as_bytes()].concat()
 }
 
+/// The inverse of [`place`].
+pub(super) fn number_of(key: &[u8]) -> Option<u64> {
+    u64::from_str_radix(str::from_utf8(key.last_chunk::<16>()?).ok()?, 16).ok()
+}
+
 /// The name of the lock that a place is for.
 pub(super) fn name_of(key: &[u8]) -> Option<&str> {
     let rest = key.strip_prefix(LOCKS)?;
