@@ -43,6 +43,9 @@ enum Kind {
     /// Derive the HTTP bearer token from --key-file
     #[cfg(feature = "http")]
     Http,
+    /// Derive the HTTP bearer token that may also download backups
+    #[cfg(feature = "http")]
+    HttpOperator,
 }
 
 /// Loads this process's keys from `file`, or from the file named in the environment.
@@ -122,8 +125,11 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
             return print(&names.join("\n"));
         }
         #[cfg(feature = "http")]
-        Kind::Http => {
-            let token = coracle_http::token(&first()?);
+        Kind::Http | Kind::HttpOperator => {
+            let is_operator = matches!(arguments.kind, Kind::HttpOperator);
+            let derive =
+                if is_operator { coracle_http::operator_token } else { coracle_http::token };
+            let token = derive(&first()?);
             let token =
                 token.ok_or_else(|| io::Error::other("no token can be made of this key"))?;
             protect_output()?;

@@ -11,7 +11,7 @@ mod patience;
 mod places;
 mod settings;
 
-pub use access::token;
+pub use access::{operator_token, token};
 pub use settings::{Certificate, Settings, Tokens};
 
 use std::io::{self, ErrorKind};

@@ -14,5 +14,5 @@ mod reply;
 mod routes;
 
 pub use backend::Backend;
-pub use gateway::{Certificate, Ending, Gateway, Settings, Tokens, token};
+pub use gateway::{Certificate, Ending, Gateway, Settings, Tokens, operator_token, token};
 pub use live::{Actor, Fate, Report, Scene, Sightings, Tap};

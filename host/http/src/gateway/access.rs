@@ -1,6 +1,5 @@
 //! Who may ask: tokens, hosts and origins.
 
-use std::fs;
 use std::io::{self, Error, ErrorKind};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -13,9 +12,9 @@ use axum::response::IntoResponse as _;
 use chacha20::{R20, hchacha};
 use coracle::Key;
 use coracle_server::Keyring;
-use subtle::{Choice, ConstantTimeEq as _};
+use subtle::ConstantTimeEq as _;
 
-use super::files::{Look, Watched, named};
+use super::files::{Look, Watched, named, read_bounded};
 use super::settings::{Settings, Tokens};
 use crate::reply::Problem;
 
@@ -30,8 +29,18 @@ pub struct Access {
 
 enum Source {
     Open,
-    File(Arc<Watched<Vec<String>>>),
+    File(Arc<Watched<Vec<Token>>>),
     Keys(Keyring),
+}
+
+type Token = (Role, String);
+
+/// What a token allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Role {
+    Client,
+    /// Also backups.
+    Operator,
 }
 
 impl Access {
@@ -43,7 +52,12 @@ impl Access {
         let tokens = match &settings.tokens {
             Tokens::None => Source::Open,
             Tokens::File(path) => {
-                Source::File(Arc::new(Watched::open(std::slice::from_ref(path), read_tokens)?))
+                let read = if settings.allow_readable_secrets {
+                    read_tokens::<true>
+                } else {
+                    read_tokens::<false>
+                };
+                Source::File(Arc::new(Watched::open(std::slice::from_ref(path), read)?))
             }
             Tokens::Keys(keys) => Source::Keys(keys.clone()),
         };
@@ -57,8 +71,8 @@ impl Access {
 
     /// This address with a token behind it, where the live page finds it and no server is sent it.
     pub fn link(&self, address: &str) -> String {
-        match self.tokens().first() {
-            Some(token) => format!("{address}#token={token}"),
+        match self.tokens().iter().min_by_key(|(role, _)| *role) {
+            Some((_, token)) => format!("{address}#token={token}"),
             None => address.to_owned(),
         }
     }
@@ -87,8 +101,15 @@ impl Access {
             return None;
         }
         let given = headers.get(header::AUTHORIZATION);
-        if given.and_then(bearer).is_some_and(|given| self.is_token(given)) {
-            return None;
+        match given.and_then(bearer).and_then(|given| self.role(given)) {
+            Some(Role::Client) if request.uri().path() == "/v1/backup" => {
+                return refused(
+                    "this needs an operator's token: that of `coracle key http-operator`, or a line \
+                     `operator TOKEN` in the token file",
+                );
+            }
+            Some(Role::Client | Role::Operator) => return None,
+            None => {}
         }
         let (why, challenge) = if given.is_some() {
             ("the token is not valid here", "Bearer realm=\"coracle\", error=\"invalid_token\"")
@@ -140,31 +161,47 @@ impl Access {
         headers.get("sec-fetch-site").is_none_or(is_own) || is_link()
     }
 
-    fn is_token(&self, given: &str) -> bool {
-        // All are compared, and each in the same time, wherever it differs.
-        let known = self
-            .tokens()
-            .iter()
-            .fold(Choice::from(0), |known, token| known | token.as_bytes().ct_eq(given.as_bytes()));
-        known.into()
+    /// The highest role of this token, if it is valid.
+    fn role(&self, given: &str) -> Option<Role> {
+        // Every token is compared, in constant time.
+        let tokens = self.tokens().into_iter();
+        let known = tokens.filter(|(_, token)| token.as_bytes().ct_eq(given.as_bytes()).into());
+        known.map(|(role, _)| role).max()
     }
 
-    fn tokens(&self) -> Vec<String> {
+    fn tokens(&self) -> Vec<Token> {
         match &self.tokens {
             Source::Open => Vec::new(),
             Source::File(file) => file.value().to_vec(),
-            Source::Keys(keys) => keys.keys().iter().filter_map(token).collect(),
+            Source::Keys(keys) => {
+                let keys = keys.keys();
+                let clients = keys.iter().filter_map(|key| Some((Role::Client, token(key)?)));
+                let operators =
+                    keys.iter().filter_map(|key| Some((Role::Operator, operator_token(key)?)));
+                clients.chain(operators).collect()
+            }
         }
     }
 }
 
-/// The token of all gateways of a cluster with this key. A client's key, or one that is above it, makes it; it
-/// makes no key.
+/// The token of all gateways of a cluster with this key. It is derived from the client key, which
+/// cannot be recovered from it.
 #[must_use]
 pub fn token(key: &Key) -> Option<String> {
     let Some(Key::Client(secret)) = key.client() else { return None };
+    Some(derive(secret))
+}
+
+/// Like [`token`], but derived from the operator key. It also allows backups.
+#[must_use]
+pub fn operator_token(key: &Key) -> Option<String> {
+    let Some(Key::Operator(secret)) = key.operator() else { return None };
+    Some(derive(secret))
+}
+
+fn derive(secret: [u8; 32]) -> String {
     let token: [u8; 32] = hchacha::<R20>(&secret.into(), &(*b"coracle http key").into()).into();
-    Some(token.iter().map(|byte| format!("{byte:02x}")).collect())
+    token.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// What load balancers ask, and the live page, which has nothing in it before it has a token.
@@ -193,41 +230,54 @@ fn bearer(value: &HeaderValue) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())
 }
 
-/// Reads a file with a token on each line. Blank lines and those with a # at the beginning say nothing.
-fn read_tokens(paths: &[PathBuf]) -> io::Result<Vec<String>> {
+/// Reads a file with a token on each line. Blank lines and lines that start with # are skipped.
+fn read_tokens<const ALLOW_READABLE: bool>(paths: &[PathBuf]) -> io::Result<Vec<Token>> {
     let [path] = paths else { return Ok(Vec::new()) };
     let read = || {
-        check_is_private(path)?;
-        let text = fs::read_to_string(path)?;
+        let bytes = read_bounded(path)?;
+        check_mode(path, ALLOW_READABLE)?;
+        let text = String::from_utf8_lossy(&bytes);
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-        let tokens: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
-        let is_good =
-            |token: &&str| token.len() >= SHORTEST && token.bytes().all(|it| it.is_ascii_graphic());
-        if tokens.is_empty() || !tokens.iter().all(is_good) {
+        let lines = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
+        let tokens: Option<Vec<_>> = lines.map(parse_token).collect();
+        tokens.filter(|tokens| !tokens.is_empty()).ok_or_else(|| {
             let why = format!(
                 "it must have a token on each line, of at least {SHORTEST} letters and digits, such as \
                  `openssl rand -hex 32` prints"
             );
-            return Err(Error::new(ErrorKind::InvalidData, why));
-        }
-        Ok(tokens.into_iter().map(str::to_owned).collect())
+            Error::new(ErrorKind::InvalidData, why)
+        })
     };
     read().map_err(|error| named(path, &error))
 }
 
+fn parse_token(line: &str) -> Option<Token> {
+    let (role, token) = match line.split_once([' ', '\t']) {
+        Some(("operator", token)) => (Role::Operator, token.trim_start()),
+        _ => (Role::Client, line),
+    };
+    let is_valid = token.len() >= SHORTEST && token.bytes().all(|it| it.is_ascii_graphic());
+    is_valid.then(|| (role, token.to_owned()))
+}
+
 #[cfg(unix)]
-fn check_is_private(path: &std::path::Path) -> io::Result<()> {
+fn check_mode(path: &std::path::Path, allow_readable: bool) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
-    let data = fs::metadata(path)?;
-    if data.is_file() && data.permissions().mode() & 0o007 != 0 {
-        let why = "everybody on this machine may read it: protect it with `chmod 600`";
-        return Err(Error::new(ErrorKind::PermissionDenied, why));
-    }
-    Ok(())
+    let data = std::fs::metadata(path)?;
+    let others = if data.is_file() { data.permissions().mode() & 0o007 } else { 0 };
+    let why = if others & 0o002 != 0 {
+        "everybody on this machine may write it: protect it with `chmod 600`"
+    } else if others != 0 && !allow_readable {
+        "everybody on this machine may read it: protect it with `chmod 600`, or pass \
+         --allow-readable-secrets for a secret mounted into a container"
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(ErrorKind::PermissionDenied, why))
 }
 
 #[cfg(not(unix))]
-fn check_is_private(_: &std::path::Path) -> io::Result<()> {
+fn check_mode(_: &std::path::Path, _: bool) -> io::Result<()> {
     Ok(())
 }
 

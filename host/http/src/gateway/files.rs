@@ -1,6 +1,7 @@
 //! Files that are reloaded when they change.
 
-use std::io::{self, Error};
+use std::fs::File;
+use std::io::{self, Error, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -75,7 +76,23 @@ pub async fn watch(
     }
 }
 
+/// Reads a token, certificate or key file, which may be a pipe or an endless device.
+///
+/// # Errors
+/// When it cannot be read or is too large.
+pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
+        let why =
+            format!("it is larger than the limit of {} MiB: check the path", MAX_FILE_BYTES >> 20);
+        return Err(Error::new(ErrorKind::FileTooLarge, why));
+    }
+    Ok(bytes)
+}
+
 /// An error that names its file.
 pub fn named(path: &Path, error: &Error) -> Error {
     Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
+
+const MAX_FILE_BYTES: u64 = 1 << 20;

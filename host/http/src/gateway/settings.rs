@@ -23,6 +23,8 @@ pub struct Settings {
     pub connections: usize,
     /// Where to report a token file or a certificate that has changed and cannot be loaded.
     pub staleness: Option<Staleness>,
+    /// Accepts a token file that everybody on this machine may read, as containers mount secrets.
+    pub allow_readable_secrets: bool,
 }
 
 impl Settings {
@@ -36,6 +38,7 @@ impl Settings {
             certificate: None,
             connections: MAX_CONNECTIONS,
             staleness: None,
+            allow_readable_secrets: false,
         }
     }
 
@@ -57,9 +60,9 @@ impl Settings {
 pub enum Tokens {
     /// None is needed, so that only this machine may ask.
     None,
-    /// Each line of a file is one. The file is read again when it changes.
+    /// One per line of a file, which is reloaded when it changes. `operator` before a token also allows backups.
     File(PathBuf),
-    /// That which [`token`](crate::token) makes of any of these keys.
+    /// The [`token`](crate::token) or [`operator_token`](crate::operator_token) of any of these keys.
     Keys(Keyring),
 }
 

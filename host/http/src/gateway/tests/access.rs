@@ -8,7 +8,7 @@ use coracle::Key;
 use coracle_server::Keyring;
 
 use super::{HELLO, PATIENT, ask, expect, local, start};
-use crate::gateway::access::{Access, token};
+use crate::gateway::access::{Access, operator_token, token};
 use crate::gateway::settings::{Settings, Tokens};
 
 /// The status of a refusal, or 200.
@@ -173,4 +173,44 @@ fn a_token_file_that_was_refused_for_its_mode_is_loaded_after_chmod() {
     assert_eq!((is_stale(), old()), (true, 200));
     chmod(0o600);
     assert_eq!((is_stale(), old()), (false, 401));
+}
+
+#[test]
+fn only_an_operator_token_may_download_a_backup() {
+    let member = Key::Member([7; 32]);
+    assert_eq!(operator_token(&member), operator_token(&member.operator().unwrap()));
+    assert_eq!(operator_token(&member.client().unwrap()), None);
+    let (client, operator) = (token(&member).unwrap(), operator_token(&member).unwrap());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("operator  {operator}\n{client}\n")).unwrap();
+    for tokens in [Tokens::Keys(Keyring::new(&[member])), Tokens::File(file.path().to_owned())] {
+        let access = access(&Settings { tokens, ..local() }, true);
+        let with = |token: &str| {
+            let header = format!("Bearer {token}");
+            ["/v1/kv/a", "/v1/backup"]
+                .map(|path| status(&access, path, &[("authorization", &header)]))
+        };
+        assert_eq!(
+            [with(&client), with(&operator), with("wrong")],
+            [[200, 403], [200, 200], [401, 401]]
+        );
+        assert_eq!(access.link("/"), format!("/#token={client}"));
+    }
+}
+
+#[test]
+fn a_readable_token_file_needs_the_option_and_a_writable_one_is_always_refused() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "first-first-first").unwrap();
+    let open = |mode, allow_readable_secrets| {
+        fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
+        let tokens = Tokens::File(file.path().to_owned());
+        let access = Access::new(&Settings { tokens, allow_readable_secrets, ..local() }, true);
+        access.map(drop).map_err(|error| error.to_string())
+    };
+    for mode in [0o444, 0o644] {
+        assert!(open(mode, false).unwrap_err().contains("--allow-readable-secrets"));
+        assert_eq!(open(mode, true), Ok(()));
+    }
+    assert!(open(0o666, true).unwrap_err().contains("may write it"));
 }
