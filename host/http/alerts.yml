@@ -2,6 +2,16 @@
 groups:
   - name: coracle
     rules:
+      # Dead nodes export nothing. The second operand remembers a job whose targets have left service discovery.
+      - alert: CoracleClusterDown
+        expr: >
+          (group by (job) (up{job=~"coracle.*"}) or group by (job) (last_over_time(coracle_node_answers[1h])))
+          unless on (job) coracle_node_answers == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no node answers"
+          description: All nodes are down or stuck, or Prometheus cannot scrape them. Run coracle health.
       - alert: CoracleNoLeader
         expr: max by (job) (coracle_leader_known) == 0
         for: 10s
@@ -71,6 +81,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the log has little room left"
           description: Commands come faster than a majority stores them.
+      - alert: CoracleStoreFull
+        expr: >
+          max by (job) (coracle_store_used_bytes / coracle_store_capacity_bytes > 0.8
+          or coracle_store_keys / coracle_store_keys_limit > 0.8)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the store is {{ $value | humanizePercentage }} full"
+          description: A full store refuses writes. Delete keys, or raise its capacity.
       - alert: CoracleClientsRefused
         expr: rate(coracle_busy_total[5m]) > 0
         for: 5m
@@ -85,3 +104,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has few file descriptors left"
           description: Raise the limit (LimitNOFILE of a unit), or find the clients that keep connections open.
+      - alert: CoracleCertificateExpiring
+        expr: coracle_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the HTTPS certificate expires within 14 days"
+          description: Replace the files of --http-cert and --http-key. The node reloads them.
+      - alert: CoracleCertificateExpiring
+        expr: coracle_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the HTTPS certificate expires within 2 days, or has expired"
+          description: Replace the files of --http-cert and --http-key. The node reloads them.

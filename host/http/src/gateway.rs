@@ -12,6 +12,7 @@ mod places;
 mod settings;
 
 pub use access::{operator_token, token};
+pub use certificate::Expiry;
 pub use settings::{Certificate, Settings, Tokens};
 
 use std::io::{self, ErrorKind};
@@ -28,7 +29,7 @@ use tokio::sync::watch;
 
 use crate::backend::Backend;
 use crate::clients::Clients;
-use crate::routes;
+use crate::routes::{self, Failovers};
 use access::Access;
 use answer::Front;
 use listener::accept;
@@ -51,7 +52,13 @@ impl Gateway {
     /// When its address cannot be had, when a file is of no use, and when others than this machine could
     /// ask it without a token.
     pub fn start(settings: &Settings, backend: Arc<dyn Backend>) -> io::Result<Self> {
-        Self::with_routes(settings, routes::all(Clients::new(backend)))
+        let (clients, failovers) = (Clients::new(backend), Arc::new(Failovers::default()));
+        let routes = routes::all(Arc::clone(&clients), Arc::clone(&failovers));
+        let gateway = Self::with_routes(settings, routes)?;
+        if let Some(runtime) = &gateway.runtime {
+            runtime.spawn(failovers.record(clients));
+        }
+        Ok(gateway)
     }
 
     /// The same with routes of its own.

@@ -35,6 +35,14 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, why)
     }
 
+    pub const fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    pub fn why(&self) -> &str {
+        &self.why
+    }
+
     /// The same about this line.
     pub fn at(self, line: usize) -> Self {
         Self { why: format!("line {line}: {}", self.why), ..self }

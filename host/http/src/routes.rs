@@ -1,23 +1,29 @@
-//! Which request goes where. Each file below has the routes of one subject.
+//! The router. Each module has the routes of one subject.
 
 mod cluster;
+mod conditions;
+mod events;
 mod keys;
 mod live;
+mod locks;
 mod page;
+mod parameters;
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
+use axum::middleware::from_fn;
+use axum::routing::{MethodRouter, get};
+use axum::{Extension, Router};
 
 use crate::clients::Clients;
 use crate::reply::Problem;
+pub use cluster::Failovers;
 
 /// All routes.
-pub fn all(clients: Arc<Clients>) -> Router {
-    let routes =
-        keys::routes().merge(cluster::routes()).merge(live::routes()).merge(page::routes());
-    routes
+pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>) -> Router {
+    let router = table(failovers).router.route_layer(from_fn(conditions::evaluate));
+    router
         .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is nothing at this path"))
         .method_not_allowed_fallback(async || {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "this path does not take this method")
@@ -25,5 +31,46 @@ pub fn all(clients: Arc<Clients>) -> Router {
         .with_state(clients)
 }
 
-/// The routes of one subject.
-type Routes = Router<Arc<Clients>>;
+fn table(failovers: Arc<Failovers>) -> Routes {
+    let describe = async || ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION);
+    let subjects = [
+        keys::routes(),
+        locks::routes(),
+        cluster::routes(failovers),
+        live::routes(),
+        page::routes(),
+    ];
+    subjects
+        .into_iter()
+        .fold(Routes::default(), Routes::merge)
+        .route("/v1/openapi.json", get(describe))
+}
+
+/// A router that can list its paths, so that a test compares them with the OpenAPI description.
+#[derive(Default)]
+struct Routes {
+    router: Router<Arc<Clients>>,
+    paths: Vec<&'static str>,
+}
+
+impl Routes {
+    fn route(mut self, path: &'static str, methods: MethodRouter<Arc<Clients>>) -> Self {
+        self.paths.push(path);
+        Self { router: self.router.route(path, methods), ..self }
+    }
+
+    /// Shares a value among the routes added so far.
+    fn share(self, value: impl Clone + Send + Sync + 'static) -> Self {
+        Self { router: self.router.layer(Extension(value)), ..self }
+    }
+
+    fn merge(mut self, other: Self) -> Self {
+        self.paths.extend(other.paths);
+        Self { router: self.router.merge(other.router), ..self }
+    }
+}
+
+const DESCRIPTION: &str = include_str!("../openapi.json");
+
+#[cfg(test)]
+mod tests;

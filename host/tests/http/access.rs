@@ -177,6 +177,39 @@ fn every_line_of_the_page_does_what_it_says() {
 }
 
 #[test]
+#[ignore = "needs openssl: run tests/run http"]
+fn a_certificate_that_expires_is_reported_until_it_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| {
+        let output = Command::new("sh").current_dir(&folder).args(["-c", line]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    // Returns the expiry, as openssl reads it.
+    let issue = |days: u32| {
+        run(&format!(
+            r#"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem \
+                -out cert.pem -days {days} -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1 &&
+            date +%s -d "$(openssl x509 -in cert.pem -noout -enddate | cut -d = -f 2)""#
+        ))
+    };
+    let [udp, web] = free_ports().map(|port| format!("127.0.0.1:{port}"));
+    let [chain, key] = ["cert.pem", "key.pem"].map(|name| folder.path().join(name));
+    let fetch = |path: &str| run(&format!("curl -s --cacert cert.pem https://{web}{path}"));
+    let shows = |expiry: &str| {
+        fetch("/metrics")
+            .contains(&format!("\ncoracle_certificate_expiry_timestamp_seconds {expiry}"))
+    };
+    let soon = issue(1);
+    assert!(soon.trim().parse::<u64>().is_ok(), "openssl has failed");
+    let node = ["node", "--no-console", "--id", "1", "--listen", &udp, "--http", &web];
+    let tls = ["--http-cert", chain.to_str().unwrap(), "--http-key", key.to_str().unwrap()];
+    let _node = Process::start(&[&node[..], &tls].concat());
+    assert!(eventually(|| shows(&soon)));
+    let later = issue(90);
+    assert!(later != soon && eventually(|| shows(&later)));
+}
+
+#[test]
 fn a_node_with_a_key_wants_the_token_that_is_made_of_it() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cluster.key");
@@ -195,6 +228,10 @@ fn a_node_with_a_key_wants_the_token_that_is_made_of_it() {
     let token = key(&["http", "--key-file", file]);
     let bearer = format!("authorization: Bearer {}", token.trim());
     assert_eq!(ask(nodes.web[0], "GET /v1/kv/a", &[&bearer], &[]).status, 404);
+    let operator =
+        format!("authorization: Bearer {}", key(&["http-operator", "--key-file", file]).trim());
+    assert_eq!(ask(nodes.web[0], "GET /v1/kv/a", &[&operator], &[]).status, 404);
+    assert_eq!(ask(nodes.web[0], "GET /v1/backup", &[&bearer], &[]).status, 403);
     let wrong = bearer.replace(&token[..4], "0000");
     assert_eq!(ask(nodes.web[0], "GET /v1/kv/a", &[&wrong], &[]).status, 401);
     let foreign = ask(nodes.web[0], "GET /v1/kv/a", &[&bearer, "origin: http://a.example"], &[]);
@@ -207,6 +244,9 @@ fn a_node_says_what_is_missing_and_does_not_start() {
     let path = folder.path().join("cert.pem");
     fs::write(&path, "nothing of use").unwrap();
     let path = path.to_str().unwrap();
+    let huge = folder.path().join("huge");
+    fs::File::create(&huge).unwrap().set_len(2 << 30).unwrap();
+    let huge = huge.to_str().unwrap();
     let [udp, tcp] = free_ports().map(|port| format!("127.0.0.1:{port}"));
     for (arguments, why) in [
         (vec!["--http", "192.0.2.1:8080"], "Name a file with a token, --http-token-file FILE, or"),
@@ -216,6 +256,12 @@ fn a_node_says_what_is_missing_and_does_not_start() {
             "cert.pem: it has no certificate in it",
         ),
         (vec!["--http", &tcp, "--http-cert", path], "--http-key <FILE>"),
+        (
+            vec!["--http", &tcp, "--http-token-file", huge],
+            "huge: it is larger than the limit of 1 MiB",
+        ),
+        (vec!["--http", &tcp, "--http-token-file", "/dev/zero"], "the limit of 1 MiB"),
+        (vec!["--http", &tcp, "--http-cert", huge, "--http-key", path], "the limit of 1 MiB"),
     ] {
         let node = ["node", "--no-console", "--id", "1", "--listen", &udp];
         let mut process = Process::start(&[&node, &arguments[..]].concat());

@@ -23,6 +23,7 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 7m
         exp_samples:
+          - {labels: '{alertname="CoracleClusterDown"}', value: 1}
           - {labels: '{alertname="CoracleNoLeader"}', value: 1}
           - {labels: '{alertname="CoracleNodeDown"}', value: 1}
           - {labels: '{alertname="CoracleNodeStuck"}', value: 1}
@@ -35,3 +36,58 @@ tests:
           - {labels: '{alertname="CoracleLogFull"}', value: 1}
           - {labels: '{alertname="CoracleClientsRefused"}', value: 1}
           - {labels: '{alertname="CoracleFileDescriptors"}', value: 1}
+  - name: all nodes die, or leave service discovery; a cluster with one live node is not down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="coracle-dead",instance="a"}', values: '1 0x20'}
+      - {series: 'up{job="coracle-dead",instance="b"}', values: '1 0x20'}
+      - {series: 'coracle_node_answers{job="coracle-dead",instance="a"}', values: '1 stale'}
+      - {series: 'coracle_leader_known{job="coracle-dead",instance="a"}', values: '1 stale'}
+      - {series: 'up{job="coracle-gone",instance="a"}', values: '1 stale'}
+      - {series: 'coracle_node_answers{job="coracle-gone",instance="a"}', values: '1 stale'}
+      - {series: 'up{job="coracle-never",instance="a"}', values: '0x20'}
+      - {series: 'up{job="coracle-alive",instance="a"}', values: '0x20'}
+      - {series: 'up{job="coracle-alive",instance="b"}', values: '1x20'}
+      - {series: 'coracle_node_answers{job="coracle-alive",instance="b"}', values: '1x20'}
+      - {series: 'up{job="other",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{job="coracle-dead"}', value: 1}
+          - {labels: '{job="coracle-gone"}', value: 1}
+          - {labels: '{job="coracle-never"}', value: 1}
+  - name: certificates that expire in 15, 13 and 1 days
+    interval: 1m
+    input_series:
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="a"}', values: '1296000x2'}
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="b"}', values: '1123200x2'}
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="c"}', values: '86400x2'}
+    promql_expr_test:
+      - expr: count by (instance, severity) (ALERTS{alertname="CoracleCertificateExpiring",alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{instance="b",severity="warning"}', value: 1}
+          - {labels: '{instance="c",severity="warning"}', value: 1}
+          - {labels: '{instance="c",severity="critical"}', value: 1}
+  - name: a store is full by bytes or by keys
+    interval: 1m
+    input_series:
+      - {series: 'coracle_store_used_bytes{job="bytes"}', values: '90x3'}
+      - {series: 'coracle_store_capacity_bytes{job="bytes"}', values: '100x3'}
+      - {series: 'coracle_store_keys{job="bytes"}', values: '10x3'}
+      - {series: 'coracle_store_keys_limit{job="bytes"}', values: '100x3'}
+      - {series: 'coracle_store_used_bytes{job="keys"}', values: '10x3'}
+      - {series: 'coracle_store_capacity_bytes{job="keys"}', values: '100x3'}
+      - {series: 'coracle_store_keys{job="keys"}', values: '90x3'}
+      - {series: 'coracle_store_keys_limit{job="keys"}', values: '100x3'}
+      - {series: 'coracle_store_used_bytes{job="neither"}', values: '70x3'}
+      - {series: 'coracle_store_capacity_bytes{job="neither"}', values: '100x3'}
+      - {series: 'coracle_store_keys{job="neither"}', values: '70x3'}
+      - {series: 'coracle_store_keys_limit{job="neither"}', values: '100x3'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="CoracleStoreFull",alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{job="bytes"}', value: 1}
+          - {labels: '{job="keys"}', value: 1}

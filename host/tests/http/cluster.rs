@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use coracle::Server;
 use coracle_http::{Backend, Gateway, Settings};
 use coracle_server::Session;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::process::{CORACLE, eventually};
-use crate::web::{Nodes, get};
+use crate::web::{Nodes, ask, get};
 
 /// The answer to a probe.
 fn probe(at: SocketAddr, path: &str) -> (u16, String) {
@@ -99,10 +99,8 @@ fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
         let is_name = |word: &&str| word.starts_with("coracle_") || word.starts_with("process_");
         let asked: BTreeSet<&str> = words(text).filter(is_name).collect();
         assert!(asked.len() > 5);
-        // Those are the beginning of a name, and what only a leader beside a witness has.
-        let missing = asked
-            .iter()
-            .find(|name| !known.contains(**name) && !["coracle_", "coracle_copies"].contains(name));
+        let missing =
+            asked.iter().find(|name| !known.contains(**name) && !OCCASIONAL.contains(name));
         assert_eq!(missing, None, "no node has this metric");
     }
     let listed: BTreeSet<&str> = words(table).collect();
@@ -114,12 +112,25 @@ fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
     assert!(dashboard["panels"].as_array().unwrap().len() > 5);
 }
 
+#[test]
+fn the_leader_alone_reports_how_full_the_store_is() {
+    let nodes = Nodes::start(3, &[]);
+    assert_eq!(ask(nodes.web[0], "PUT /v1/kv/a", &[], &[b'x'; 995]).status, 200);
+    assert_eq!(ask(nodes.web[0], "POST /v1/leases?ttl=1h", &[], b"").status, 200);
+    let page = metrics_of_a_leader(&nodes);
+    let usage = ["keys", "used_bytes", "capacity_bytes", "leases"];
+    let usage = usage.map(|name| value(&page, &format!("coracle_store_{name}")).unwrap());
+    assert_eq!(usage, ["1", "1000", "67108864", "1"]);
+    let reports = |at: &&SocketAddr| get(**at, "/metrics").text().contains("coracle_store_keys");
+    assert!(eventually(|| nodes.web.iter().filter(reports).count() == 1));
+}
+
 fn metrics_of_a_leader(nodes: &Nodes) -> String {
     let mut leader = None;
     assert!(eventually(|| {
         let pages = nodes.web.iter().map(|at| get(*at, "/metrics").text().to_owned());
         let leads = |page: &String| value(page, "coracle_role{role=\"leader\"}") == Some("1");
-        leader = pages.into_iter().find(leads);
+        leader = pages.into_iter().filter(leads).find(|page| page.contains("coracle_store_keys"));
         leader.is_some()
     }));
     leader.unwrap()
@@ -143,6 +154,36 @@ fn prometheus_likes_the_metrics_the_alerts_and_the_configuration_of_the_page() {
     }
     let file = folder.path().join("prometheus.yml");
     promtool(&["check", "config", file.to_str().unwrap()], "");
+}
+
+#[test]
+#[ignore = "needs promtool: run tests/run http"]
+fn prometheus_counts_dead_and_stuck_nodes_for_the_dashboard() {
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+    let expect = |title: &str, minute: u8, value: u8| {
+        let panel = panels.iter().find(|panel| panel["title"] == title).unwrap();
+        assert_eq!(panel["targets"][0]["instant"], true, "{title} would show an old value");
+        let query = panel["targets"][0]["expr"].as_str().unwrap().replace("$job", "coracle");
+        json!({ "expr": query, "eval_time": format!("{minute}m"), "exp_samples": [{ "labels": "{}", "value": value }] })
+    };
+    let series = |name: &str, node: &str, values: &str| json!({ "series": format!("{name}{{job=\"coracle\",instance=\"{node}\"}}"), "values": values });
+    // Node a dies, then b is stuck, then b dies.
+    let input = [
+        series("up", "a", "1 0 0 0"),
+        series("up", "b", "1 1 1 0"),
+        series("coracle_node_answers", "a", "1 stale"),
+        series("coracle_node_answers", "b", "1 1 0 stale"),
+    ];
+    let mut checks: Vec<_> = (0..)
+        .zip([0, 1, 2, 2])
+        .map(|(minute, count)| expect("Nodes that do not answer", minute, count))
+        .collect();
+    checks.push(expect("Nodes with a leader", 3, 0));
+    let test = json!({ "tests": [{ "interval": "1m", "input_series": input, "promql_expr_test": checks }] });
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, test.to_string()).unwrap();
+    promtool(&["test", "rules", file.path().to_str().unwrap()], "");
 }
 
 /// The names in a text.
@@ -185,6 +226,17 @@ fn a_node_that_is_stuck_is_reported_at_once_whatever_the_number_of_probes() {
     assert_eq!(names(&page).iter().filter(|name| name.starts_with("coracle_")).count(), 2);
 }
 
+/// The prefix of all names, and metrics that need a witness, a lock or a certificate. The tests of
+/// those check them.
+const OCCASIONAL: [&str; 7] = [
+    "coracle_",
+    "coracle_copies",
+    "coracle_lock_held",
+    "coracle_lock_waiting",
+    "coracle_lock_token",
+    "coracle_lock_holder_info",
+    "coracle_certificate_expiry_timestamp_seconds",
+];
 const DASHBOARD: &str = include_str!("../../http/grafana.json");
 const ALERTS: &str = include_str!("../../http/alerts.yml");
 const PAGE: &str = include_str!("../../../docs/operate/metrics.md");

@@ -1,5 +1,6 @@
 //! The store over HTTP.
 
+mod conditions;
 mod epochs;
 mod faults;
 mod watching;

@@ -77,7 +77,10 @@ impl Front {
     }
 
     async fn routed(&self, request: Request<Incoming>) -> Response<Body> {
-        let (parts, body) = request.into_parts();
+        let (mut parts, body) = request.into_parts();
+        if let Some(expiry) = self.certificate.as_ref().and_then(|it| it.files.value().expiry) {
+            parts.extensions.insert(expiry);
+        }
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let body = match self.bodies.take(body).await {
             Ok(body) => Body::from(body),

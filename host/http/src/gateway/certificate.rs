@@ -1,10 +1,10 @@
 //! TLS by certificate files.
 
-use std::fs;
 use std::io::{self, Error, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use log::warn;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -12,15 +12,27 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::{ClientHello, ResolvesServerCert};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{self, ServerConfig};
+use x509_cert::der::Decode as _;
 
-use super::files::{Watched, named};
+use super::files::{Watched, named, read_bounded};
 use super::settings::Certificate;
 
 /// What makes a connection a secret.
 pub struct Encryption {
     pub acceptor: TlsAcceptor,
-    pub files: Arc<Watched<CertifiedKey>>,
+    pub files: Arc<Watched<Identity>>,
 }
+
+/// The content of the certificate and key files.
+#[derive(Debug)]
+pub struct Identity {
+    key: Arc<CertifiedKey>,
+    pub expiry: Option<Expiry>,
+}
+
+/// When the first certificate of a chain expires, in seconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Expiry(pub u64);
 
 /// Reads a certificate and its key.
 ///
@@ -38,19 +50,19 @@ pub fn open(certificate: &Certificate) -> io::Result<Encryption> {
 }
 
 #[derive(Debug)]
-struct Latest(Arc<Watched<CertifiedKey>>);
+struct Latest(Arc<Watched<Identity>>);
 
 impl ResolvesServerCert for Latest {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.value())
+        Some(Arc::clone(&self.0.value().key))
     }
 }
 
-fn read(paths: &[PathBuf]) -> io::Result<CertifiedKey> {
+fn read(paths: &[PathBuf]) -> io::Result<Identity> {
     let [chain, key] = paths else { return Err(ErrorKind::InvalidInput.into()) };
     let certificates = read_chain(chain).map_err(|error| named(chain, &error))?;
     let secret = read_key(key).map_err(|error| named(key, &error))?;
-    CertifiedKey::from_der(certificates, secret, &provider()).map_err(|error| {
+    let key = CertifiedKey::from_der(certificates, secret, &provider()).map_err(|error| {
         let (path, why) = match error {
             rustls::Error::InconsistentKeys(_) => {
                 (key, format!("it is not the key of the certificate in {}", chain.display()))
@@ -61,11 +73,24 @@ fn read(paths: &[PathBuf]) -> io::Result<CertifiedKey> {
             _ => (key, format!("it is no key that can be used: {error}")),
         };
         named(path, &invalid(why))
-    })
+    })?;
+    Ok(Identity { expiry: expiry(chain, &key.cert), key: Arc::new(key) })
+}
+
+/// TLS may accept a certificate that this stricter parser does not, so that is only a warning.
+fn expiry(path: &Path, chain: &[CertificateDer<'_>]) -> Option<Expiry> {
+    let ends = chain.iter().filter_map(|der| match x509_cert::Certificate::from_der(der) {
+        Ok(parsed) => Some(parsed.tbs_certificate().validity().not_after.to_unix_duration()),
+        Err(error) => {
+            warn!("{}: the expiry of a certificate cannot be monitored: {error}", path.display());
+            None
+        }
+    });
+    ends.min().map(|end| Expiry(end.as_secs()))
 }
 
 fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let bytes = fs::read(path)?;
+    let bytes = read_bounded(path)?;
     if is_der(&bytes) {
         return Ok(vec![bytes.into()]);
     }
@@ -79,7 +104,7 @@ fn read_chain(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 }
 
 fn read_key(path: &Path) -> io::Result<PrivateKeyDer<'static>> {
-    let bytes = fs::read(path)?;
+    let bytes = read_bounded(path)?;
     if is_der(&bytes) {
         return PrivateKeyDer::try_from(bytes).map_err(|why| invalid(why.to_owned()));
     }

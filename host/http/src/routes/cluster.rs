@@ -1,7 +1,9 @@
-//! `/health`, `/ready`, `/metrics`, `/v1/status` and `/v1/members`: the cluster for those that watch over it.
+//! Monitoring: probes, metrics, status, members, health and failovers.
 
+mod contents;
 mod counters;
 mod exposition;
+mod failovers;
 mod lookout;
 mod metrics;
 mod process;
@@ -13,27 +15,32 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use coracle::{Condition, NodeId, Status};
-use coracle_server::{Listing, Report, Session};
+use coracle::{Condition, NodeId, RoleName, Status};
+use coracle_server::{Listing, Report};
 use serde::Serialize;
 
 use super::Routes;
 use crate::clients::Clients;
+use crate::gateway::Expiry;
 use crate::reply::Problem;
+use contents::Contents;
+pub use failovers::Failovers;
 use lookout::{Lookout, PATIENCE};
 
-pub fn routes() -> Routes {
+pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
     let lookouts = Lookouts {
-        report: Lookout::new(Session::report),
-        listing: Lookout::new(|session| session.listing(PATIENCE)),
+        report: Lookout::new(|client| Ok(client.session().report()?)),
+        listing: Lookout::new(|client| Ok(client.session().listing(PATIENCE)?)),
+        contents: Lookout::new(Contents::read),
     };
-    Routes::new()
+    Routes::default()
         .route("/health", get(health))
         .route("/ready", get(ready))
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
         .route("/v1/members", get(members))
-        .layer(Extension(lookouts))
+        .route("/v1/failovers", get(async move || object(Ok(Arc::new(failovers.recent())))))
+        .share(lookouts)
 }
 
 /// What all requests share.
@@ -41,6 +48,7 @@ pub fn routes() -> Routes {
 struct Lookouts {
     report: Arc<Lookout<Report>>,
     listing: Arc<Lookout<Listing>>,
+    contents: Arc<Lookout<Contents>>,
 }
 
 async fn health(
@@ -90,10 +98,15 @@ fn readiness(status: &Status) -> Result<String, String> {
 async fn metrics(
     State(clients): State<Arc<Clients>>,
     Extension(lookouts): Extension<Lookouts>,
+    expiry: Option<Extension<Expiry>>,
 ) -> Response {
     let traffic = clients.backend().traffic();
-    let report = lookouts.report.look(clients).await.ok();
-    let page = metrics::page(report.as_deref(), traffic);
+    let report = lookouts.report.look(Arc::clone(&clients)).await.ok();
+    // Only the leader reports contents, so that each has one series and a cut-off node answers at once.
+    let leads = report.as_ref().is_some_and(|report| report.status.role == RoleName::Leader);
+    let contents = if leads { lookouts.contents.look(clients).await.ok() } else { None };
+    let expiry = expiry.map(|expiry| expiry.0);
+    let page = metrics::page(report.as_deref(), traffic, contents.as_deref(), expiry);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], page).into_response()
 }
 

@@ -4,8 +4,8 @@ mod change;
 mod integer;
 mod leases;
 mod list;
-mod parameters;
 mod retry;
+mod tags;
 mod transaction;
 mod value;
 mod watch;
@@ -15,8 +15,8 @@ use axum::routing::{get, post};
 use super::Routes;
 use crate::reply::Problem;
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub(super) fn routes() -> Routes {
+    Routes::default()
         .route("/v1/kv", get(list::list))
         .route("/v1/kv/", get(async || Problem::bad("name a key: /v1/kv/KEY; /v1/kv lists them")))
         .route("/v1/kv/{*key}", get(value::get).put(value::put).delete(value::delete))

@@ -5,36 +5,38 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::Routes;
+use super::{Routes, events};
 use crate::clients::Clients;
 use crate::live::Live;
 use crate::reply::Problem;
 
-pub fn routes() -> Routes {
-    Routes::new()
+pub(super) fn routes() -> Routes {
+    Routes::default()
         .route("/v1/live", get(watch))
-        .route("/v1/prompt", post(order))
-        .layer(Extension(Live::new()))
-        .layer(Extension(Arc::new(Semaphore::new(MOST_ORDERS))))
-        .layer(DefaultBodyLimit::max(MOST_BYTES))
+        .route("/v1/prompt", post(order).layer(DefaultBodyLimit::max(MOST_BYTES)))
+        .share(Live::new())
+        .share(Arc::new(Semaphore::new(MOST_ORDERS)))
 }
 
 async fn watch(
     State(clients): State<Arc<Clients>>,
     Extension(live): Extension<Arc<Live>>,
-) -> Result<Response, Problem> {
+    headers: HeaderMap,
+) -> Response {
+    events::respond(&headers, subscribe(&clients, &live))
+}
+
+fn subscribe(clients: &Arc<Clients>, live: &Arc<Live>) -> Result<Body, Problem> {
     let unavailable = |why: String| Problem::new(StatusCode::SERVICE_UNAVAILABLE, why);
-    let watcher = live.watch(&clients).map_err(|error| unavailable(error.to_string()))?;
+    let watcher = live.watch(clients).map_err(|error| unavailable(error.to_string()))?;
     let watcher = watcher.ok_or_else(|| unavailable("too many watch already".to_owned()))?;
-    let headers =
-        [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(watcher)).into_response())
+    Ok(Body::from_stream(watcher))
 }
 
 /// Has the prompt answer a line, in text as it would print it.

@@ -3,37 +3,30 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use axum::extract::Path;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
 use super::Routes;
 use crate::reply::Problem;
 
-pub fn routes() -> Routes {
-    Routes::new()
-        .route("/", get(async |headers: HeaderMap| file("index.html", &headers)))
-        .route("/page/{name}", get(async |Path(name): Path<String>, headers| file(&name, &headers)))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .route("/", get(async || file("index.html")))
+        .route("/page/{name}", get(async |Path(name): Path<String>| file(&name)))
 }
 
-/// Answers with a file of the page, or says that the browser has it already.
-fn file(name: &str, headers: &HeaderMap) -> Response {
+fn file(name: &str) -> Response {
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == name) else {
         return Problem::new(StatusCode::NOT_FOUND, "the page has no such file").into_response();
     };
-    let tag = tag(text);
-    let known = headers.get_all(header::IF_NONE_MATCH).iter();
-    let is_known = known.filter_map(|tags| tags.to_str().ok()).any(|tags| tags.contains(&tag));
     // The browser asks each time, so that a page never has files of two versions of the program.
     let common = [
-        (header::ETAG, tag),
+        (header::ETAG, tag(text)),
         (header::CACHE_CONTROL, "no-cache".to_owned()),
         (header::CONTENT_SECURITY_POLICY, POLICY.to_owned()),
         (header::REFERRER_POLICY, "no-referrer".to_owned()),
     ];
-    if is_known {
-        return (StatusCode::NOT_MODIFIED, common).into_response();
-    }
     (common, [(header::CONTENT_TYPE, kind(name))], *text).into_response()
 }
 
@@ -64,24 +57,13 @@ macro_rules! files {
 /// Each by its name.
 const FILES: &[(&str, &str)] = files! {
     "index.html" "icon.svg" "style.css" "diagrams.css"
-    "main.js" "elements.js" "meanings.js" "nodes.js" "past.js" "player.js" "prompt.js" "requests.js"
-    "sequence.js" "stories.js" "stream.js" "summary.js" "terms.js" "timeline.js"
+    "main.js" "elements.js" "meanings.js" "nodes.js" "past.js" "player.js" "prompt.js"
+    "requests.js" "sequence.js" "stories.js" "stream.js" "summary.js" "terms.js" "timeline.js"
 };
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_file_that_the_browser_has_is_not_sent_again() {
-        let mut headers = HeaderMap::new();
-        let answer = file("main.js", &headers);
-        assert_eq!(answer.status(), StatusCode::OK);
-        let tag = answer.headers()[header::ETAG].clone();
-        headers.insert(header::IF_NONE_MATCH, tag);
-        assert_eq!(file("main.js", &headers).status(), StatusCode::NOT_MODIFIED);
-        assert_eq!(file("style.css", &headers).status(), StatusCode::OK);
-    }
 
     #[test]
     fn each_file_that_the_page_names_is_there() {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
@@ -28,7 +29,9 @@ impl Watcher {
         stream.write_all(request.as_bytes()).unwrap();
         let mut watcher = Self { lines: BufReader::new(stream), last: String::new() };
         assert!(watcher.line().contains(" 200 "));
-        while !watcher.line().is_empty() {}
+        let headers: Vec<_> =
+            std::iter::repeat_with(|| watcher.line()).take_while(|it| !it.is_empty()).collect();
+        assert!(headers.iter().any(|it| it == "x-accel-buffering: no"), "nginx would buffer it");
         watcher
     }
 
@@ -116,10 +119,38 @@ fn a_watch_ends_with_its_client() {
     assert!(eventually(|| threads() == 200), "{}", threads());
     let refused = get(nodes.web[0], "/v1/watch");
     assert!(refused.status == 503 && refused.header("retry-after").is_some(), "{refused:?}");
+    let refused = ask(nodes.web[0], "GET /v1/watch", &["accept: text/event-stream"], b"");
+    assert!(refused.status == 200 && refused.text().contains("200 watches"), "{refused:?}");
     // All others are served.
     put(&nodes, "/v1/kv/a", b"1");
     assert_eq!(watchers[199].event()["key"], "a");
     drop(watchers);
     assert!(eventually(|| threads() == 0), "{}", threads());
     let _another = Watcher::start(nodes.web[0], "", "");
+}
+
+#[test]
+fn a_cut_off_node_ends_its_watches_and_lets_an_event_source_reconnect() {
+    let mut nodes = Nodes::start(3, &[]);
+    let at = nodes.web[0];
+    let mut watcher = Watcher::start(at, "", "");
+    put(&nodes, "/v1/kv/a", b"1");
+    watcher.event();
+    nodes.processes[1].kill();
+    nodes.processes[2].kill();
+    let (begun, mut rest) = (Instant::now(), String::new());
+    while watcher.lines.read_line(&mut rest).unwrap() > 0 {
+        assert!(begun.elapsed() < PATIENCE, "the stream stays open: {rest}");
+    }
+    assert!(rest.ends_with(": the cluster does not answer\n\n"), "{rest}");
+
+    let last = format!("last-event-id: {}", watcher.last);
+    let again = ask(at, "GET /v1/watch", &["accept: text/event-stream", &last], b"");
+    assert_eq!((again.status, again.header("content-type")), (200, Some("text/event-stream")));
+    assert!(
+        again.text().starts_with(&format!("retry: 1000\nid: {}\n: ", watcher.last)),
+        "{again:?}"
+    );
+    assert_eq!(ask(at, "GET /v1/watch", &[&last], b"").status, 503);
+    assert_eq!(ask(at, "GET /v1/watch?from=x", &["accept: text/event-stream"], b"").status, 400);
 }

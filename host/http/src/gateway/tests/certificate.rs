@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_server::Staleness;
-use rcgen::{CertifiedKey, KeyPair, generate_simple_self_signed};
+use rcgen::{CertificateParams, CertifiedKey, KeyPair, date_time_ymd, generate_simple_self_signed};
 use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::{HELLO, PATIENT, SHORT, ask, connect, expect, local, start};
-use crate::gateway::certificate::{open, provider};
+use crate::gateway::certificate::{Expiry, open, provider};
+use crate::gateway::files::Look as _;
 use crate::gateway::settings::Certificate;
 
 struct Files {
@@ -145,4 +146,27 @@ fn files_of_other_systems_are_understood_and_wrong_ones_named() {
     files.fail("key.pem: it has no private key in it");
     fs::write(key, good_key.replace(" PRIVATE", " ENCRYPTED PRIVATE")).unwrap();
     files.fail("key.pem: it needs a passphrase");
+    for (bytes, refusal) in [(1 << 20, "it has no private key"), ((1 << 20) + 1, "limit of 1 MiB")]
+    {
+        fs::File::create(key).unwrap().set_len(bytes).unwrap();
+        files.fail(refusal);
+    }
+}
+
+#[test]
+fn a_chain_expires_with_its_first_certificate_and_a_renewal_is_noticed() {
+    let (files, key) = (Files::new(), KeyPair::generate().unwrap());
+    let until = |year| {
+        let mut parameters = CertificateParams::default();
+        parameters.not_after = date_time_ymd(year, 1, 1);
+        parameters.self_signed(&key).unwrap().pem()
+    };
+    fs::write(&files.certificate.key, key.serialize_pem()).unwrap();
+    fs::write(&files.certificate.chain, until(2060) + &until(2020)).unwrap();
+    let watched = open(&files.certificate).unwrap().files;
+    assert_eq!(watched.value().expiry, Some(Expiry(1_577_836_800)));
+    // From 2050 on, dates have another encoding.
+    fs::write(&files.certificate.chain, until(2060)).unwrap();
+    assert_eq!([watched.look(), watched.look()], [false; 2]);
+    assert_eq!(watched.value().expiry, Some(Expiry(2_840_140_800)));
 }

@@ -30,6 +30,21 @@ impl Page {
         self.line(name, labels, 1);
     }
 
+    /// Like `info`, with a series for each set of labels.
+    pub fn infos<'a, const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl Iterator<Item = [(&'a str, &'a String); N]>,
+    ) {
+        for (place, labels) in series.enumerate() {
+            if place == 0 {
+                self.family(name, "gauge", help);
+            }
+            self.line(name, &labels.map(|(label, value)| (label, value as &dyn Display)), 1);
+        }
+    }
+
     /// A gauge for each value of a label; nothing without any.
     pub fn gauges<L: Display, V: Display>(
         &mut self,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use coracle_server::{Failure, Session};
+use coracle_store::{Client, StoreError};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -12,14 +12,14 @@ use crate::clients::Clients;
 /// Asks a node one question at a time, whatever the number of requests: a load balancer that asks too often costs
 /// the node nothing. It has a session of its own, and waits for no other request.
 pub struct Lookout<T> {
-    ask: fn(&mut Session) -> Result<T, Failure>,
+    ask: fn(&mut Client) -> Result<T, StoreError>,
     latest: Mutex<Latest<T>>,
 }
 
 /// What was seen last, and when that was over.
 struct Latest<T> {
     seen: Option<(Instant, Seen<T>)>,
-    session: Option<Session>,
+    client: Option<Client>,
 }
 
 /// What there is to see, or why there is nothing.
@@ -27,8 +27,8 @@ type Seen<T> = Result<Arc<T>, String>;
 
 impl<T: Send + Sync + 'static> Lookout<T> {
     /// One that asks this.
-    pub fn new(ask: fn(&mut Session) -> Result<T, Failure>) -> Arc<Self> {
-        Arc::new(Self { ask, latest: Mutex::new(Latest { seen: None, session: None }) })
+    pub fn new(ask: fn(&mut Client) -> Result<T, StoreError>) -> Arc<Self> {
+        Arc::new(Self { ask, latest: Mutex::new(Latest { seen: None, client: None }) })
     }
 
     /// What is to be seen now, or was a moment ago.
@@ -49,18 +49,21 @@ impl<T: Send + Sync + 'static> Lookout<T> {
         {
             return seen.clone();
         }
-        let (ask, session) = (self.ask, latest.session.take());
+        let (ask, client) = (self.ask, latest.client.take());
         let looked = spawn_blocking(move || {
-            let mut session = match session {
-                Some(session) => session,
+            let mut client = match client {
+                Some(client) => client,
                 None => open(&clients)?,
             };
-            let seen = ask(&mut session).map_err(Failure::why)?;
-            Ok((Arc::new(seen), session))
+            let seen = ask(&mut client).map_err(|error| match error {
+                StoreError::Failure(failure) => failure.why(),
+                other => other.to_string(),
+            })?;
+            Ok((Arc::new(seen), client))
         });
         let seen = match looked.await.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok((seen, session)) => {
-                latest.session = Some(session);
+            Ok((seen, client)) => {
+                latest.client = Some(client);
                 Ok(seen)
             }
             Err(why) => Err(why),
@@ -70,11 +73,11 @@ impl<T: Send + Sync + 'static> Lookout<T> {
     }
 }
 
-fn open(clients: &Clients) -> Result<Session, String> {
+fn open(clients: &Clients) -> Result<Client, String> {
     let session = clients.backend().session();
     let mut session = session.map_err(|error| format!("no socket for a client: {error}"))?;
     session.limit(PATIENCE);
-    Ok(session)
+    Ok(Client::new(session))
 }
 
 /// How long the node may take. Kubernetes gives a probe a second.

@@ -5,12 +5,19 @@ use std::collections::BTreeMap;
 use coracle::{Condition, Gauge, PeerStatus, ProgressStatus, RoleName, Status};
 use coracle_server::{Counted, Report, Warning};
 
+use super::contents::Contents;
 use super::counters::help;
 use super::exposition::{Page, Seconds};
 use super::process;
+use crate::gateway::Expiry;
 
 /// The page; of a node that does not answer it says that, and has only what this process knows without it.
-pub fn page(report: Option<&Report>, traffic: Option<Counted>) -> String {
+pub fn page(
+    report: Option<&Report>,
+    traffic: Option<Counted>,
+    contents: Option<&Contents>,
+    expiry: Option<Expiry>,
+) -> String {
     let mut page = Page::default();
     page.info(
         "coracle_build_info",
@@ -32,6 +39,13 @@ pub fn page(report: Option<&Report>, traffic: Option<Counted>) -> String {
     }
     if let Some(counted) = traffic {
         write_traffic(&mut page, &counted);
+    }
+    if let Some(contents) = contents {
+        contents.write(&mut page);
+    }
+    if let Some(Expiry(seconds)) = expiry {
+        let help = "When the first certificate of the HTTPS chain expires, in seconds since 1970.";
+        page.gauge("coracle_certificate_expiry_timestamp_seconds", help, seconds);
     }
     process::write(&mut page);
     page.finish()

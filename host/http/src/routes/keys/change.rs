@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::Response;
 use coracle::Epoch;
 use coracle_store::json::{Unmet, applied, tagged};
 use coracle_store::{Applied, Change, Client, StoreError, Version};
 
+use super::tags::{self, Guard};
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
 
@@ -24,12 +25,17 @@ pub struct Done {
 /// When it was not done, or may not have been.
 pub async fn commit(
     clients: &Arc<Clients>,
-    change: Change,
+    mut change: Change,
     lines: Vec<usize>,
+    guard: Option<Guard>,
 ) -> Result<Done, Problem> {
     let done = clients.change(move |client| {
         let has_versions = has_versions(client)?;
-        match client.change(&change) {
+        let outcome = match guard {
+            Some(guard) => guard.apply(client, &mut change),
+            None => client.change(&change),
+        };
+        match outcome {
             Err(StoreError::Unmet { condition, version }) => {
                 let key = change.conditions.get(condition).map_or(&[][..], |(key, _)| key);
                 let line = lines.get(condition).copied();
@@ -61,13 +67,8 @@ impl Done {
         if is_set && self.epoch.is_some() {
             response
                 .headers_mut()
-                .extend(tag(Version { number: self.applied.version(), epoch: self.epoch }));
+                .extend(tags::raw(Version { number: self.applied.version(), epoch: self.epoch }));
         }
         response
     }
-}
-
-/// A version as a header.
-pub fn tag(version: Version) -> Option<(header::HeaderName, HeaderValue)> {
-    Some((header::ETAG, HeaderValue::try_from(format!("\"{version}\"")).ok()?))
 }

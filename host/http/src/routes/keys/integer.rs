@@ -12,9 +12,9 @@ use coracle_store::json::applied;
 use coracle_store::{Refusal, StoreError};
 use serde_json::json;
 
-use super::parameters::{Parameters, wants_json};
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
+use crate::routes::parameters::{Parameters, wants_json};
 
 pub async fn get(
     State(clients): State<Arc<Clients>>,

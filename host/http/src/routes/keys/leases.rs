@@ -9,9 +9,9 @@ use axum::response::Response;
 use coracle_store::{LeaseId, Until};
 use serde_json::json;
 
-use super::parameters::{Parameters, number};
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
+use crate::routes::parameters::{Parameters, number};
 
 pub async fn grant(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let mut parameters = Parameters::of(&uri)?;

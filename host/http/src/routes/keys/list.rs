@@ -14,9 +14,9 @@ use coracle_store::{Client, Content, Item, StoreError, Version, json};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 
-use super::parameters::{Parameters, checked};
 use crate::clients::{Clients, Trouble};
 use crate::reply::Problem;
+use crate::routes::parameters::{Parameters, checked};
 
 /// What is left of a list.
 struct Rest {

@@ -13,9 +13,9 @@ use coracle_store::json::{Unmet, applied, tagged};
 use coracle_store::{StoreError, lease_id};
 use serde_json::{Value, json};
 
-use super::parameters::Parameters;
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
+use crate::routes::parameters::Parameters;
 
 /// The body is the token. Whether the command has taken effect or does so now: it does so once.
 pub async fn retry(

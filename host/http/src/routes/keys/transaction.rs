@@ -11,9 +11,9 @@ use coracle_store::{Change, Do, Is, Version};
 use serde::Deserialize;
 
 use super::change;
-use super::parameters::{Parameters, checked, life, span};
 use crate::clients::Clients;
 use crate::reply::Problem;
+use crate::routes::parameters::{JSON_SUFFIX, Parameters, checked, life, span};
 
 /// A line. Bytes that are no text stand in hexadecimal digits under the name with `_hex`.
 #[derive(Debug, Deserialize)]
@@ -67,7 +67,7 @@ pub async fn commit(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let (change, lines) = read(&text)?;
-    Ok(change::commit(&clients, change, lines).await?.answer(false))
+    Ok(change::commit(&clients, change, lines, None).await?.answer(false))
 }
 
 /// The change, and the places of its conditions.
@@ -107,7 +107,11 @@ impl Line {
                 let is = match version {
                     Stated::Number(number) => Is::Version(number),
                     Stated::Tag(tag) => {
-                        tag.parse::<Version>().map_err(|why| Problem::bad(why.to_string()))?.into()
+                        let version = tag.split(JSON_SUFFIX).next().unwrap_or_default();
+                        version
+                            .parse::<Version>()
+                            .map_err(|why| Problem::bad(why.to_string()))?
+                            .into()
                     }
                 };
                 Part::Condition(key_of(key, key_hex)?, is)

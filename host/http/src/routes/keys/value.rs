@@ -10,10 +10,11 @@ use axum::response::{IntoResponse, Response};
 use coracle_store::json::{found, tagged};
 use coracle_store::{Change, Client, Do, Is, LeaseId, Life, StoreError, Version};
 
-use super::change::{commit, tag};
-use super::parameters::{Parameters, key, version, wants_json};
+use super::change::commit;
+use super::tags::{self, Guard};
 use crate::clients::Clients;
 use crate::reply::{Problem, object};
+use crate::routes::parameters::{Parameters, key, wants_json};
 
 /// A value, and its version and life where the cluster has versions.
 type Read = (Vec<u8>, Option<(u64, Life)>);
@@ -32,13 +33,11 @@ pub async fn get(
         clients.with(move |client| Ok((read(client, &asked)?, client.epoch()))).await?;
     let none = || Problem::new(StatusCode::NOT_FOUND, "the key is not set");
     let (value, details) = value.ok_or_else(none)?;
-    let tag = details.and_then(|(number, _)| tag(Version { number, epoch }));
-    let is_known = tag.as_ref().is_some_and(|(_, tag)| {
-        headers.get_all(header::IF_NONE_MATCH).iter().any(|known| known == tag)
+    let tag = details.and_then(|(number, life)| {
+        let version = Version { number, epoch };
+        if is_json { tags::json(version, life) } else { tags::raw(version) }
     });
-    let mut response = if is_known {
-        StatusCode::NOT_MODIFIED.into_response()
-    } else if is_json {
+    let mut response = if is_json {
         object(StatusCode::OK, &tagged(found(&key, Some(&value), details), epoch))
     } else {
         value.into_response()
@@ -59,11 +58,12 @@ pub async fn put(
 ) -> Result<Response, Problem> {
     let key = key(&uri)?;
     let mut parameters = Parameters::of(&uri)?;
-    let conditions = conditions(&key, &mut parameters, &headers)?;
+    let conditions = conditions(&key, &mut parameters)?;
+    let guard = Some(Guard::new(&key, &headers)?);
     let life = parameters.life()?;
     parameters.end()?;
     let operations = vec![Do::Set { key, value: value.to_vec(), life }];
-    let done = commit(&clients, Change { conditions, operations }, Vec::new()).await?;
+    let done = commit(&clients, Change { conditions, operations }, Vec::new(), guard).await?;
     Ok(done.answer(true))
 }
 
@@ -74,10 +74,11 @@ pub async fn delete(
 ) -> Result<Response, Problem> {
     let key = key(&uri)?;
     let mut parameters = Parameters::of(&uri)?;
-    let conditions = conditions(&key, &mut parameters, &headers)?;
+    let conditions = conditions(&key, &mut parameters)?;
+    let guard = Some(Guard::new(&key, &headers)?);
     parameters.end()?;
     let operations = vec![Do::Delete { key }];
-    let done = commit(&clients, Change { conditions, operations }, Vec::new()).await?;
+    let done = commit(&clients, Change { conditions, operations }, Vec::new(), guard).await?;
     Ok(done.answer(false))
 }
 
@@ -103,28 +104,12 @@ fn end(life: Life) -> Option<(HeaderName, HeaderValue)> {
 }
 
 /// What must hold of a key before it is changed.
-fn conditions(
-    key: &[u8],
-    parameters: &mut Parameters,
-    headers: &HeaderMap,
-) -> Result<Vec<(Vec<u8>, Is)>, Problem> {
+fn conditions(key: &[u8], parameters: &mut Parameters) -> Result<Vec<(Vec<u8>, Is)>, Problem> {
     let mut all = Vec::new();
     all.extend(parameters.flag("if-absent")?.then_some(Is::Absent));
     all.extend(parameters.flag("if-present")?.then_some(Is::Present));
     all.extend(parameters.version("if-version")?.map(Is::from));
     all.extend(parameters.take("if-value").map(Is::Value));
-    for value in headers.get_all(header::IF_MATCH) {
-        let quoted = || version(value.as_bytes().strip_prefix(b"\"")?.strip_suffix(b"\"")?);
-        let wrong = || Problem::bad("If-Match is * or one version in quotes, as ETag has it");
-        let is = if value == "*" { Some(Is::Present) } else { quoted().map(Is::from) };
-        all.push(is.ok_or_else(wrong)?);
-    }
-    for value in headers.get_all(header::IF_NONE_MATCH) {
-        if value != "*" {
-            return Err(Problem::bad("If-None-Match is * for a change"));
-        }
-        all.push(Is::Absent);
-    }
     Ok(all.into_iter().map(|is| (key.to_vec(), is)).collect())
 }
 

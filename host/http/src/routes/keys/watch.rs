@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Response;
 use coracle::Epoch;
 use coracle_store::{Event, StoreError, Version, Watch, json};
 use futures_util::stream::unfold;
@@ -17,9 +17,10 @@ use serde_json::json;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::parameters::{Parameters, checked, number, version};
 use crate::clients::{Clients, Trouble};
 use crate::reply::Problem;
+use crate::routes::events::{self, LAST_ID, RETRY_MS, comment};
+use crate::routes::parameters::{Parameters, checked, number, version};
 
 /// How far a client has been told: what it has seen of this version, and all before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,12 +40,12 @@ struct Teller {
     _permit: SemaphorePermit<'static>,
 }
 
-pub async fn watch(
-    State(clients): State<Arc<Clients>>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let mut parameters = Parameters::of(&uri)?;
+pub async fn watch(State(clients): State<Arc<Clients>>, uri: Uri, headers: HeaderMap) -> Response {
+    events::respond(&headers, start(&clients, &uri, &headers).await)
+}
+
+async fn start(clients: &Arc<Clients>, uri: &Uri, headers: &HeaderMap) -> Result<Body, Problem> {
+    let mut parameters = Parameters::of(uri)?;
     let key = parameters.take("key").map(checked).transpose()?;
     let prefix = parameters.take("prefix").map(checked).transpose()?;
     let from = parameters
@@ -54,7 +55,7 @@ pub async fn watch(
     if key.is_some() && prefix.is_some() {
         return Err(Problem::bad("watch a key or a prefix, not both"));
     }
-    let last = headers.get("last-event-id").filter(|id| !id.is_empty());
+    let last = headers.get(LAST_ID).filter(|id| !id.is_empty());
     let wrong = || Problem::bad("Last-Event-ID is not the id of an event");
     let last = last.map(|id| Place::read(id.as_bytes()).ok_or_else(wrong)).transpose()?;
     let from = last.or(from);
@@ -106,17 +107,13 @@ pub async fn watch(
         let text = told.recv().await?;
         Some((Ok::<_, io::Error>(text), told))
     });
-    let headers = [
-        (header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream")),
-        (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-    ];
-    Ok((headers, Body::from_stream(events)).into_response())
+    Ok(Body::from_stream(events))
 }
 
 impl Teller {
-    /// Tells of all changes, until the client has gone or some are forgotten.
+    /// Streams changes until the client disconnects, history is lost, or the cluster is unreachable.
     fn tell(&mut self, first: Option<Event>) {
-        if !self.send(format!("retry: {RETRY}\nid: {}\n\n", self.id())) {
+        if !self.send(format!("retry: {RETRY_MS}\nid: {}\n\n", self.id())) {
             return;
         }
         let mut next = Ok(first);
@@ -124,7 +121,11 @@ impl Teller {
             let text = match next {
                 Ok(Some(event)) => self.event(&event),
                 Ok(None) => Some(self.silence()),
-                Err(StoreError::Failure(_)) => Some(": the cluster does not answer\n\n".to_owned()),
+                // An open stream would look like "no changes". The client resumes, perhaps elsewhere.
+                Err(StoreError::Failure(_)) => {
+                    self.send(comment("the cluster does not answer"));
+                    return;
+                }
                 Err(error) => {
                     let mut data = json!({ "error": error.to_string() });
                     if let StoreError::Forgotten { from } = error {
@@ -199,8 +200,6 @@ const STACK: usize = 256 << 10;
 const FIRST_LOOK: Duration = Duration::from_millis(200);
 /// After this time without a change the client is told so.
 const SILENCE: Duration = Duration::from_secs(5);
-/// How long a browser waits before it asks again, in milliseconds.
-const RETRY: u32 = 1000;
 
 #[cfg(test)]
 mod tests {

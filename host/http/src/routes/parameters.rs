@@ -26,8 +26,13 @@ pub fn checked(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
 
 /// Whether the answer should be JSON.
 pub fn wants_json(headers: &HeaderMap) -> bool {
+    accepts(headers, "application/json")
+}
+
+/// Whether `Accept` names this media type.
+pub fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
     let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    accepted.flat_map(|value| value.split([',', ';'])).any(|kind| kind.trim() == "application/json")
+    accepted.flat_map(|value| value.split([',', ';'])).any(|kind| kind.trim() == wanted)
 }
 
 /// The parameters behind a path. Each is taken once; one that is left over is an error, lest a condition that is
@@ -118,13 +123,14 @@ pub fn number(text: &[u8]) -> Option<u64> {
     str::from_utf8(text).ok().filter(|_| is_number)?.parse().ok()
 }
 
-/// A version: decimal digits, or a tag.
+/// A version: decimal digits, a tag, or the `ETag` of a key as JSON.
 pub fn version(text: &[u8]) -> Option<Version> {
-    str::from_utf8(text).ok().filter(|text| !text.starts_with('+'))?.parse().ok()
+    let text = str::from_utf8(text).ok().filter(|text| !text.starts_with('+'))?;
+    text.split(JSON_SUFFIX).next()?.parse().ok()
 }
 
 /// The bytes of text in which some are `%` and two hexadecimal digits.
-fn decode(text: &str) -> Result<Vec<u8>, Problem> {
+pub fn decode(text: &str) -> Result<Vec<u8>, Problem> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -138,6 +144,9 @@ fn decode(text: &str) -> Result<Vec<u8>, Problem> {
     }
     Ok(bytes)
 }
+
+/// Follows the version in the `ETag` of a key as JSON.
+pub const JSON_SUFFIX: &str = "-json";
 
 #[cfg(test)]
 mod tests {
