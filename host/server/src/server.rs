@@ -209,8 +209,8 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// How many bytes a snapshot may have where nothing is stored: 160 MiB by default. They are taken from the
-    /// system only as it is written.
+    /// The maximum size of a snapshot in memory, for a member without a directory: 64 GiB by default. Memory
+    /// is allocated as the snapshot is written.
     pub const fn snapshot_bytes(mut self, bytes: usize) -> Self {
         self.settings.snapshot_bytes = bytes;
         self

@@ -86,7 +86,7 @@ impl Default for Settings {
             window_bytes: 64 << 10,
             snapshot_chunks: 256,
             tables: TableLimits { sessions: 1024, pending: usize::from(MAX_PENDING) },
-            snapshot_bytes: 160 << 20,
+            snapshot_bytes: usize::try_from(64_u64 << 30).unwrap_or(usize::MAX),
             data_dir: None,
             is_first_start: false,
             advertised: None,

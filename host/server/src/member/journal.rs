@@ -148,9 +148,7 @@ impl Journal {
         self.tell_room(id, node.storage(), now);
         self.tell_wait(id, node.storage().unwritten_for());
         self.tell_refusal(id, raft.counters());
-        if node.storage().is_durable() {
-            self.unsaved.update(id, raft.counters());
-        }
+        self.unsaved.update(id, raft.counters(), node.storage().is_durable());
         let (role, leader) = (raft.role(), raft.leader());
         if self.role != Some(role) {
             info!("Node {id} is {role} in term {}", raft.term());

@@ -1,4 +1,4 @@
-//! A disk without room for a snapshot of the node's own state.
+//! Warns when there is no space for a snapshot of the node's own state.
 
 use coracle::{Counters, NodeId};
 use log::warn;
@@ -15,13 +15,21 @@ pub struct Unsaved {
 
 impl Unsaved {
     /// Tells it once, since the node tries again all the time, and when there is room again.
-    pub fn update(&mut self, id: NodeId, counters: &Counters) {
+    pub fn update(&mut self, id: NodeId, counters: &Counters, is_durable: bool) {
         let Counters { snapshots_saved: saved, snapshots_refused: refused, .. } = *counters;
         if self.told.take_if(|before| *before != saved).is_some() {
-            warn!("Node {id} has saved a snapshot again: its disk has room");
+            let place = if is_durable { "disk" } else { "memory" };
+            warn!("Node {id} has saved a snapshot again: its {place} has room");
         }
         if std::mem::replace(&mut self.refused, refused) != refused && self.told.is_none() {
             self.told = Some(saved);
+            if !is_durable {
+                return warn!(
+                    "Node {id} cannot hold a snapshot of its state in memory: no blank node can catch up from \
+                     it, and it accepts no commands once its log is full. Free memory, raise \
+                     `Server::snapshot_bytes` or give it a data directory"
+                );
+            }
             warn!(
                 "Node {id} has no room on its disk for the next snapshot: it accepts no commands once its log is \
                  full. It looks for room all the time{HANDS_OVER}"
