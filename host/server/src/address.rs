@@ -15,7 +15,7 @@ use log::warn;
 use crate::environment::Network;
 use crate::limits::MAX_NODES;
 pub(crate) use lookup::Lookup;
-pub(crate) use own::Own;
+pub(crate) use own::{OWN_NAME, Own};
 
 /// Where a node with this port is on this machine.
 pub fn loopback(port: u16) -> SocketAddr {

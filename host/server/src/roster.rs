@@ -1,12 +1,12 @@
 //! The nodes of a cluster and their addresses, as a node is told at its start.
 
 use std::io::{self, Error, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use coracle::{NodeId, Server};
-use log::warn;
+use log::{info, warn};
 
-use crate::address::{loopback, preferred, reached_from};
+use crate::address::{OWN_NAME, loopback, preferred, reached_from};
 use crate::environment::Network;
 use crate::system::SystemNetwork;
 
@@ -97,7 +97,8 @@ impl Roster {
             };
             Ok(Peer { id: *id, name: Some(name.clone()), address })
         };
-        let others = others.iter().zip(found).map(peer).collect::<io::Result<_>>()?;
+        let others = others.iter().zip(found).map(peer).collect::<io::Result<Vec<_>>>()?;
+        let listen = reachable(own, listen, &others);
         let mut roster = Self { id, listen, others, naming: Naming::Id };
         roster.check(own).map_err(Error::other)?;
         Ok(roster)
@@ -146,6 +147,18 @@ impl Roster {
 pub fn servers_on(ports: &[u16]) -> Vec<Server<SocketAddr>> {
     let server = |port: &u16| Server { address: loopback(*port), id: Some(id_of_port(*port)) };
     ports.iter().map(server).collect()
+}
+
+/// The address to listen on. Other machines know this one by its name, but under another address than the
+/// loopback one that Debian gives it here, so the node listens on all interfaces.
+fn reachable(name: &str, listen: SocketAddr, others: &[Peer]) -> SocketAddr {
+    let is_local = |peer: &Peer| peer.address.is_some_and(|address| address.ip().is_loopback());
+    let is_one_machine = !others.is_empty() && others.iter().all(is_local);
+    if listen.ip() != OWN_NAME || is_lasting(name) || is_one_machine {
+        return listen;
+    }
+    info!("{name} means {listen} on this machine only, so the node listens on all interfaces");
+    SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), listen.port())
 }
 
 /// Whether this always means the same address.

@@ -140,7 +140,7 @@ impl Own {
 }
 
 /// What Debian writes into `/etc/hosts` for a machine's own name.
-const OWN_NAME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 1, 1));
+pub const OWN_NAME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 1, 1));
 
 #[cfg(test)]
 mod tests {
