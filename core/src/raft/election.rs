@@ -4,7 +4,7 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::link::Owed;
-use super::role::{Campaign, Follower, Role};
+use super::role::{Campaign, Follower, Role, VOTE_PATIENCE};
 use crate::log::Memory;
 use crate::message::{VoteReply, VoteRequest};
 use crate::peer_set::PeerSet;
@@ -142,9 +142,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !self.quorums.has_quorum(self.quorums.peers().without(refused)) {
             // We cannot win any more, so stop waiting for slow replies.
             campaign.patience = Ticks(0);
-            let ends_at = campaign.ends_at(self.timeout);
-            self.arm(ends_at);
+        } else if !campaign.is_handover {
+            // The vote may be split, and the silent voters dead.
+            campaign.patience = campaign.patience.min(self.broadcast.times(VOTE_PATIENCE));
         }
+        let ends_at = campaign.ends_at(self.timeout);
+        self.arm(ends_at);
         self.ask_for_entries(peer);
     }
 
@@ -185,6 +188,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.sends = self.quorums.peers();
         self.arm(resend_at);
         self.arm(self.now.plus(self.timeout));
+    }
+
+    /// Extends the election timer by the time that our vote took to become durable, since nothing
+    /// was sent before. A candidate expects the voters' disks to be as slow as its own.
+    #[cold]
+    pub(super) fn on_vote_durable(&mut self) {
+        match &mut self.role {
+            Role::Follower(follower) if follower.leader.is_none() && self.hard.vote.is_some() => {
+                follower.since = self.now;
+            }
+            Role::Candidate(campaign) => {
+                let took = self.now.since(campaign.since);
+                self.broadcast =
+                    self.broadcast.max(took).min(self.options.timing.longest_broadcast());
+                campaign.patience = campaign.patience.max(self.broadcast.times(VOTE_PATIENCE));
+            }
+            Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Leader(_) => {}
+        }
     }
 
     /// Our own vote counts only once it is durable; after an earlier crash we could vote again.

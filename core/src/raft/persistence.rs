@@ -179,8 +179,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_poisoned() {
             return;
         }
+        let was_hard_durable = self.durability.is_hard_durable();
         if !self.durability.confirm(receipt) {
             count(&mut self.counters.late_receipts);
+        }
+        if !was_hard_durable && self.durability.is_hard_durable() {
+            self.on_vote_durable();
         }
         self.on_durable();
     }

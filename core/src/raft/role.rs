@@ -178,13 +178,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.hard_changed();
         count(&mut self.counters.elections);
         let campaign = self.begin_campaign(PreVoteRound::first(term, self.now));
-        let patience = if is_handover {
-            // There was no pre-vote round to measure the broadcast time.
+        let is_repeated = matches!(&self.role, Role::PreCandidate(before) if before.is_repeated);
+        let patience = if is_handover || is_repeated {
+            // A transfer has no pre-vote round to measure the broadcast time, and no such round
+            // measures the voters' disks, which may be why the last campaign failed.
             self.options.timing.longest_broadcast()
         } else {
             self.broadcast.times(VOTE_PATIENCE)
         };
-        let is_repeated = matches!(&self.role, Role::PreCandidate(before) if before.is_repeated);
         self.role = Role::Candidate(Campaign { is_handover, patience, is_repeated, ..campaign });
         self.count_votes();
     }
@@ -273,4 +274,4 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 }
 
 /// How many broadcast times a candidate waits beyond its election timeout, to allow for retries.
-const VOTE_PATIENCE: u64 = 3;
+pub(super) const VOTE_PATIENCE: u64 = 3;

@@ -122,6 +122,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Handles an election timeout by campaigning, if our configuration allows it (section 5.2). A
     /// candidate starts over with a pre-vote, so that its term does not run away.
     fn on_election_time(&mut self) {
+        if !self.durability.is_hard_durable() {
+            // Our vote has not been sent yet, so nobody could have acted on it.
+            match &mut self.role {
+                Role::Follower(follower) => return follower.since = self.now,
+                Role::Candidate(campaign) => {
+                    return campaign.patience = self.now.since(campaign.since);
+                }
+                Role::Blank(_) | Role::PreCandidate(_) | Role::Leader(_) => {}
+            }
+        }
         let has_failed = !matches!(self.role, Role::Follower(_));
         if self.may_campaign() {
             self.become_pre_candidate();
