@@ -19,6 +19,7 @@ use crate::configuration::Members;
 use crate::log::Memory;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
+use crate::types::Ticks;
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The peers to form the cluster with, if we may start without the silent ones.
@@ -49,6 +50,29 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.options.is_first_start && (formation.answered != formation.blank || can_start)
     }
 
+    /// Sends the next hello sooner if a cluster already runs without us. Only shortly after our start,
+    /// since a cluster may be unable to add us for a long time.
+    pub(super) fn hurry_if_left_out(&mut self) {
+        let heartbeat = self.options.timing.heartbeat;
+        let Role::Blank(formation) = &mut self.role else { return };
+        let is_left_out = self.options.is_first_start && formation.answered != formation.blank;
+        if is_left_out && formation.booting.is_none() && self.now < heartbeat.times(HURRIED_BEATS) {
+            let soon = self.now.plus(Ticks(heartbeat.0.div_ceil(8)));
+            formation.resend_at = formation.resend_at.min(soon);
+            self.arm(soon);
+        }
+    }
+
+    /// Promotes a member that was absent from the first start as soon as it has caught up, without
+    /// waiting for a heartbeat.
+    #[cold]
+    pub(super) fn promote_latecomer(&mut self, peer: usize) {
+        let (id, mut members) = (self.id_of(peer), self.configuration.members.iter());
+        if members.any(|it| it.member.id == id && !it.member.has_incarnation()) {
+            self.advance_configuration();
+        }
+    }
+
     /// Whether to accept a proposal with absent members. It must name a majority of our ids, every
     /// answer in this round must have been blank, and we must be configured for a first start.
     pub(super) fn accepts_first_start(&self, members: Members<'_>) -> bool {
@@ -75,3 +99,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.options.is_first_start = false;
     }
 }
+
+/// The number of heartbeats after its start during which a node that was left out hurries.
+const HURRIED_BEATS: u64 = 16;

@@ -355,6 +355,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
         }
         self.boot_if_whole();
+        self.hurry_if_left_out();
     }
 
     /// Proposes an epoch of us and the blank peers in `named`, listing the other ids as absent.

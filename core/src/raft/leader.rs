@@ -175,6 +175,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.witnesses != PeerSet::EMPTY {
             self.readmit_server(peer);
         }
+        if !self.quorums.new.peers.contains(peer) {
+            self.promote_latecomer(peer);
+        }
     }
 
     /// Whether this follower was heard recently, needs no compacted entry, and lags by at most
