@@ -7,7 +7,7 @@ use crate::configuration::Part;
 use crate::message::{Admin, AdminAnswer};
 use crate::status::RoleName;
 use crate::storage::Storage;
-use crate::types::{EntryId, NodeId};
+use crate::types::{EntryId, MemberId, NodeId};
 use crate::wire::PaddingHint;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
@@ -31,6 +31,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// [`TransferError`]: nothing has changed.
     pub fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
         self.raft.transfer(to)
+    }
+
+    /// Reports the last entry that a witness of this epoch has seen, from its status.
+    ///
+    /// A witness's refusal does not say why. With this report, a server that lacks the entry knows
+    /// that it cannot get that vote: it halts once all newer logs are lost, and allows a recovery.
+    pub fn report_witness(&mut self, witness: MemberId, seen: EntryId) {
+        self.raft.report_witness(witness, seen);
     }
 
     /// Whether the change keeps the voters' ids. Without storage they must stay the initial ones,

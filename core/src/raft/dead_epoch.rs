@@ -17,9 +17,10 @@ use super::{Raft, nonzero};
 use crate::configuration::Part;
 use crate::log::{EntryKind, Memory};
 use crate::message::{HelloReply, Standing};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::{Condition, count};
-use crate::types::{Epoch, Incarnation, Index, MemberId, Nonce};
+use crate::types::{EntryId, Epoch, Incarnation, Index, MemberId, Nonce};
 
 /// The state of the rounds. The answers are stored in the links.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,15 +35,23 @@ pub(crate) struct Inquiry {
     has_changed: bool,
     /// Whether two rounds have shown that no node can reach a majority.
     pub(crate) is_dead: bool,
+    /// The witnesses that have seen a later entry than this one, which was our last.
+    ahead: (PeerSet, EntryId),
 }
 
 impl Inquiry {
     /// The state to include in a fingerprint.
     pub(crate) fn fingerprint_words(self) -> [u64; 5] {
-        let Self { nonce, repeats, has_earlier, has_changed, is_dead } = self;
+        let Self { nonce, repeats, has_earlier, has_changed, is_dead, ahead } = self;
         let flags = [has_earlier, has_changed, is_dead].map(u64::from);
         let [has_earlier, has_changed, is_dead] = flags;
-        [nonce.0, repeats.into(), has_earlier, has_changed, is_dead]
+        [
+            nonce.0,
+            u64::from(repeats) | u64::from(ahead.0.bits()) << 8,
+            has_earlier,
+            has_changed,
+            is_dead,
+        ]
     }
 }
 
@@ -100,9 +109,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     fn begin_questions(&mut self) {
         let has_earlier = self.inquiry.nonce.0 != 0 && self.is_round_complete();
         let nonce = Nonce(nonzero(&mut self.random));
-        let is_dead = self.inquiry.is_dead;
         self.inquiry =
-            Inquiry { nonce, repeats: REPEATS, has_earlier, has_changed: false, is_dead };
+            Inquiry { nonce, repeats: REPEATS, has_earlier, has_changed: false, ..self.inquiry };
         self.links.iter_mut().for_each(|link| link.seen.is_current = false);
     }
 
@@ -168,6 +176,23 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// Records the entry that a witness of this epoch has seen. See
+    /// [`Node::report_witness`](crate::Node::report_witness).
+    pub(crate) fn report_witness(&mut self, witness: MemberId, seen: EntryId) {
+        let (last, mut ahead) = (self.log.last(), self.witnesses_ahead());
+        let peer = self.links.iter().position(|link| link.is(witness));
+        if let Some(peer) = peer.filter(|peer| seen > last && self.is_witness_at(*peer)) {
+            ahead.insert(peer);
+            self.inquiry.ahead = (ahead, last);
+        }
+    }
+
+    /// The witnesses that will never vote for our current log, and have no entries to lend.
+    pub(super) fn witnesses_ahead(&self) -> PeerSet {
+        let (ahead, of) = self.inquiry.ahead;
+        if of == self.log.last() { ahead } else { PeerSet::EMPTY }
+    }
+
     /// Whether this incarnation is known to be gone: another one has answered for its id, or it has
     /// answered from another epoch. For our own id, we are the live one.
     fn is_superseded(&self, member: MemberId) -> bool {
@@ -184,7 +209,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether the node knows of no majority that could elect a leader.
     ///
     /// That is the case if its log has no configuration, if the latest one does not list this node,
-    /// or if too many voters in either half have lost their data. The node may just be behind, so
+    /// or if too many voters in either half have lost their data or are witnesses ahead of it. The node may just be behind, so
     /// it still follows, votes and acknowledges.
     #[must_use]
     pub fn is_hopeless(&self) -> bool {
@@ -199,7 +224,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let (mut all, mut there) = (0_usize, 0_usize);
             for voter in voters {
                 all += 1;
-                there += usize::from(!self.is_superseded(voter.member));
+                let peer = self.links.iter().position(|link| link.is(voter.member));
+                let is_ahead = peer.is_some_and(|peer| self.witnesses_ahead().contains(peer));
+                there += usize::from(!is_ahead && !self.is_superseded(voter.member));
             }
             all > 0 && there <= all / 2
         };

@@ -78,7 +78,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let heartbeat = self.options.timing.heartbeat;
         match &self.role {
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => {
-                if self.quorums.has_quorum(campaign.answered) {
+                if self.quorums.has_quorum(campaign.answered.without(self.witnesses_ahead())) {
                     return Err(FoundAloneError::HasQuorum);
                 }
                 let has_asked = self.now >= campaign.since.plus(heartbeat);

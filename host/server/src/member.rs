@@ -18,6 +18,7 @@ mod port;
 mod removal;
 mod start_over;
 mod waiting;
+mod witnesses;
 
 use std::io;
 use std::net::SocketAddr;

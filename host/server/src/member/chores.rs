@@ -10,6 +10,7 @@ use super::joining::Joining;
 use super::moving::Moving;
 use super::other_cluster::OtherCluster;
 use super::removal::Removal;
+use super::witnesses::Witnesses;
 use super::{Member, log_dropped};
 use crate::environment::Outbox;
 use crate::handle::End;
@@ -25,6 +26,7 @@ pub struct Chores {
     pub other_cluster: OtherCluster,
     full_disk: FullDisk,
     removal: Removal,
+    witnesses: Witnesses,
 }
 
 impl Chores {
@@ -38,6 +40,7 @@ impl Chores {
         Self {
             joining: Joining::new(settings, roster.listen, node, inquiries),
             moving,
+            witnesses: Witnesses::new(settings.timing, inquiries.clone()),
             other_cluster: OtherCluster::new(settings, inquiries.clone()),
             full_disk: FullDisk::new(settings.timing, inquiries.clone()),
             removal: Removal::new(settings, roster.listen, inquiries.clone()),
@@ -72,6 +75,7 @@ impl<M: ThreadMachine> Member<M> {
         let network = self.environment.network();
         chores.moving.update(node, leader, contacts, network, now);
         chores.full_disk.update(node, contacts, now);
+        chores.witnesses.update(node, contacts, now);
         let is_asking = chores.joining.is_asking();
         if chores.removal.update(node, contacts, is_asking, now) {
             self.end = Some(End::Removed);

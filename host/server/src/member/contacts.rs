@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use coracle::message::Message;
 use coracle::wire::{Route, decode};
-use coracle::{Address, Configuration, MemberId, NodeId, RoleName, StateMachine, Ticks};
+use coracle::{Address, Configuration, Member, MemberId, NodeId, RoleName, StateMachine, Ticks};
 use log::{debug, info, warn};
 
 use super::inquiry::Inquiries;
@@ -96,6 +96,19 @@ impl Contacts {
         let known = self.all.iter().find(|contact| contact.id == id);
         let remote = known.and_then(|contact| contact.address).or_else(|| place(stated))?;
         Some(Endpoint { remote, local: known.and_then(|contact| contact.own) })
+    }
+
+    /// The ids and addresses of the other members that `is_wanted`.
+    pub fn others<M: StateMachine>(
+        &self,
+        node: &HostNode<M>,
+        is_wanted: impl Fn(&Member) -> bool,
+    ) -> Vec<(NodeId, SocketAddr)> {
+        let members = node.raft().configuration().members.iter();
+        members
+            .filter(|it| it.member.id != self.id && is_wanted(it))
+            .filter_map(|it| Some((it.member.id, self.locate(it.member.id, &it.address)?.remote)))
+            .collect()
     }
 
     /// Notes that a member is at this address, unless more is known.

@@ -2,8 +2,6 @@
 //!
 //! Only the others know whether they have space, so the leader asks for their status. It stays if none has.
 
-use std::net::SocketAddr;
-
 use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, Ticks, Timing};
 use log::warn;
 
@@ -42,7 +40,10 @@ impl FullDisk {
         let is_full = node.status().health.is_some_and(|health| health.is_full);
         if is_full && now >= self.ask_at && !self.statuses.is_running() {
             self.ask_at = now.plus(self.tolerance.times(PAUSE));
-            let (inquiries, voters) = (self.inquiries.clone(), other_voters(node, contacts));
+            let (inquiries, voters) = (
+                self.inquiries.clone(),
+                contacts.others(node, |it| it.part == Part::Voter && !it.is_witness()),
+            );
             self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
         }
         let Some(told) = self.statuses.poll().filter(|_| is_full) else { return };
@@ -55,18 +56,6 @@ impl FullDisk {
             warn!("Node {id} hands leadership over to node {to}: its own disk is full");
         }
     }
-}
-
-fn other_voters<M: StateMachine>(
-    node: &HostNode<M>,
-    contacts: &Contacts,
-) -> Vec<(NodeId, SocketAddr)> {
-    let raft = node.raft();
-    let members = raft.configuration().members.iter();
-    members
-        .filter(|it| it.part == Part::Voter && !it.is_witness() && it.member != raft.member())
-        .filter_map(|it| Some((it.member.id, contacts.locate(it.member.id, &it.address)?.remote)))
-        .collect()
 }
 
 /// Whether a member would accept commands if it led.

@@ -149,11 +149,8 @@ fn latest_leader(told: &Told) -> Option<(Term, NodeId, NodeId)> {
 
 /// The addresses of the nodes that it has heard or was told of, and of the members in its log.
 fn others<M: StateMachine>(node: &HostNode<M>, contacts: &Contacts) -> Vec<SocketAddr> {
-    let raft = node.raft();
-    let members = raft.configuration().members.iter();
-    let named = members.filter(|it| it.member.id != raft.member().id);
-    let named = named.filter_map(|it| contacts.locate(it.member.id, &it.address));
-    let all = contacts.addresses().chain(named.map(|at| at.remote));
+    let named = contacts.others(node, |_| true).into_iter().map(|(_, address)| address);
+    let all = contacts.addresses().chain(named);
     all.collect::<BTreeSet<_>>().into_iter().take(MAX_NODES).collect()
 }
 
