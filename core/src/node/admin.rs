@@ -33,6 +33,17 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.transfer(to)
     }
 
+    /// Tells a voter to campaign at once, even though it lacks entries of this leader.
+    ///
+    /// Use it when a majority has no space for the leader's uncommitted entries. The voter wins only
+    /// if it holds every committed entry, and then discards the others.
+    ///
+    /// # Errors
+    /// [`TransferError`]: nothing has changed.
+    pub fn nominate(&mut self, to: NodeId) -> Result<(), TransferError> {
+        self.raft.transfer_to(Some(to), false).map(drop)
+    }
+
     /// Reports the last entry that a witness of this epoch has seen, from its status.
     ///
     /// A witness's refusal does not say why. With this report, a server that lacks the entry knows

@@ -4,6 +4,7 @@
 use rand_core::Rng;
 
 use super::Raft;
+use super::leader::Leader;
 use super::link::Link;
 use super::role::Role;
 use crate::admin::TransferError;
@@ -22,6 +23,8 @@ pub(crate) struct Transfer {
     pub(crate) ends_at: Ticks,
     /// Whether the successor has been told to campaign since the last heartbeat.
     is_told: bool,
+    /// Whether the successor must first store our whole log.
+    needs_log: bool,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
@@ -34,6 +37,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// # Errors
     /// [`TransferError`]: nothing has changed.
     pub fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
+        self.transfer_to(to, true)
+    }
+
+    /// Like `transfer`, but unless `needs_log` the successor campaigns with the log that it has.
+    pub(crate) fn transfer_to(
+        &mut self,
+        to: Option<NodeId>,
+        needs_log: bool,
+    ) -> Result<NodeId, TransferError> {
         if self.is_poisoned() {
             return Err(TransferError::Failed);
         }
@@ -57,13 +69,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 if self.is_witness_at(peer) {
                     return Err(TransferError::Witness);
                 }
-                if !self.can_succeed(peer) {
+                if needs_log && !self.can_succeed(peer) {
                     return Err(TransferError::Unreachable);
                 }
                 peer
             }
         };
         self.begin_transfer(peer, Ticks(0));
+        if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
+            transfer.needs_log = needs_log;
+        }
         Ok(self.id_of(peer))
     }
 
@@ -90,7 +105,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.end_lease();
         let ends_at = self.succession_deadline().plus(to_catch_up);
         let Role::Leader(leader) = &mut self.role else { return };
-        leader.transfer = Some(Transfer { peer, ends_at, is_told: false });
+        leader.transfer = Some(Transfer { peer, ends_at, is_told: false, needs_log: true });
         self.sends.insert(peer);
         self.arm(ends_at);
     }
@@ -122,7 +137,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             .progress
             .get(peer)
             .is_some_and(|progress| progress.matched == self.log.last().index);
-        transfer.peer == peer && !transfer.is_told && has_all
+        transfer.peer == peer && !transfer.is_told && (has_all || !transfer.needs_log)
     }
 
     /// Writes a `TimeoutNow`. The receiver detects a stale one by its datagram number, so the

@@ -1,6 +1,8 @@
-//! Transfers leadership away from a leader whose disk is full.
+//! Transfers leadership when full disks stop a leader.
 //!
-//! Only the others know whether they have space, so the leader asks for their status. It stays if none has.
+//! A leader whose own disk is full hands over to a member with space. A new leader whose followers are full cannot
+//! commit its first entry, and so cannot serve reads; it hands over to a member with a shorter log. In both cases
+//! it first asks the others for their status.
 
 use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, Ticks, Timing};
 use log::warn;
@@ -10,11 +12,13 @@ use super::inquiry::{BRIEFLY, Inquiries, Task};
 use crate::platform::HostNode;
 use crate::report::Told;
 
-/// A full leader's search for a successor.
+/// A leader's search for a successor.
 pub struct FullDisk {
     inquiries: Inquiries,
     /// How long the disk may be full.
     tolerance: Ticks,
+    /// Since when it leads without having committed an entry.
+    new_since: Option<Ticks>,
     ask_at: Ticks,
     statuses: Task<Told>,
     /// The last successor tried. The next id is tried after it, since it may never lead.
@@ -24,7 +28,14 @@ pub struct FullDisk {
 impl FullDisk {
     pub const fn new(timing: Timing, inquiries: Inquiries) -> Self {
         let tolerance = timing.election_max.times(TIMEOUTS);
-        Self { inquiries, tolerance, ask_at: Ticks(0), statuses: Task::NONE, tried: None }
+        Self {
+            inquiries,
+            tolerance,
+            new_since: None,
+            ask_at: Ticks(0),
+            statuses: Task::NONE,
+            tried: None,
+        }
     }
 
     pub fn update<M: StateMachine>(
@@ -33,29 +44,63 @@ impl FullDisk {
         contacts: &Contacts,
         now: Ticks,
     ) {
-        if node.storage().full_for() < self.tolerance || node.raft().role() != RoleName::Leader {
+        let raft = node.raft();
+        let leads = raft.role() == RoleName::Leader;
+        let committed = raft.entry(raft.commit()).map_or(raft.base(), |entry| entry.id);
+        let is_new = leads && committed.term < raft.term();
+        self.new_since = is_new.then(|| self.new_since.unwrap_or(now));
+        let is_blocked = self.new_since.is_some_and(|since| now.since(since) >= self.tolerance);
+        let is_full = leads
+            && node.storage().full_for() >= self.tolerance
+            && node.status().health.is_some_and(|health| health.is_full);
+        if !is_full && !is_blocked {
             self.statuses = Task::NONE;
             return;
         }
-        let is_full = node.status().health.is_some_and(|health| health.is_full);
-        if is_full && now >= self.ask_at && !self.statuses.is_running() {
+        if now >= self.ask_at && !self.statuses.is_running() {
             self.ask_at = now.plus(self.tolerance.times(PAUSE));
-            let (inquiries, voters) = (
-                self.inquiries.clone(),
-                contacts.others(node, |it| it.part == Part::Voter && !it.is_witness()),
-            );
+            let voters = contacts.others(node, |it| it.part == Part::Voter && !it.is_witness());
+            let inquiries = self.inquiries.clone();
             self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
         }
-        let Some(told) = self.statuses.poll().filter(|_| is_full) else { return };
-        let mut able: Vec<NodeId> =
-            told.values().filter(|it| has_room(it)).map(|it| it.member.id).collect();
-        able.sort_by_key(|id| Some(*id) <= self.tried);
-        if let Some(to) = able.into_iter().find(|to| node.transfer(Some(*to)).is_ok()) {
-            self.tried = Some(to);
-            let id = node.raft().member().id;
-            warn!("Node {id} hands leadership over to node {to}: its own disk is full");
+        let Some(told) = self.statuses.poll() else { return };
+        let mut others: Vec<&Status> = told.values().collect();
+        others.sort_by_key(|it| Some(it.member.id) <= self.tried);
+        let id = raft.member().id;
+        if is_blocked && let Some(to) = median(node, &others) {
+            if node.nominate(to).is_ok() {
+                self.tried = Some(to);
+                warn!(
+                    "Node {id} hands leadership over to node {to}: the others have no room for its entries"
+                );
+            }
+        } else if is_full {
+            let mut able = others.iter().filter(|it| has_room(it)).map(|it| it.member.id);
+            if let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
+                self.tried = Some(to);
+                warn!("Node {id} hands leadership over to node {to}: its own disk is full");
+            }
         }
     }
+}
+
+/// A voter that a majority would elect, and whose whole log a majority holds, if full disks keep a majority from
+/// storing this leader's log.
+fn median<M: StateMachine>(node: &HostNode<M>, others: &[&Status]) -> Option<NodeId> {
+    let raft = node.raft();
+    let voters = raft.configuration().members.iter().filter(|it| it.part == Part::Voter);
+    let is_majority = |count: usize| 2 * count > voters.clone().count();
+    let is_stuck = |it: &Status| it.last < raft.last() && it.health.is_some_and(|it| it.is_full);
+    let count =
+        |is_counted: &dyn Fn(&Status) -> bool| others.iter().filter(|it| is_counted(it)).count();
+    if count(&is_stuck) == 0 || is_majority(1 + count(&|it| !is_stuck(it))) {
+        return None;
+    }
+    let is_median = |candidate: &&&Status| {
+        is_majority(count(&|it| it.last <= candidate.last))
+            && is_majority(1 + count(&|it| it.last >= candidate.last))
+    };
+    others.iter().find(is_median).map(|it| it.member.id)
 }
 
 /// Whether a member would accept commands if it led.
