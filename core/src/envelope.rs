@@ -200,15 +200,24 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
     /// Advances time by `elapsed` ticks.
     pub fn tick(&mut self, elapsed: Ticks) {
         self.now = self.now.plus(elapsed);
-        let (now, span) = (self.now, self.beat.times(TRUST));
-        if now.since(self.swept) < span {
-            return;
+        let span = self.beat.times(TRUST);
+        if self.now.since(self.swept) >= span {
+            (self.swept, self.members.floor) = (self.now, self.members.count);
+            self.forget_clients(span);
         }
-        self.swept = now;
-        for counter in [&mut self.members, &mut self.others] {
-            counter.floor = counter.count;
-        }
-        self.guests.retain(|guest| now.since(guest.process.proved) <= span);
+    }
+
+    /// Removes the clients that have not proved within `idle` that they are alive. They must shake
+    /// hands again.
+    ///
+    /// [`tick`](Self::tick) does this every 100 beats. With slow heartbeats, call it when the client
+    /// table is [full](Refused::Full). Leave several round trips between two calls, because each
+    /// cancels the clients' handshakes in progress.
+    pub fn forget_clients(&mut self, idle: Ticks) {
+        // An old proof must not bring a client back with an empty replay window.
+        self.others.floor = self.others.count;
+        let now = self.now;
+        self.guests.retain(|guest| now.since(guest.process.proved) <= idle);
     }
 
     /// The [name](Key::name) of the key that seals outgoing datagrams, or zero if they are

@@ -21,6 +21,8 @@ pub struct Sealing<const CLIENTS: usize> {
     version: u32,
     /// The time that the envelope knows of.
     now: Ticks,
+    /// When a full table of clients may be swept again.
+    sweep_at: Ticks,
     /// Where datagrams are sealed.
     outgoing: Vec<u8>,
     /// The last datagram for each receiver that was not met yet.
@@ -88,7 +90,15 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         let envelope = Box::new(envelope.map_err(|error| io::Error::other(error.to_string()))?);
         let keyring = keyring.clone();
         let (outgoing, waiting) = (Vec::new(), Vec::new());
-        Ok(Self { envelope, keyring, version, now: Ticks(0), outgoing, waiting })
+        Ok(Self {
+            envelope,
+            keyring,
+            version,
+            now: Ticks(0),
+            sweep_at: Ticks(0),
+            outgoing,
+            waiting,
+        })
     }
 
     /// The name of the key that seals; zero if nothing is sealed.
@@ -155,7 +165,13 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         transmit: Transmit<'_>,
     ) -> Result<Option<usize>, Refused> {
         self.pass_time(now);
-        let met = match self.envelope.open(from.remote, datagram)? {
+        let opened = self.envelope.open(from.remote, datagram);
+        // The envelope counts in heartbeats, which may be seconds.
+        if CLIENTS > 0 && opened == Err(Refused::Full) && now >= self.sweep_at {
+            self.sweep_at = now.plus(CLIENT_IDLE);
+            self.envelope.forget_clients(CLIENT_IDLE);
+        }
+        let met = match opened? {
             Opened::Datagram(text) => {
                 let length = text.len();
                 datagram.copy_within(text, 0);
@@ -178,5 +194,50 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
 
 /// How many clients a member may have met within the last ten seconds.
 const CLIENTS: usize = MAX_SESSIONS as usize;
+/// A client that is in use proves that it is alive twice within this time.
+const CLIENT_IDLE: Ticks = Ticks(5_000_000);
 /// Clients do not know the heartbeat of the cluster, and take it to be this.
 const SHORTEST_BEAT: Ticks = Ticks(50_000);
+
+#[cfg(test)]
+mod tests {
+    use coracle::Key;
+
+    use super::*;
+    use crate::address::loopback;
+
+    /// Whether a new client's first datagram reaches the member.
+    fn is_served(member: &mut Sealing<2>, keys: &Keyring, port: u16, now: Ticks) -> bool {
+        let mut client = ClientSealing::new(keys, None, Ticks(0)).unwrap();
+        let (server, own) = (loopback(1).into(), loopback(port).into());
+        let (mut sent, mut answers) = (Vec::new(), Vec::<Vec<u8>>::new());
+        let mut asker = crate::platform::client(&[crate::address::server(loopback(1))]).unwrap();
+        asker.status(None).unwrap();
+        let buffer = &mut [0; 1500];
+        let Some(coracle::ClientEvent::Send { datagram, .. }) = asker.poll(buffer) else {
+            panic!()
+        };
+        client.send(Addressee { id: None, at: server }, datagram, now, &mut |_, it| {
+            sent.push(it.to_vec())
+        });
+        while !sent.is_empty() {
+            let answer = &mut |_, it: &[u8]| answers.push(it.to_vec());
+            if let Ok(Some(_)) = member.open(own, &mut sent.remove(0), now, answer) {
+                return true;
+            }
+            for mut answer in answers.drain(..) {
+                client.open(server, &mut answer, now, &mut |_, it| sent.push(it.to_vec())).unwrap();
+            }
+        }
+        false
+    }
+
+    #[test]
+    fn a_full_table_of_clients_empties_in_seconds_whatever_the_heartbeat() {
+        let keys = Keyring::new(&[Key::Member([7; 32])]);
+        let mut member = Sealing::new(&keys, Some(NodeId(1)), Ticks(1_000_000)).unwrap();
+        let served = [(2, 0), (3, 0), (4, 1), (5, 7), (6, 7)]
+            .map(|(port, second)| is_served(&mut member, &keys, port, Ticks(second * 1_000_000)));
+        assert_eq!(served, [true, true, false, false, true]);
+    }
+}
