@@ -141,6 +141,10 @@ fn a_client_is_told_how_a_witness_is() {
     };
     let blank = status(&mut witness);
     assert_eq!((blank.role, blank.condition), (RoleName::Blank, Condition::Blank));
+    let seen = EntryId { term: Term((1 << 28) - 1), index: Index(u64::MAX) };
+    tell(&mut witness, LEADER, &heartbeat(seen.term.0, seen));
+    while witness.poll(&mut [0; 1200]).unwrap().is_some() {}
+    assert_eq!(status(&mut witness).last, seen);
     tell(&mut witness, LEADER, &heartbeat(u64::from(u32::MAX), EntryId::default()));
     while witness.poll(&mut [0; 1200]).unwrap().is_some() {}
     let told = status(&mut witness);

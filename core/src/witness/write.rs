@@ -12,7 +12,7 @@ use crate::message::{
 use crate::raft::Granted;
 use crate::seal::Seal;
 use crate::sizes::Sizes;
-use crate::types::{Epoch, HardState, Incarnation, Index};
+use crate::types::{EntryId, Epoch, HardState, Incarnation, Index};
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, ClientRoute, Header, Route};
@@ -28,10 +28,10 @@ pub(super) const fn client_answer_max(want: u8) -> usize {
 const STATUS: u8 = 3;
 const PEERS: u8 = 4;
 
-/// The bytes that follow the leader in a minimal [`Status`](crate::Status). All but two are zero.
-const REST: usize = 80;
-const IS_STORED: usize = 65;
-const IS_WITNESS: usize = 75;
+/// The bytes that follow the last entry in a minimal [`Status`](crate::Status). All but two are zero.
+const REST: usize = 74;
+const IS_STORED: usize = 59;
+const IS_WITNESS: usize = 69;
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Writes the next datagram, if there is one.
@@ -147,6 +147,8 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         let (id, leader, epoch) = (self.options.id, self.leader(), self.hard.epoch);
         let route = Route::Client(ClientRoute { epoch, ..client.route });
         let (HardState { incarnation, term, .. }, is_stored) = (self.hard, self.is_stored);
+        // A longer entry id could make the status's length exceed one byte.
+        let seen = if term.0 >> 28 == 0 { self.seen } else { EntryId::default() };
         self.seal(route, Kind::Reply, buffer, |writer| {
             writer.varint(client.number)?;
             writer.varint(u64::from(id.0))?;
@@ -174,6 +176,10 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 writer.varint(u64::from(leader.0))?;
             }
             if let Some((length, from)) = status {
+                // The commit index, the applied index and the base.
+                writer.put(&[0; 4])?;
+                writer.varint(seen.term.0)?;
+                writer.varint(seen.index.0)?;
                 let rest = writer.array::<REST>()?;
                 *rest = [0; REST];
                 *rest.get_mut(IS_STORED)? = u8::from(is_stored);
