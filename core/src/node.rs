@@ -233,7 +233,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Without durable storage, [`Options::is_first_start`](crate::Options::is_first_start) is
     /// ignored, since every restart would claim it.
     pub fn new(mut raft: RaftOf<P, MEMBERS>, storage: P::Storage, machine: P::Machine) -> Self {
-        raft.mark_stored(storage.is_durable());
+        raft.mark_incarnation(storage.is_durable(), machine.era().map_or(1, |era| era.known));
         if !storage.is_durable() {
             raft.waive_first_start();
         }

@@ -109,6 +109,23 @@ impl Incarnation {
         self.0 >> 48 == Self::STORED
     }
 
+    /// The command level of the program that created this incarnation, or 1 if it left no mark.
+    /// One that an earlier version drew appears to have a higher level once in 4,700.
+    pub(crate) const fn level(self) -> u8 {
+        let [low, high, ..] = self.0.to_le_bytes();
+        if high == Self::LEVEL_MARK && low >= 2 && low <= Self::MAX_LEVEL { low } else { 1 }
+    }
+
+    /// The same incarnation with a level in its lowest 16 bits. At least 32 random bits remain.
+    #[must_use]
+    pub(crate) fn with_level(self, level: u8) -> Self {
+        let mark = u16::from_le_bytes([level.min(Self::MAX_LEVEL), Self::LEVEL_MARK]);
+        if level < 2 && self.level() < 2 { self } else { Self(self.0 & !0xffff | u64::from(mark)) }
+    }
+
+    const LEVEL_MARK: u8 = 0x1e;
+    const MAX_LEVEL: u8 = 15;
+
     /// The same random bits, marked as durable or not.
     #[must_use]
     pub(crate) const fn of_kind(self, is_stored: bool) -> Self {

@@ -76,7 +76,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     fn unsure_of(&mut self, level: u8) -> Option<PeerSet> {
         let era = self.machine.era_mut()?;
         era.begin_to_learn(self.raft.term());
-        let (others, lacking) = self.raft.others_but(|member| era.has_learned(member, level));
+        let (others, lacking) = self.raft.others_but(|member| {
+            era.has_learned(member, level) || self.raft.is_down_with_level(member, level)
+        });
         lacking.map(|_| others)
     }
 

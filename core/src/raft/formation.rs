@@ -466,12 +466,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && self.log.last() == EntryId::default()
     }
 
-    /// Marks a new incarnation as durable or not, before any other node has seen it.
-    pub(crate) fn mark_stored(&mut self, is_stored: bool) {
+    /// Marks a new incarnation with its durability and its command level, before any other node has seen it.
+    pub(crate) fn mark_incarnation(&mut self, is_stored: bool, level: u8) {
         let is_new = matches!(self.role, Role::Blank(_)) && self.now == Ticks(0);
         // A recovered incarnation is already stored, and must not change.
         if is_new && !self.durability.is_hard_submitted() {
-            self.hard.incarnation = self.hard.incarnation.of_kind(is_stored);
+            self.hard.incarnation = self.hard.incarnation.of_kind(is_stored).with_level(level);
         }
     }
 

@@ -74,6 +74,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (links, first)
     }
 
+    /// Whether this member is silent, and its incarnation was created by a program that knows this
+    /// level. A member that answers heartbeats must confirm its level, since it may have been
+    /// downgraded.
+    pub(crate) fn is_down_with_level(&self, member: MemberId, level: u8) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        let mut peers = self.links.iter().zip(&leader.progress);
+        let silence = self.shortest_election().max(self.broadcast).times(2);
+        member.incarnation.level() >= level
+            && peers.any(|(link, it)| link.is(member) && self.now.since(it.heard_at) >= silence)
+    }
+
     /// The id and address of a peer.
     pub(crate) fn peer_at(&self, peer: usize) -> (NodeId, Address) {
         (self.id_of(peer), self.address_of(peer))

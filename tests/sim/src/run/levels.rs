@@ -66,6 +66,11 @@ impl Run {
             return Ok(());
         }
         self.take_notes(node)?;
+        // A new incarnation carries its program's level.
+        if self.hosts[node].peer.as_ref().is_some_and(|peer| peer.raft().role() == RoleName::Blank)
+        {
+            self.say_level(node);
+        }
         let host = &self.hosts[node];
         let Some(peer) = &host.peer else { return Ok(()) };
         let moment = peer.machine().moment();
