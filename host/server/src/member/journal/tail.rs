@@ -24,7 +24,9 @@ struct Replaced {
 impl Tail {
     /// The log as it is now.
     pub fn of<M: StateMachine>(node: &HostNode<M>) -> Self {
-        let (last, commit) = (node.raft().last(), node.raft().commit());
+        // A witness commits nothing, and its log starts at the last entry that it has seen.
+        let (last, commit) =
+            (node.raft().last(), node.raft().commit().max(node.raft().base().index));
         let mut tail =
             Self { last: EntryId { index: commit, term: Term(0) }, commit, terms: Vec::new() };
         tail.extend((commit.next(), last), |index| node.raft().term_at(index));
