@@ -79,6 +79,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 formation.fingerprint_words().for_each(|word| hash.add(word));
                 self.add_time(hash, formation.resend_at);
                 self.add_time(hash, formation.round_ends);
+                if self.now < formation.awaited.1 {
+                    hash.add(u64::from(formation.awaited.0.0));
+                    self.add_time(hash, formation.awaited.1);
+                }
                 self.add_time(hash, self.forms_at());
             }
             Role::Follower(follower) => {

@@ -14,12 +14,13 @@
 use rand_core::Rng;
 
 use super::Raft;
+use super::formation::Formation;
 use super::role::Role;
 use crate::configuration::Members;
 use crate::log::Memory;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
-use crate::types::Ticks;
+use crate::types::{NodeId, Ticks};
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The peers to form the cluster with, if we may start without the silent ones.
@@ -35,6 +36,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let may_start = self.options.is_first_start
             && formation.booting.is_none()
             && has_waited
+            && self.now >= formation.awaited.1
             && formation.answered == formation.blank
             && formation.blank != self.everybody()
             && self.is_majority(formation.starting.len() + 1);
@@ -73,6 +75,22 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// Gives a coordinator time to store its epoch. It is silent meanwhile, and on a slow disk the
+    /// others would form a second cluster without it.
+    pub(super) fn await_coordinator(&mut self, coordinator: NodeId) {
+        let until = self.now.plus(self.options.timing.election_max.times(AWAITED_TIMEOUTS));
+        if let Role::Blank(formation) = &mut self.role {
+            formation.awaited = (coordinator, until);
+        }
+    }
+
+    /// Whether this proposal leaves out the coordinator that we are waiting for.
+    pub(super) fn awaits_other_coordinator(&self, members: Members<'_>) -> bool {
+        let Role::Blank(Formation { awaited: (id, until), .. }) = self.role else { return false };
+        self.now < until
+            && members.iter().any(|it| it.member.id == id && !it.member.has_incarnation())
+    }
+
     /// Whether to accept a proposal with absent members. It must name a majority of our ids, every
     /// answer in this round must have been blank, and we must be configured for a first start.
     pub(super) fn accepts_first_start(&self, members: Members<'_>) -> bool {
@@ -100,5 +118,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 }
 
+/// The number of maximal election timeouts that a coordinator gets to store its epoch.
+const AWAITED_TIMEOUTS: u64 = 6;
 /// The number of heartbeats after its start during which a node that was left out hurries.
 const HURRIED_BEATS: u64 = 16;

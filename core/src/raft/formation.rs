@@ -22,7 +22,9 @@ use crate::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Stand
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, Nonce, Term, Ticks};
+use crate::types::{
+    EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Nonce, Term, Ticks,
+};
 use crate::wire::Introduction;
 
 /// The state of a blank node.
@@ -60,6 +62,8 @@ pub(crate) struct Formation {
     /// Whether an answer to an earlier round has arrived, which means that rounds are too short for
     /// the network.
     has_late_answer: bool,
+    /// The coordinator of the first start that we have accepted last, and until when we wait for it.
+    pub(super) awaited: (NodeId, Ticks),
 }
 
 impl Formation {
@@ -113,9 +117,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         };
         let round_ends = self.now.plus(span);
         let all_again_at = self.now.plus(shortest);
-        let stored = before.stored;
+        let (stored, awaited) = (before.stored, before.awaited);
         let times = Formation { resend_at, round_ends, span, all_again_at, ..Formation::default() };
-        let round = Formation { nonce, stored, ..times };
+        let round = Formation { nonce, stored, awaited, ..times };
         self.role = Role::Blank(round);
         let everybody = self.everybody();
         self.sends = if self.options.is_joining { PeerSet::EMPTY } else { everybody };
@@ -382,7 +386,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         members: Members<'_>,
     ) {
         let is_listening = matches!(self.role, Role::Blank(_)) && !self.may_form();
-        if is_listening || members.iter().any(|member| self.is_forgetful(member.member)) {
+        if is_listening
+            || self.awaits_other_coordinator(members)
+            || members.iter().any(|member| self.is_forgetful(member.member))
+        {
             // Stay silent: a refusal would trigger the next proposal at once, in an endless loop.
             return;
         }
@@ -398,8 +405,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && (is_of_all || self.accepts_first_start(members));
         let epoch = members.epoch(self.options.cluster);
         if accepted && self.options.is_first_start {
-            // This gives the coordinator half a round before we would propose anything ourselves.
             self.start_hello_round();
+            self.await_coordinator(introduction.from.id);
         }
         self.owe(peer, Owed::Boot { to: introduction.from.incarnation, epoch, accepted });
     }
