@@ -14,7 +14,7 @@ use super::formation::REPEATS;
 use super::link::Owed;
 use super::role::Role;
 use super::{Raft, nonzero};
-use crate::configuration::Part;
+use crate::configuration::{Member, Part};
 use crate::log::{EntryKind, Memory};
 use crate::message::{HelloReply, Standing};
 use crate::peer_set::PeerSet;
@@ -141,11 +141,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let (epoch, has_no_hope) = match reply.standing {
             Standing::Blank | Standing::FirstStart => (Epoch(0), true),
             // A witness does not know the members, so it cannot judge whom a server in its epoch is
-            // waiting for.
+            // waiting for. Another witness never leads.
             Standing::In { epoch, hopeless, leader: _ } => {
-                (epoch, epoch != ours || hopeless && !self.is_witness)
+                (epoch, epoch != ours || hopeless && (!self.is_witness || reply.sizes.is_witness()))
             }
-            Standing::OtherIds => (ours, false),
+            // A learner that has joined has other ids. Without storage it never gets a vote.
+            Standing::OtherIds => {
+                let is_learner = |it: &Member| it.member.id == from.id && it.part == Part::Learner;
+                let is_stored = self.hard.incarnation.is_stored();
+                (ours, !is_stored && self.configuration.members.iter().any(is_learner))
+            }
         };
         let Some(link) = self.links.iter_mut().find(|link| link.id == from.id) else { return true };
         let seen = Seen { incarnation: from.incarnation, epoch, has_no_hope, is_current: true };

@@ -184,6 +184,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         let (epoch, is_stored) = (reply.standing.epoch(), from.incarnation.is_stored());
         server.answer = Answer {
             is_current: true,
+            is_witness: reply.sizes.is_witness(),
             incarnation: from.incarnation,
             // A node with a different id list does not report its epoch.
             epoch: epoch.unwrap_or(self.hard.epoch),
@@ -200,13 +201,13 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
     }
 
-    /// Whether two rounds have shown that no other node is still in our epoch, or can return to it
+    /// Whether two rounds have shown that no server is still in our epoch, or can return to it
     /// with stored data. A witness holds no data, so it can then leave.
     fn is_epoch_dead(&self) -> bool {
         let Round { has_earlier, has_changed, .. } = self.round;
-        let is_gone = |Answer { epoch, had_storage, incarnation, .. }: &Answer| {
+        let is_gone = |Answer { epoch, had_storage, incarnation, is_witness, .. }: &Answer| {
             let has_forgotten = *had_storage && !incarnation.is_stored();
-            *epoch != self.hard.epoch && !has_forgotten
+            (*is_witness || *epoch != self.hard.epoch) && !has_forgotten
         };
         !self.is_blank()
             && has_earlier

@@ -31,6 +31,7 @@ pub(super) struct Server {
 pub(super) struct Answer {
     /// Whether the answer belongs to the current round.
     pub(super) is_current: bool,
+    pub(super) is_witness: bool,
     pub(super) incarnation: Incarnation,
     /// Zero if it was blank.
     pub(super) epoch: Epoch,
@@ -80,6 +81,7 @@ impl Server {
             is_asked: false,
             owed: None,
             answer: Answer {
+                is_witness: false,
                 is_current: false,
                 incarnation: Incarnation(0),
                 epoch: Epoch(0),
