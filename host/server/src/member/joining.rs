@@ -152,7 +152,12 @@ async fn take_survey(
     let list = inquiries.members(&servers, ATTEMPT).await.map(|(_, list)| list);
     let told = match &list {
         Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
-            inquiries.statuses_of(&places(list), STATUS_LIMIT).await
+            // A lone server that listens on all interfaces has no address in the list.
+            let listed = places(list).into_iter().map(|(_, address)| address);
+            let nodes: Vec<_> =
+                listed.filter(|it| !servers.contains(it)).chain(servers.clone()).collect();
+            let statuses = inquiries.statuses(&nodes, STATUS_LIMIT).await.into_iter();
+            statuses.map(|(_, status)| (status.member.id, status)).collect()
         }
         Ok(_) | Err(_) => Told::new(),
     };
