@@ -82,7 +82,7 @@ impl Moving {
     }
 
     /// Compares this member's address with the configuration's from time to time. A leader also records
-    /// where it hears members that have stated no address.
+    /// where it hears witnesses, and members that have stated no address.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -122,9 +122,10 @@ impl Moving {
         let is_settled = configuration.index <= raft.commit() && !raft.is_changing();
         let named = named.filter(|_| is_settled && raft.leader().is_some())?;
         let own = self.address.filter(|own| encode(*own) != named.address);
+        // A witness has no configuration in which it could find its old address.
         let others = || {
-            let members = configuration.members.iter();
-            members.filter(|other| other.address == Address::EMPTY && other.member != raft.member())
+            let members = configuration.members.iter().filter(|it| it.member != raft.member());
+            members.filter(|it| it.address == Address::EMPTY || it.is_witness())
         };
         if let Some(own) = own {
             Some((*named, own))
@@ -133,7 +134,8 @@ impl Moving {
             let is_near = self.address.is_some_and(|own| own.ip().is_loopback());
             let heard =
                 |id| contacts.heard_at(id, now).filter(|it| is_near || !it.ip().is_loopback());
-            others().find_map(|other| Some((*other, heard(other.member.id)?)))
+            let mut heard = others().filter_map(|other| Some((*other, heard(other.member.id)?)));
+            heard.find(|(other, address)| other.address != encode(*address))
         } else {
             None
         }
@@ -179,6 +181,12 @@ impl Moving {
         };
         let (id, whose, inquiries) = (self.id, named.member.id, self.inquiries.clone());
         self.report = Task::new(async move {
+            // A witness with several addresses may answer at the listed one too.
+            if let Some(listed) = place(&named.address).filter(|_| named.is_witness())
+                && !inquiries.statuses_of(&[(whose, listed)], ANSWER_LIMIT).await.is_empty()
+            {
+                return;
+            }
             let answer = inquiries.change(&[leader], change, ANSWER_LIMIT).await;
             match answer.and_then(|answer| answer.map_err(change_error)) {
                 Ok(version) if whose == id => {
