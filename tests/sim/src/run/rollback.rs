@@ -84,7 +84,10 @@ impl Run {
             return Ok((Step::Waiting, 0));
         };
         let acknowledged = self.acknowledged(leader, node);
-        if acknowledged > image.end() && self.may_forget(node) && self.may_lose(node) {
+        // An acknowledgement in flight would commit an entry that the follower no longer has.
+        let is_counted = acknowledged >= self.disks[node].0.borrow().durable().end();
+        if acknowledged > image.end() && is_counted && self.may_forget(node) && self.may_lose(node)
+        {
             self.note(|| format!("n{node} goes back to {:?}", image.last()));
             self.fall(node, Micros(0));
             self.disks[node].0.borrow_mut().restore(*image);
