@@ -57,12 +57,24 @@ pub struct Era {
     pub(crate) moment: Moment,
     /// A cluster time, and the local clock's reading at that time.
     counted_from: (Time, Ticks),
+    /// The latest reading of the local clock.
+    pub(crate) clock: Ticks,
     /// The term in which the machine was told that it leads, or zero.
     pub(crate) office: Term,
+    /// When it was told.
+    pub(crate) office_since: Time,
+    /// Whether this node counts from an entry that may be old, and has not told its leader yet.
+    pub(crate) needs_time: bool,
+    /// Whether a follower has asked for the time since the last applied entry.
+    pub(crate) owes_time: bool,
     /// The entry proposed on the machine's behalf, until it is applied.
     pub(crate) errand: Option<EntryId>,
     /// When to retry that proposal after the log was full.
     pub(crate) retry_at: Ticks,
+    /// When to ask members again about the level that the machine wants.
+    pub(crate) ask_at: Ticks,
+    /// The level that the status reports as awaited.
+    pub(crate) awaited_level: u8,
     /// The level of each member, as learned by the leader in this term.
     levels: Vec<(MemberId, u8), MAX_MEMBERS>,
     learned_in: Term,
@@ -89,9 +101,15 @@ impl Era {
             millisecond,
             moment: Moment { index: Index::ZERO, time: Time(0), level: 1 },
             counted_from: (Time(0), Ticks(0)),
+            clock: Ticks(0),
             office: Term(0),
+            office_since: Time(0),
+            needs_time: true,
+            owes_time: false,
             errand: None,
             retry_at: Ticks(0),
+            ask_at: Ticks(0),
+            awaited_level: 0,
             levels: Vec::new(),
             learned_in: Term(0),
             questions: PeerSet::EMPTY,
@@ -113,6 +131,30 @@ impl Era {
         self.moment
     }
 
+    /// This node's estimate of the current cluster time. It differs between nodes, so use it to
+    /// answer queries, and never to apply commands.
+    #[must_use]
+    pub fn time(&self) -> Time {
+        self.now(self.clock)
+    }
+
+    /// The term of the last call to [`StateMachine::lead`](crate::StateMachine::lead), or zero if
+    /// this node does not lead. That call is repeated within a term after a pause.
+    #[must_use]
+    pub const fn leading_term(&self) -> Term {
+        self.office
+    }
+
+    /// When the leader should next log the time, on the way to `deadline`.
+    ///
+    /// A restart loses the time since the last entry. The interval shrinks towards the deadline,
+    /// and starts short in each term, so that frequent restarts cannot stop the time.
+    pub(crate) fn next_stamp(&self, deadline: Time) -> Time {
+        let last = self.moment.time;
+        let interval = (deadline.since(last) / 8).min(last.since(self.office_since));
+        if self.owes_time { last } else { last.plus(interval.clamp(MIN_STAMP_GAP, MAX_STAMP_GAP)) }
+    }
+
     /// The cluster time at this reading of the local clock.
     pub(crate) fn now(&self, clock: Ticks) -> Time {
         let (time, from) = self.counted_from;
@@ -124,11 +166,6 @@ impl Era {
     /// counted.
     pub(crate) const fn ticks(&self, milliseconds: u64) -> Ticks {
         self.millisecond.times(milliseconds.saturating_add(1))
-    }
-
-    /// Whether members were ever asked for their level.
-    pub(crate) fn was_asked(&self) -> bool {
-        self.asked.1 > Ticks(0)
     }
 
     /// Records the node's epoch.
@@ -155,6 +192,7 @@ impl Era {
     pub(crate) fn reach(&mut self, index: Index, level: u8, time: Time) -> Moment {
         let Moment { time: before, level: reached, .. } = self.moment;
         self.moment = Moment { index, time: before.max(time), level: reached.max(level) };
+        self.owes_time = false;
         self.moment
     }
 
@@ -192,3 +230,7 @@ impl Era {
         now.since(began) > patience
     }
 }
+
+/// The range of intervals between entries that only log the time, in milliseconds.
+const MIN_STAMP_GAP: u64 = 1000;
+const MAX_STAMP_GAP: u64 = 60_000;

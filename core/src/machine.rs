@@ -117,6 +117,15 @@ pub trait StateMachine {
         None
     }
 
+    /// The earliest cluster time at which something in the replicated state expires.
+    ///
+    /// While there is one, the leader logs the time at intervals of a second to a minute, and
+    /// whenever a follower has restarted. Otherwise a node that restarts and then leads resumes
+    /// from the time of the last entry.
+    fn next_deadline(&self) -> Option<Time> {
+        None
+    }
+
     /// Returns the machine's next own proposal. The node proposes one at a time. If the log was
     /// full it asks again, and must get the same command. If the entry is lost with the leadership,
     /// [`lead`](Self::lead) is called before the next one.

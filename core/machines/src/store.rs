@@ -8,7 +8,9 @@
 //! A key's **version** is the index of the entry that has changed it last, so versions only grow, also when a
 //! key is deleted and set again.
 
+mod room;
 mod small;
+mod takeover;
 
 use core::marker::PhantomData;
 
@@ -18,7 +20,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::{bytes, integer::Integer, machine::Refusal};
 
+pub use room::{LOCK_MARKER, is_lock_key};
 pub use small::SmallStore;
+pub use takeover::{Takeover, lease_limit};
 
 /// The longest key, in bytes.
 pub const MAX_KEY_BYTES: usize = 512;
@@ -136,6 +140,21 @@ pub enum Command<'a> {
     },
     /// From now on the store has room for this much. Only leaders propose it.
     Limit(Capacity),
+    /// Like `Lease`, but may use the [reserve for locks](Capacity::lock_reserve). This command and
+    /// those below are of level 3.
+    LockLease {
+        /// The duration, in milliseconds.
+        span: u64,
+    },
+    /// Gives every lease that has none a [limit](lease_limit) that later leaders do not extend. A
+    /// new leader proposes it.
+    Doubt,
+    /// Lifts the limits of leases that were renewed. Only leaders propose it.
+    Confirm {
+        /// The leases.
+        #[serde(borrow)]
+        leases: List<'a, LeaseId>,
+    },
 }
 
 impl Command<'_> {
@@ -152,7 +171,8 @@ impl Command<'_> {
             Self::Change { .. } | Self::Lease { .. } | Self::Release(_) | Self::Piece { .. } => {
                 Some(2)
             }
-            Self::End { .. } | Self::Limit(_) => None,
+            Self::LockLease { .. } => Some(3),
+            Self::End { .. } | Self::Limit(_) | Self::Doubt | Self::Confirm { .. } => None,
         }
     }
 

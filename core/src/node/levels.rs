@@ -68,6 +68,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Err(malformed);
         }
         let Some(others) = self.unsure_of(level) else { return Ok(level) };
+        self.await_level(level);
         let is_in_vain = self.ask_for_level(others);
         Err(if is_in_vain { malformed } else { Work::Busy })
     }
@@ -80,6 +81,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             era.has_learned(member, level) || self.raft.is_down_with_level(member, level)
         });
         lacking.map(|_| others)
+    }
+
+    /// Makes the status name a member that has not confirmed this level.
+    fn await_level(&mut self, level: u8) {
+        if let Some(era) = self.machine.era_mut() {
+            era.awaited_level = level;
+        }
     }
 
     /// Asks them which level they know, and says whether that has been in vain for a while.
@@ -101,6 +109,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         era.learn(member, message.level);
         if !message.is_answer {
             era.answers.insert(peer);
+            era.owes_time = true;
         }
         true
     }
@@ -131,10 +140,26 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn run_errand(&mut self) {
         let Some(era) = self.machine.era() else { return };
         let level = era.moment.level;
+        if level > 1 {
+            let _proposed = self.run_next_errand();
+            self.ask_for_time();
+        }
         if level < self.machine.wanted_level() {
             self.reach_wanted_level();
-        } else if level > 1 {
-            let _proposed = self.run_next_errand();
+        }
+    }
+
+    /// Prompts the leader to log the time, once after a restart. A level question serves as the
+    /// request, since a leader gets none otherwise. If it is lost, the next regular entry follows.
+    fn ask_for_time(&mut self) {
+        let needs_time = self.machine.era().is_some_and(|era| era.needs_time);
+        if needs_time
+            && let Some(leader) = self.raft.leader_link()
+            && self.machine.next_deadline().is_some()
+            && let Some(era) = self.machine.era_mut()
+        {
+            era.questions.insert(leader);
+            era.needs_time = false;
         }
     }
 
@@ -146,11 +171,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let Some(now) = self.cluster_time() else { return };
         let Some(era) = self.machine.era() else { return };
         let is_awaited = era.errand.is_some_and(|entry| self.raft.is_awaited(entry));
-        let (may_ask, is_known) = (clock >= era.retry_at, level <= era.known);
+        let (may_ask, is_known) = (clock >= era.ask_at, level <= era.known);
+        let is_first = era.moment.level == 1;
         if is_awaited || !is_known {
             return;
         }
-        let (proposed, retry_at) = match self.unsure_of(level) {
+        let (proposed, ask_at) = match self.unsure_of(level) {
             None => {
                 let write = |space: &mut [u8]| stamped(now, space, &mut |_| Some(0));
                 self.raft.set_room(self.storage.room());
@@ -158,13 +184,17 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 (self.raft.propose_at_level(level, write).ok(), Ticks(0))
             }
             Some(others) if may_ask => {
+                // Later levels are wanted during any rolling upgrade, which deserves no warning.
+                if is_first {
+                    self.await_level(level);
+                }
                 self.ask_for_level(others);
                 (None, clock.plus(self.raft.shortest_election()))
             }
             Some(_) => return,
         };
         if let Some(era) = self.machine.era_mut() {
-            (era.errand, era.retry_at) = (proposed, retry_at);
+            (era.errand, era.ask_at) = (proposed, ask_at);
         }
     }
 
@@ -178,6 +208,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 return None;
             }
             era.office = reign.unwrap_or_default();
+            era.office_since = now;
             era.errand = None;
             if reign.is_some() {
                 self.machine.lead(now);
@@ -190,11 +221,15 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return None;
         }
         let level = era.moment.level;
-        self.machine.next_errand().filter(|at| *at <= now)?;
+        self.next_proposal().filter(|at| *at <= now)?;
         // A node that is alone may have had no datagram since its storage was full.
         self.raft.set_room(self.storage.room());
-        let command = self.machine.errand(now)?;
-        let write = |space: &mut [u8]| stamped(now, space, &mut |rest| write_plain(&command, rest));
+        let is_errand = self.machine.next_errand().is_some_and(|at| at <= now);
+        // Without a command the entry only logs the time.
+        let command = if is_errand { Some(self.machine.errand(now)?) } else { None };
+        let mut content =
+            |rest: &mut [u8]| command.as_ref().map_or(Some(0), |it| write_plain(it, rest));
+        let write = |space: &mut [u8]| stamped(now, space, &mut content);
         let proposed = self.raft.propose_at_level(level, write).ok();
         drop(command);
         let retry_at = self.raft.now().plus(self.raft.shortest_election());
@@ -206,6 +241,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         proposed
     }
 
+    /// When the leader next proposes an entry on its own: an errand, or the time.
+    fn next_proposal(&self) -> Option<Time> {
+        let era = self.machine.era()?;
+        let stamp = self.machine.next_deadline().map(|deadline| era.next_stamp(deadline));
+        self.machine.next_errand().into_iter().chain(stamp).min()
+    }
+
     /// How many ticks may pass before a leader's machine has something to propose.
     #[inline]
     pub(super) fn next_errand(&self) -> Option<Ticks> {
@@ -215,7 +257,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return None;
         }
         let pause = era.retry_at.since(self.raft.now());
-        Some(era.ticks(self.machine.next_errand()?.since(now)).max(pause))
+        Some(era.ticks(self.next_proposal()?.since(now)).max(pause))
     }
 
     /// Notes that this time has passed since the last call. A node that was stopped for so long may have missed
@@ -223,6 +265,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     #[inline]
     pub(super) fn note_pause(&mut self, elapsed: Ticks) {
         let Some(era) = self.machine.era_mut() else { return };
+        era.clock = self.raft.now();
         era.enter(self.raft.hard_state().epoch, self.raft.now());
         if elapsed >= self.raft.shortest_election() {
             era.office = Term(0);
@@ -247,14 +290,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn restart_clock(&mut self) {
         if let Some(era) = self.machine.era_mut() {
             era.count_from(self.raft.now());
+            era.needs_time = true;
         }
     }
 
     /// The level of the cluster, and a member that keeps it from the latest one, as a leader knows.
     pub(super) fn upgrade(&self) -> Option<Upgrade> {
         let era = self.machine.era()?;
-        let (_, lacking) = self.raft.others_but(|member| era.has_learned(member, era.known));
-        let is_asked = era.moment.level < era.known && era.was_asked();
+        let (_, lacking) =
+            self.raft.others_but(|member| era.has_learned(member, era.awaited_level));
+        let is_asked = era.moment.level < era.awaited_level;
         let epoch = self.raft.hard_state().epoch;
         Some(Upgrade {
             level: era.moment.level,

@@ -85,6 +85,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && peers.any(|(link, it)| link.is(member) && self.now.since(it.heard_at) >= silence)
     }
 
+    /// The link to this follower's leader, once it can carry a level message.
+    pub(crate) fn leader_link(&self) -> Option<usize> {
+        let Role::Follower(follower) = &self.role else { return None };
+        follower.leader.filter(|peer| self.links.get(*peer).is_some_and(|link| link.inside))
+    }
+
     /// The id and address of a peer.
     pub(crate) fn peer_at(&self, peer: usize) -> (NodeId, Address) {
         (self.id_of(peer), self.address_of(peer))

@@ -72,6 +72,12 @@ fn told(command: &Command<'_>, has_values: bool) -> String {
         Command::Limit(capacity) => {
             format!("room for {} keys and {} bytes", capacity.keys, capacity.bytes)
         }
+        Command::LockLease { span } => format!("lease grant {} for a lock", in_words(span)),
+        Command::Doubt => "limit all leases until they are renewed".to_owned(),
+        Command::Confirm { leases } => {
+            let leases: Vec<String> = leases.iter().map(|LeaseId(id)| id.to_string()).collect();
+            format!("leases were renewed: {}", leases.join(" "))
+        }
         _ => "a command of a later version".to_owned(),
     }
 }

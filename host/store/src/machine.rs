@@ -57,6 +57,8 @@ pub struct Store {
     capacity: Capacity,
     /// The first entry of level 2, which is the version of all keys from before; zero at level 1.
     origin: u64,
+    /// Whether leases can have limits, and locks a reserve.
+    has_level_3: bool,
     /// The entry that is being applied, or was last.
     moment: Moment,
     /// Below here is what nodes remember on their own.
@@ -74,12 +76,13 @@ impl Store {
         Self {
             init,
             wanted: capacity,
-            era: Era::new(2, Ticks(1000)),
+            era: Era::new(3, Ticks(1000)),
             function: Affine::new(),
             records: Records::default(),
             uploads: Uploads::default(),
             capacity: limits::FIRST_CAPACITY,
             origin: 0,
+            has_level_3: false,
             moment: Moment::default(),
             history: History::default(),
             renewals: Renewals::default(),
@@ -132,7 +135,8 @@ impl Store {
             origin: self.origin,
             capacity: self.capacity,
             records: self.records.map().clone(),
-            leases: self.records.leases().iter().map(|(id, lease)| (*id, lease.span)).collect(),
+            has_level_3: self.has_level_3,
+            leases: self.records.leases().iter().map(|(id, lease)| (*id, lease.terms)).collect(),
             uploads: self.uploads.clone(),
         }
     }
@@ -158,11 +162,22 @@ impl StateMachine for Store {
                 }
                 self.change(operations)
             }
-            Command::Lease { span } => self.begin_lease(span),
+            Command::Lease { span } => self.begin_lease(span, 0),
+            Command::LockLease { span } => {
+                self.begin_lease(span, self.capacity.lock_reserve().keys)
+            }
+            Command::Doubt => {
+                self.records.doubt(self.moment.time);
+                self.renewals.takeover.finish();
+                Ok(())
+            }
+            Command::Confirm { leases } => {
+                leases.iter().for_each(|lease| self.confirm(lease));
+                Ok(())
+            }
             Command::Release(lease) => return Response::Deleted(self.release(lease)),
             Command::Piece { upload, offset, bytes } => {
-                let Moment { index, time, .. } = self.moment;
-                self.uploads.add(upload, offset, bytes, (time.0, index.0))
+                self.uploads.add(upload, offset, bytes, self.moment)
             }
             Command::End { leases } => {
                 self.end_leases(leases);
@@ -197,11 +212,7 @@ impl StateMachine for Store {
             Query::Changes { key, is_prefix, from } => {
                 self.changes(key.as_ref(), *is_prefix, *from)
             }
-            Query::Renew(lease) => {
-                let found = self.records.leases().get(lease);
-                let found = found.filter(|_| !self.renewals.is_ending(*lease));
-                Answer::Lease(found.map(|lease| lease.span))
-            }
+            Query::Renew(lease) => Answer::Lease(self.assured_span(*lease)),
             Query::Usage => Answer::Usage {
                 used: Capacity { keys: self.len() as u64, bytes: self.used_bytes() },
                 capacity: self.capacity,
@@ -230,6 +241,7 @@ impl StateMachine for Store {
         self.uploads = thawed.uploads;
         self.capacity = thawed.capacity;
         self.origin = thawed.origin;
+        self.has_level_3 = thawed.has_level_3;
         self.lead(Time(0));
         Ok(())
     }
@@ -254,6 +266,10 @@ impl StateMachine for Store {
     }
 
     fn wanted_level(&self) -> u8 {
+        // A level needs every member, so it must be reached before a failure makes it necessary.
+        if !self.records.leases().is_empty() {
+            return 3;
+        }
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
         // A member with less room than that would stop where others take a command.
         let is_smaller = self.wanted.keys < keys || self.wanted.bytes < bytes;
@@ -262,6 +278,7 @@ impl StateMachine for Store {
 
     fn advance(&mut self, moment: Moment) {
         self.moment = moment;
+        self.has_level_3 = moment.level >= 3;
         if self.origin == 0 {
             self.origin = moment.index.0;
         }
@@ -271,8 +288,8 @@ impl StateMachine for Store {
     }
 
     fn lead(&mut self, now: Time) {
-        let leases = self.records.leases().iter().map(|(id, lease)| (*id, lease.span));
-        self.renewals.lead(now.0, leases);
+        let leases = self.records.leases().iter().map(|(id, lease)| (*id, lease.terms));
+        self.renewals.lead(self.era.leading_term(), now, leases);
     }
 
     fn is_renewal(query: &Query<Key>) -> bool {
@@ -284,21 +301,23 @@ impl StateMachine for Store {
         if self.renewals.is_ending(*id) {
             return false;
         }
-        if let Some(lease) = self.records.leases().get(id) {
-            self.renewals.hear(*id, lease.span, now.0);
-        }
-        true
+        self.records.leases().get(id).is_none_or(|lease| self.renewals.renew(*id, lease.terms, now))
     }
 
     fn next_errand(&self) -> Option<Time> {
         if !self.has_versions() {
             return None;
         }
-        if self.capacity != self.wanted {
+        if self.capacity != self.wanted || self.has_level_3 && self.renewals.has_news() {
             return Some(Time(0));
         }
         let deadline = self.records.first_deadline().map(|(time, _)| *time);
         deadline.into_iter().chain(self.renewals.next()).min().map(Time)
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        let deadline = self.records.first_deadline().map(|(time, _)| Time(*time));
+        deadline.into_iter().chain(self.records.first_limit()).min()
     }
 
     fn errand(&mut self, now: Time) -> Option<Command<'_>> {
@@ -308,6 +327,15 @@ impl StateMachine for Store {
         if self.capacity != self.wanted {
             return Some(Command::Limit(self.wanted));
         }
+        self.errand.resize(MAX_OPERATIONS * VARINT_BYTES, 0);
+        if self.has_level_3 && self.renewals.takeover.is_pending() {
+            self.renewals.takeover.propose(now);
+            return Some(Command::Doubt);
+        }
+        if self.has_level_3 && self.renewals.has_news() {
+            let unconfirmed = self.renewals.unconfirmed().take(MAX_OPERATIONS);
+            return Some(Command::Confirm { leases: List::write(unconfirmed, &mut self.errand)? });
+        }
         let leases = self.records.leases();
         let keys = |id: &LeaseId| leases.get(id).map_or(0, |lease| lease.keys.len());
         // One entry does not end many more keys than one lease may have.
@@ -316,7 +344,6 @@ impl StateMachine for Store {
                 || ending.iter().map(keys).sum::<usize>() >= MAX_LEASE_KEYS
         };
         let ending = self.renewals.end(now.0, is_enough);
-        self.errand.resize(MAX_OPERATIONS * VARINT_BYTES, 0);
         let leases = List::write(ending.iter().copied(), &mut self.errand)?;
         Some(Command::End { leases })
     }

@@ -28,6 +28,8 @@ enum Step {
     Delete(Name),
     Change(Vec<(Name, Is)>, Vec<(Name, Option<(usize, Lives)>)>),
     Lease(u64),
+    /// Raises the level to 3.
+    LockLease(u64),
     Release(Pick),
     End(Vec<Pick>),
     Limit(u64, u64),
@@ -63,7 +65,9 @@ impl Name {
     fn bytes(&self) -> Vec<u8> {
         let mut bytes = vec![b'k'; self.1];
         bytes.push(self.0);
-        if self.2 {
+        if self.2 && self.0 > b'b' {
+            bytes.splice(..0, *b"\0lock\0");
+        } else if self.2 {
             bytes[0] = 0;
         }
         bytes
@@ -126,6 +130,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => plain(),
         8 => change.prop_map(|(conditions, operations)| Step::Change(conditions, operations)),
         2 => span().prop_map(Step::Lease),
+        1 => span().prop_map(Step::LockLease),
         1 => any::<Pick>().prop_map(Step::Release),
         1 => proptest::collection::vec(any::<Pick>(), 0..3).prop_map(Step::End),
         1 => (4..30_u64, 50..4000_u64).prop_map(|(keys, bytes)| Step::Limit(keys, bytes)),
@@ -172,6 +177,10 @@ impl Both {
                 self.apply(Command::Lease { span: *span });
                 self.leases.insert(0, LeaseId(self.moment.index.0));
             }
+            Step::LockLease(span) => {
+                self.apply(Command::LockLease { span: *span });
+                self.leases.insert(0, LeaseId(self.moment.index.0));
+            }
             Step::Release(pick) => self.apply(Command::Release(lease(pick))),
             Step::End(picks) => {
                 let mut space = [0; 100];
@@ -197,10 +206,8 @@ impl Both {
 
     fn apply(&mut self, command: Command<'_>) {
         self.moment.index = self.moment.index.next();
-        if Store::level_of(&command) != Some(1) {
-            self.moment.level = 2;
-        }
-        if self.moment.level == 2 {
+        self.moment.level = self.moment.level.max(Store::level_of(&command).unwrap_or(2));
+        if self.moment.level > 1 {
             self.host.advance(self.moment);
             self.small.advance(self.moment);
         }
@@ -258,6 +265,7 @@ impl Both {
         }
         let now = self.moment.time;
         assert_eq!(self.small.next_errand(), self.host.next_errand());
+        assert_eq!(self.small.next_deadline(), self.host.next_deadline());
         let encoded = self.host.errand(now).map(|errand| bytes_of(&errand));
         let errand = encoded.as_deref().map(|encoded| postcard::from_bytes(encoded).unwrap());
         assert_eq!(self.small.errand(now).as_ref().map(sorted), errand.as_ref().map(sorted));
@@ -274,7 +282,7 @@ impl Both {
         self.small.restore(&mut &*host).unwrap();
         // Only nodes know the time behind a snapshot.
         let moment = Moment { index: self.moment.index.next(), ..self.moment };
-        if moment.level == 2 {
+        if moment.level > 1 {
             self.host.advance(moment);
             self.small.advance(moment);
             self.host.lead(moment.time);
@@ -335,7 +343,8 @@ impl Both {
 fn sorted(errand: &Command<'_>) -> (Option<Capacity>, Vec<LeaseId>) {
     match errand {
         Command::Limit(capacity) => (Some(*capacity), Vec::new()),
-        Command::End { leases } => {
+        Command::Doubt => (None, vec![LeaseId(u64::MAX)]),
+        Command::End { leases } | Command::Confirm { leases } => {
             let mut leases: Vec<_> = leases.iter().collect();
             leases.sort_unstable();
             (None, leases)
@@ -419,6 +428,42 @@ proptest! {
         }
     }
 
+    /// The small store has no room beyond the capacity, so only its reserve can take more.
+    #[test]
+    fn both_stores_agree_on_the_reserve_for_locks(
+        steps in proptest::collection::vec(
+            (proptest::collection::vec((0..16_u8, proptest::option::weighted(0.75, 0..200_usize)), 1..4), any::<bool>()),
+            0..80,
+        ),
+    ) {
+        let capacity = Capacity { keys: 6, bytes: 600 };
+        let mut host = Store::new(Number::ZERO, capacity);
+        let mut small = SmallStore::<600, 6>::new(Number::ZERO, capacity, Ticks(1));
+        let mut moment = Moment { index: Index(1), time: Time(0), level: 3 };
+        host.advance(moment);
+        host.apply(Command::Limit(capacity));
+        small.advance(moment);
+        let (bytes, mut space) = (value(200), [0; 1000]);
+        let key = |number| if number < 12 { [b"\0lock\0", &[number][..]].concat() } else { vec![number % 2, number] };
+        for (operations, is_restored) in steps {
+            moment.index = moment.index.next();
+            host.advance(moment);
+            small.advance(moment);
+            let operations: Vec<_> = operations.into_iter().map(|(number, length)| (key(number), length)).collect();
+            let operations = operations.iter().map(|(key, length)| match length {
+                Some(length) => Operation::Set { key, value: Value::Whole(&bytes[..*length]), life: Life::Forever },
+                None => Operation::Delete { key },
+            });
+            let operations = List::write(operations, &mut space).unwrap();
+            let change = Command::Change { conditions: List::EMPTY, operations };
+            assert_eq!(small.apply(change), host.apply(change));
+            assert_eq!(snapshot(&small), snapshot(&host));
+            if is_restored {
+                small.restore(&mut &*snapshot(&host)).unwrap();
+            }
+        }
+    }
+
     #[test]
     fn until_level_2_it_is_a_machine(steps in proptest::collection::vec(plain(), 0..100)) {
         type Reference = Machine<[u8; 4096], [Slot; 12], LIMIT_BYTES>;
@@ -479,4 +524,18 @@ fn neither_admits_the_release_of_a_locks_lease() {
         let release = Command::Release(lease);
         assert_eq!([both.host.admits(&release), both.small.admits(&release)], [is_admitted; 2]);
     }
+}
+
+#[test]
+fn both_propose_an_expiry_again_that_found_the_log_full() {
+    let mut both = Both::new();
+    both.take(&Step::Lease(5000));
+    both.errand();
+    both.moment.time = Time(5000);
+    let first = both.small.errand(Time(5000)).as_ref().map(sorted);
+    assert_eq!(first, Some((None, vec![both.leases[0]])));
+    assert_eq!(both.host.errand(Time(5000)).as_ref().map(sorted), first);
+    both.errand();
+    assert_eq!(both.small.next_errand(), None);
+    assert!(both.small.renew(&Query::Renew(both.leases[0]), Time(5000)), "the lease is gone");
 }

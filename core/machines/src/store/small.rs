@@ -2,6 +2,7 @@
 
 mod answers;
 mod changes;
+mod keys;
 mod leases;
 mod records;
 mod snapshot;
@@ -9,10 +10,9 @@ mod snapshot;
 use core::marker::PhantomData;
 
 use coracle::{BadSnapshot, Era, Full, Index, Moment, Sink, Source, StateMachine, Ticks, Time};
-use heapless::Vec;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Answer, Capacity, Command, MAX_LEASE_KEYS, Query, Response};
+use super::{Answer, Capacity, Command, MAX_LEASE_KEYS, Query, Response, Takeover};
 use crate::{
     affine::Affine,
     integer::{Number, TooLarge},
@@ -20,8 +20,9 @@ use crate::{
     sum::sum,
 };
 
-use leases::{ENDED_AT_ONCE, Lease, VARINT_BYTES};
-use records::{Record, Records};
+use keys::Keys;
+use leases::{ENDED_AT_ONCE, Leases, VARINT_BYTES};
+use records::Record;
 
 /// The store that clients coordinate with, in arrays: for a microcontroller, without an allocator.
 ///
@@ -38,6 +39,8 @@ use records::{Record, Records};
 /// ends with [`Violation::Level`](coracle::Violation::Level), and nobody is told that the command was refused. A
 /// snapshot for which it has no room is a [`BadSnapshot`]. Neither can happen where all members have the room for
 /// what they began with, and no host is among them.
+///
+/// On top of `KEYS` and `BYTES` it has the [reserve for locks](Capacity::lock_reserve).
 ///
 /// # What it leaves out
 /// - It takes no values in pieces: clients that send them to a leader of this type are told that it does not know
@@ -65,8 +68,9 @@ pub struct SmallStore<const BYTES: usize, const KEYS: usize, K = Key, const INIT
     first: Capacity,
     era: Era,
     function: Affine<LIMIT_BYTES>,
-    records: Records<BYTES, KEYS>,
-    leases: Vec<Lease, KEYS>,
+    records: Keys<BYTES, KEYS>,
+    leases: Leases<KEYS>,
+    takeover: Takeover,
     capacity: Capacity,
     /// The first entry of level 2, which is the version of all keys from before; zero at level 1.
     origin: u64,
@@ -97,10 +101,11 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         Self {
             init,
             first: capacity,
-            era: Era::new(2, millisecond),
+            era: Era::new(3, millisecond),
             function: Affine::new(),
-            records: Records::new(),
-            leases: Vec::new(),
+            records: Keys::new(),
+            leases: Leases::new(),
+            takeover: Takeover::new(),
             capacity,
             origin: 0,
             moment: BEGINNING,
@@ -143,6 +148,10 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         self.origin > 0
     }
 
+    const fn has_level_3(&self) -> bool {
+        self.moment.level >= 3
+    }
+
     /// What a leader of this type has the others agree on: what they began with, if it has that much room.
     fn wanted(&self) -> Capacity {
         let Capacity { keys, bytes } = self.first;
@@ -154,6 +163,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         self.function = Affine::new();
         self.records.clear();
         self.leases.clear();
+        self.takeover = Takeover::new();
         self.capacity = self.first;
         self.origin = 0;
         self.moment = BEGINNING;
@@ -174,7 +184,12 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
                 }
                 self.change(operations)?;
             }
-            Command::Lease { span } => self.begin_lease(span)?,
+            Command::Lease { span } => self.begin_lease(span, 0)?,
+            Command::LockLease { span } => {
+                self.begin_lease(span, self.capacity.lock_reserve().keys)?;
+            }
+            Command::Doubt => self.doubt(),
+            Command::Confirm { leases } => leases.iter().for_each(|lease| self.confirm(lease)),
             Command::Release(lease) => return Ok(Response::Deleted(self.end_lease(lease))),
             // Only a leader on a host takes it.
             Command::Piece { .. } => return Err(Obstacle::NoRoom),
@@ -272,6 +287,9 @@ where
     }
 
     fn wanted_level(&self) -> u8 {
+        if !self.leases.is_empty() {
+            return 3;
+        }
         if self.capacity == self.wanted() { 1 } else { 2 }
     }
 
@@ -306,13 +324,29 @@ where
         if self.capacity != self.wanted() {
             return Some(Time(0));
         }
-        self.first_end()
+        if self.needs_doubt() || self.needs_confirmation() {
+            Some(Time(0))
+        } else {
+            self.first_end()
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Time> {
+        let limits = self.leases.iter().filter_map(|lease| lease.limit);
+        limits.chain(self.records.first_deadline().map(Time)).min()
     }
 
     fn errand(&mut self, now: Time) -> Option<Command<'_>> {
         self.next_errand().filter(|at| *at <= now)?;
         if self.capacity != self.wanted() {
             return Some(Command::Limit(self.wanted()));
+        }
+        if self.needs_doubt() {
+            self.takeover.propose(now);
+            return Some(Command::Doubt);
+        }
+        if self.needs_confirmation() {
+            return Some(Command::Confirm { leases: self.unconfirmed()? });
         }
         Some(Command::End { leases: self.take_silent(now)? })
     }

@@ -105,10 +105,11 @@ fn no_room(Crowding { last, .. }: Crowding) -> Option<Warning> {
     Some(Warning { kind: "no_room", r#for: None, text })
 }
 
-fn old_member(Upgrade { known, waits_for, .. }: Upgrade) -> Option<Warning> {
+fn old_member(Upgrade { level, waits_for, .. }: Upgrade) -> Option<Warning> {
     let text = format!(
-        "clients ask for commands of level {known}, and node {} has not said that it knows them: start it \
+        "clients ask for commands of level {}, and node {} has not said that it knows them: start it \
          with the version that this node has",
+        level.saturating_add(1),
         waits_for?
     );
     Some(Warning { kind: "old_member", r#for: None, text })

@@ -35,6 +35,9 @@ pub struct Contender {
     pause_until: Duration,
     /// Why it has no place yet.
     refused: Option<Refusal>,
+    /// Why the ordinary attempt found no room, while it retries in the reserve for locks. That
+    /// needs level 3, which older members lack, so it is never the first attempt.
+    overflow: Option<Refusal>,
     is_leaving: bool,
 }
 
@@ -139,6 +142,7 @@ impl Contender {
             asked: None,
             pause_until: Duration::ZERO,
             refused: None,
+            overflow: None,
             is_leaving: false,
         })
     }
@@ -172,7 +176,11 @@ impl Contender {
             _ if !pause.is_zero() => return Next::Wait(pause),
             Phase::Begin => {
                 let span = milliseconds(self.span);
-                (Step::Begin, command(&Command::Lease { span }), self.span / 2)
+                let lease = match self.overflow {
+                    Some(_) => Command::LockLease { span },
+                    None => Command::Lease { span },
+                };
+                (Step::Begin, command(&lease), self.span / 2)
             }
             Phase::Join(lease, key) => {
                 (Step::Join, Ask::Command(join(key, &self.who, *lease)), self.span / 2)
@@ -297,15 +305,16 @@ impl Contender {
                 Phase::Join(LeaseId(index), keys::place(&self.line, self.number))
             }
             (Step::Join, Phase::Join(lease, key), Response::Done) => {
-                self.refused = None;
+                (self.refused, self.overflow) = (None, None);
                 Phase::InLine(InLine::new(key, index, lease, self.span, now))
             }
             // The lease has ended before, since this machine has slept.
             (_, _, Response::Refused(Refusal::NoSuchLease)) => Phase::Begin,
             (_, _, Response::Refused(refusal)) => {
-                self.refused = Some(refusal);
-                // A lease that is of no use has ended by then.
-                self.pause_until = now.saturating_add(self.span);
+                match self.overflow {
+                    None => self.overflow = Some(refusal),
+                    Some(_) => self.back_off(refusal, now),
+                }
                 Phase::Begin
             }
             (Step::Clear, Phase::Leave(..), _) => Phase::Left,
@@ -314,7 +323,16 @@ impl Contender {
         };
     }
 
+    /// Reports a refusal, and waits until the unused lease has expired.
+    const fn back_off(&mut self, refusal: Refusal, now: Duration) {
+        (self.refused, self.overflow) = (Some(refusal), None);
+        self.pause_until = now.saturating_add(self.span);
+    }
+
     fn on_trouble(&mut self, step: Step, now: Duration) {
+        if let (Step::Begin, Some(refusal)) = (step, self.overflow) {
+            return self.back_off(refusal, now);
+        }
         let phase = mem::replace(&mut self.phase, Phase::Begin);
         self.phase = match (step, phase) {
             // The place may be there, or may still come.

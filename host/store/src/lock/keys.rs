@@ -1,7 +1,7 @@
 //! The keys of a lock: its places in line, and the marker that opens all locks.
 
 use coracle::Epoch;
-use coracle_machines::store::LOCK_PREFIX;
+use coracle_machines::store::{LOCK_MARKER, LOCK_PREFIX};
 
 /// The longest name of a lock, and the longest text of a place, in bytes.
 const MAX_BYTES: usize = 128;
@@ -10,7 +10,7 @@ const MAX_BYTES: usize = 128;
 pub(super) const LOCKS: &[u8] = LOCK_PREFIX;
 
 /// Its value says in which epoch locks are granted: see [`Marker`].
-pub(super) const MARKER: &[u8] = b"\0lock";
+pub(super) const MARKER: &[u8] = LOCK_MARKER;
 
 /// What the keys of all places in line for a lock begin with; `None` if the lock cannot have this name.
 pub(super) fn line(name: &str) -> Option<Vec<u8>> {

@@ -10,7 +10,7 @@ use coracle_machines::store::{
 use super::{
     Store,
     history::{Change, Fate},
-    records::{End, Record},
+    records::{End, Record, Terms},
 };
 
 impl Store {
@@ -96,6 +96,13 @@ impl Store {
         Answer::Changes { next: next.max(from), has_more: false, changes: page.items }
     }
 
+    /// The span of a lease, if it is certain to last that long from now.
+    pub(super) fn assured_span(&self, lease: LeaseId) -> Option<u64> {
+        let Terms { span, limit } = self.records.leases().get(&lease)?.terms;
+        let is_covered = self.renewals.takeover.covers(limit, span, self.era.time());
+        (is_covered && !self.renewals.is_ending(lease)).then_some(span)
+    }
+
     /// All changes from this version on are remembered.
     fn remembered_from(&self) -> u64 {
         // After a snapshot was restored nothing has changed yet, and only the node knows where that was.
@@ -105,7 +112,9 @@ impl Store {
     fn life_of(&self, record: &Record) -> Life {
         match record.end {
             End::Never => Life::Forever,
-            End::At(time) => Life::Span(time.saturating_sub(self.now().time.0)),
+            End::At(time) => {
+                Life::Span(time.saturating_sub(self.era.time().max(self.now().time).0))
+            }
             End::With(LeaseId(lease)) => Life::Lease(LeaseId(lease)),
         }
     }

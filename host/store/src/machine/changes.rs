@@ -1,12 +1,12 @@
 //! The commands that change keys and leases.
 
-use std::sync::Arc;
+use std::{ops::Bound, sync::Arc};
 
 use coracle_machines::{
     Refusal,
     store::{
-        Capacity, Condition, Expected, LeaseId, Life, List, MAX_ENDINGS, MAX_LEASE_KEYS,
-        MAX_LEASES, MIN_LEASE, Operation, Value, deadline,
+        Capacity, Condition, Expected, LOCK_MARKER, LeaseId, Life, List, MAX_ENDINGS,
+        MAX_LEASE_KEYS, MAX_LEASES, MIN_LEASE, Operation, Value, deadline, is_lock_key,
     },
 };
 
@@ -15,7 +15,7 @@ use super::{
     history::Fate,
     limits,
     map::Bytes,
-    records::{End, Record, record_bytes},
+    records::{End, Record, Terms, record_bytes},
     uploads::Upload,
 };
 
@@ -76,19 +76,26 @@ impl Store {
         Ok(())
     }
 
-    pub(super) fn begin_lease(&mut self, span: u64) -> Result<(), Refusal> {
+    /// Grants a lease, allowing `extra` more than the capacity does.
+    pub(super) fn begin_lease(&mut self, span: u64, extra: u64) -> Result<(), Refusal> {
         if span < MIN_LEASE {
             return Err(Refusal::SpanTooShort);
         }
         // Small members have no room for more leases than keys.
-        let most = usize::try_from(self.capacity.keys).unwrap_or(usize::MAX).min(MAX_LEASES);
-        if self.records.leases().len() >= most {
+        let most = self.capacity.keys.min(MAX_LEASES as u64) + extra;
+        if self.records.leases().len() as u64 >= most {
             return Err(Refusal::TooManyLeases);
         }
         let lease = LeaseId(self.moment.index.0);
-        self.records.begin_lease(lease, span);
+        self.records.begin_lease(lease, Terms { span, limit: None });
         self.renewals.hear(lease, span, self.moment.time.0);
         Ok(())
+    }
+
+    /// Lifts the limit of a lease that was renewed.
+    pub(super) fn confirm(&mut self, lease: LeaseId) {
+        self.records.lift_limit(lease);
+        self.renewals.confirm(lease);
     }
 
     /// Ends a lease since its client has asked for it: its keys are deleted.
@@ -200,12 +207,35 @@ impl Store {
             return Ok(());
         }
         let old = self.records.get(key).map(|record| record_bytes(key.len(), record.value.len()));
+        if self.has_level_3 && is_lock_key(key) {
+            return self.check_lock_room(old, new);
+        }
         if old.is_none() && keys >= most_keys {
             return Err(Refusal::TooManyKeys);
         }
         let old = old.unwrap_or(0);
         let all = self.records.bytes() - old + new;
         if new > old && all > most_bytes { Err(Refusal::OutOfSpace) } else { Ok(()) }
+    }
+
+    /// Checks that a lock key can go from `old` bytes to `new`, if need be in the reserve.
+    fn check_lock_room(&self, old: Option<u64>, new: u64) -> Result<(), Refusal> {
+        let Some(added) = new.checked_sub(old.unwrap_or(0)).filter(|added| *added > 0) else {
+            return Ok(());
+        };
+        let mut locks = Capacity { keys: u64::from(old.is_none()), bytes: added };
+        let keys = self.records.map().len() as u64 + locks.keys;
+        let all = Capacity { keys, bytes: self.records.bytes() + added };
+        let reserve = self.capacity.lock_reserve();
+        for (key, record) in self.records.map().range(Bound::Included(LOCK_MARKER)) {
+            // Counting beyond the reserve would not change the result.
+            if !is_lock_key(key) || locks.keys > reserve.keys {
+                break;
+            }
+            locks.keys += 1;
+            locks.bytes += record_bytes(key.len(), record.value.len());
+        }
+        self.capacity.check_lock(all, locks)
     }
 
     fn take_back(&mut self, done: Done) {

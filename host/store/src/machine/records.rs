@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_machines::store::{KEY_OVERHEAD, LeaseId};
+use coracle::Time;
+use coracle_machines::store::{KEY_OVERHEAD, LeaseId, lease_limit};
 
 use super::map::{Bytes, Map};
 
@@ -15,6 +16,8 @@ pub(super) struct Records {
     /// The keys that end at a time of their own.
     deadlines: BTreeSet<(u64, Bytes)>,
     leases: BTreeMap<LeaseId, Lease>,
+    /// The leases that have a limit, ordered by it.
+    limits: BTreeSet<(Time, LeaseId)>,
 }
 
 /// What a key has.
@@ -39,8 +42,17 @@ pub(crate) enum End {
 /// A lease, as all nodes know it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lease {
-    pub(super) span: u64,
+    pub(super) terms: Terms,
     pub(super) keys: BTreeSet<Bytes>,
+}
+
+/// How long a lease lasts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Terms {
+    /// In milliseconds from each renewal.
+    pub(super) span: u64,
+    /// The time beyond which a new leader does not extend it.
+    pub(super) limit: Option<Time>,
 }
 
 impl Records {
@@ -91,12 +103,33 @@ impl Records {
         self.deadlines.first()
     }
 
-    pub(super) fn begin_lease(&mut self, lease: LeaseId, span: u64) {
-        self.leases.entry(lease).or_default().span = span;
+    pub(super) fn begin_lease(&mut self, lease: LeaseId, terms: Terms) {
+        self.leases.entry(lease).or_default().terms = terms;
+        self.limits.extend(terms.limit.map(|limit| (limit, lease)));
+    }
+
+    /// The earliest limit of a lease.
+    pub(super) fn first_limit(&self) -> Option<Time> {
+        self.limits.first().map(|(limit, _)| *limit)
+    }
+
+    /// Gives a limit to every lease that has none.
+    pub(super) fn doubt(&mut self, now: Time) {
+        for (id, Lease { terms, .. }) in &mut self.leases {
+            let limit = *terms.limit.get_or_insert(lease_limit(now, terms.span));
+            self.limits.insert((limit, *id));
+        }
+    }
+
+    pub(super) fn lift_limit(&mut self, id: LeaseId) {
+        if let Some(limit) = self.leases.get_mut(&id).and_then(|lease| lease.terms.limit.take()) {
+            self.limits.remove(&(limit, id));
+        }
     }
 
     /// Ends a lease, and deletes its keys: gives them back in order.
     pub(super) fn end_lease(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
+        self.lift_limit(lease);
         let Lease { keys, .. } = self.leases.remove(&lease)?;
         for key in &keys {
             self.delete(key);

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coracle_machines::store::LeaseId;
+use coracle::{Term, Time};
+use coracle_machines::store::{LeaseId, Takeover};
+
+use super::records::Terms;
 
 /// When leases end, if nothing is heard of them any more.
 ///
@@ -18,15 +21,54 @@ pub(super) struct Renewals {
     protected: BTreeSet<LeaseId>,
     /// When this node took office. It does not know what was heard before, so all leases count as heard then.
     office: u64,
+    pub(super) takeover: Takeover,
+    /// Leases that were renewed, and whose limit has yet to be lifted.
+    unconfirmed: BTreeSet<LeaseId>,
 }
 
 impl Renewals {
-    /// All leases count as heard now.
-    pub(super) fn lead(&mut self, now: u64, leases: impl Iterator<Item = (LeaseId, u64)>) {
-        self.office = now;
+    /// Restarts all timers, up to their limits: a new leader does not know of earlier renewals.
+    pub(super) fn lead(
+        &mut self,
+        term: Term,
+        now: Time,
+        leases: impl Iterator<Item = (LeaseId, Terms)> + Clone,
+    ) {
+        let needs_doubt = leases.clone().any(|(_, terms)| terms.limit.is_none());
+        if !self.takeover.begin(term, needs_doubt) {
+            self.unconfirmed.clear();
+        }
+        self.office = now.0;
         self.ending.clear();
-        self.ends = leases.map(|(lease, span)| (lease, now.saturating_add(span))).collect();
+        let ends = leases.map(|(lease, Terms { span, limit })| {
+            let (full, limit) =
+                (now.plus(span), limit.filter(|_| !self.unconfirmed.contains(&lease)));
+            (lease, limit.map_or(full, |limit| limit.min(full)).0)
+        });
+        self.ends = ends.collect();
         self.by_end = self.ends.iter().map(|(lease, end)| (*end, *lease)).collect();
+    }
+
+    /// Records a renewal. Returns false if it cannot be answered until its confirmation is applied.
+    pub(super) fn renew(&mut self, lease: LeaseId, terms: Terms, now: Time) -> bool {
+        self.hear(lease, terms.span, now.0);
+        if self.takeover.needs_confirmation(terms.limit) {
+            self.unconfirmed.insert(lease);
+        }
+        self.takeover.accepts(terms.limit, terms.span, now)
+    }
+
+    /// Whether a doubt or a confirmation has to be logged.
+    pub(super) fn has_news(&self) -> bool {
+        self.takeover.is_pending() || !self.unconfirmed.is_empty()
+    }
+
+    pub(super) fn unconfirmed(&self) -> impl Iterator<Item = LeaseId> {
+        self.unconfirmed.iter().copied()
+    }
+
+    pub(super) fn confirm(&mut self, lease: LeaseId) {
+        self.unconfirmed.remove(&lease);
     }
 
     /// A lease is heard of. An entry may be applied late, by a leader that has taken office since.
@@ -45,6 +87,7 @@ impl Renewals {
         }
         self.ending.retain(|other| *other != lease);
         self.protected.remove(&lease);
+        self.unconfirmed.remove(&lease);
     }
 
     /// Keeps clients from releasing a lease, if it exists.

@@ -1,9 +1,10 @@
-//! The two formats of snapshots: that of level 1, which is [`Machine`](coracle_machines::Machine)'s, and that
-//! of level 2. All numbers are little-endian and of fixed width.
+//! Snapshot formats, one per level. Level 1 is that of [`Machine`](coracle_machines::Machine). Level 3
+//! is level 2 with each lease's limit, or zero, after its span. Integers are little-endian and of
+//! fixed width.
 
 use std::{iter, sync::Arc};
 
-use coracle::{BadSnapshot, Full, Sink, Source};
+use coracle::{BadSnapshot, Full, Sink, Source, Time};
 use coracle_machines::{
     Affine, LIMIT_BYTES,
     store::{Capacity, LeaseId, MAX_LEASE_KEYS, MAX_LEASES, MAX_UPLOADS, MIN_LEASE},
@@ -12,7 +13,7 @@ use coracle_machines::{
 use super::{
     limits::{self, Limits},
     map::{Bytes, Map},
-    records::{End, Record, Records},
+    records::{End, Record, Records, Terms},
     uploads::{Upload, Uploads},
 };
 
@@ -23,8 +24,8 @@ pub(super) struct Frozen {
     pub(super) origin: u64,
     pub(super) capacity: Capacity,
     pub(super) records: Map<Record>,
-    /// Each lease and its span.
-    pub(super) leases: Vec<(LeaseId, u64)>,
+    pub(super) has_level_3: bool,
+    pub(super) leases: Vec<(LeaseId, Terms)>,
     pub(super) uploads: Uploads,
 }
 
@@ -33,6 +34,7 @@ pub(super) struct Thawed {
     pub(super) function: Affine<LIMIT_BYTES>,
     pub(super) origin: u64,
     pub(super) capacity: Capacity,
+    pub(super) has_level_3: bool,
     pub(super) records: Records,
     pub(super) uploads: Uploads,
 }
@@ -56,7 +58,7 @@ impl Frozen {
     }
 
     fn write_second<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        sink.write(&[2])?;
+        sink.write(&[if self.has_level_3 { 3 } else { 2 }])?;
         self.function.snapshot(sink)?;
         let Capacity { keys, bytes } = self.capacity;
         for number in [self.origin, keys, bytes, self.records.len() as u64] {
@@ -80,9 +82,12 @@ impl Frozen {
             sink.write(&record.value)?;
         }
         sink.write(&number::<u32>(self.leases.len())?.to_le_bytes())?;
-        for (lease, span) in &self.leases {
+        for (lease, Terms { span, limit }) in &self.leases {
             sink.write(&lease.0.to_le_bytes())?;
             sink.write(&span.to_le_bytes())?;
+            if self.has_level_3 {
+                sink.write(&limit.map_or(0, |limit| limit.0).to_le_bytes())?;
+            }
         }
         sink.write(&number::<u8>(self.uploads.all().len())?.to_le_bytes())?;
         for (upload, Upload { time, index, bytes }) in self.uploads.all() {
@@ -105,11 +110,18 @@ pub(super) fn read<K: Source>(source: &mut K) -> Result<Thawed, BadSnapshot> {
             function.restore(source)?;
             let records = read_first(source)?;
             let capacity = limits::FIRST_CAPACITY;
-            Thawed { function, origin: 0, capacity, records, uploads: Uploads::default() }
+            Thawed {
+                function,
+                origin: 0,
+                capacity,
+                has_level_3: false,
+                records,
+                uploads: Uploads::default(),
+            }
         }
-        2 => {
+        2 | 3 => {
             function.restore(source)?;
-            read_second(source, function)?
+            read_second(source, function, format == 3)?
         }
         _ => return Err(BadSnapshot),
     };
@@ -122,8 +134,9 @@ fn read_first<K: Source>(source: &mut K) -> Result<Records, BadSnapshot> {
     for _ in 0..count {
         let [key] = take(source)?;
         let value = u16::from_le_bytes(take(source)?);
-        let lengths = (usize::from(key), usize::from(value));
-        read_record(source, &mut records, lengths, &limits::FIRST, (0, End::Never))?;
+        let (key_bytes, value_bytes) = (usize::from(key), usize::from(value));
+        let header = Header { key_bytes, value_bytes, version: 0, end: End::Never };
+        read_record(source, &mut records, header, &limits::FIRST)?;
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
         if records.map().len() as u64 > keys || records.bytes() > bytes {
             return Err(BadSnapshot);
@@ -135,13 +148,15 @@ fn read_first<K: Source>(source: &mut K) -> Result<Records, BadSnapshot> {
 fn read_second<K: Source>(
     source: &mut K,
     function: Affine<LIMIT_BYTES>,
+    has_level_3: bool,
 ) -> Result<Thawed, BadSnapshot> {
     let [origin, keys, bytes, count] = [(); 4].map(|()| take(source).map(u64::from_le_bytes));
     let (origin, capacity) = (origin?, Capacity { keys: keys?, bytes: bytes? });
     check(origin > 0)?;
     let mut records = Records::default();
     for _ in 0..count? {
-        let lengths = (u16::from_le_bytes(take(source)?), u32::from_le_bytes(take(source)?));
+        let key_bytes = usize::from(u16::from_le_bytes(take(source)?));
+        let value_bytes = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
         let version = u64::from_le_bytes(take(source)?);
         let [life] = take(source)?;
         let number = u64::from_le_bytes(take(source)?);
@@ -152,22 +167,31 @@ fn read_second<K: Source>(
             _ => return Err(BadSnapshot),
         };
         check(version > 0)?;
-        let lengths = (usize::from(lengths.0), usize::try_from(lengths.1).unwrap_or(usize::MAX));
-        read_record(source, &mut records, lengths, &limits::SECOND, (version, end))?;
+        let header = Header { key_bytes, value_bytes, version, end };
+        read_record(source, &mut records, header, &limits::SECOND)?;
     }
-    read_leases(source, &mut records)?;
+    read_leases(source, &mut records, has_level_3)?;
     let uploads = read_uploads(source)?;
-    Ok(Thawed { function, origin, capacity, records, uploads })
+    Ok(Thawed { function, origin, capacity, has_level_3, records, uploads })
+}
+
+/// The fields that precede a key and its value.
+#[derive(Clone, Copy)]
+struct Header {
+    key_bytes: usize,
+    value_bytes: usize,
+    version: u64,
+    end: End,
 }
 
 /// Reads a key and its value. The key must be above all before it.
 fn read_record<K: Source>(
     source: &mut K,
     records: &mut Records,
-    (key, value): (usize, usize),
+    header: Header,
     limits: &Limits,
-    (version, end): (u64, End),
 ) -> Result<(), BadSnapshot> {
+    let Header { key_bytes: key, value_bytes: value, version, end } = header;
     check(key <= limits.key && value <= limits.value)?;
     let (key, value) = (read_bytes(source, key)?, read_bytes(source, value)?);
     check(records.map().last().is_none_or(|last| *last < key))?;
@@ -182,16 +206,22 @@ fn read_bytes<K: Source>(source: &mut K, length: usize) -> Result<Bytes, BadSnap
 }
 
 /// Reads the leases. Each one that a key has must be among them.
-fn read_leases<K: Source>(source: &mut K, records: &mut Records) -> Result<(), BadSnapshot> {
+fn read_leases<K: Source>(
+    source: &mut K,
+    records: &mut Records,
+    has_level_3: bool,
+) -> Result<(), BadSnapshot> {
     let count = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
-    check(count <= MAX_LEASES)?;
+    let reserve = if has_level_3 { limits::FIRST_CAPACITY.lock_reserve().keys } else { 0 };
+    check(count as u64 <= MAX_LEASES as u64 + reserve)?;
     let mut last = None;
     for _ in 0..count {
         let lease = LeaseId(u64::from_le_bytes(take(source)?));
         let span = u64::from_le_bytes(take(source)?);
         check(last < Some(lease) && span >= MIN_LEASE)?;
         last = Some(lease);
-        records.begin_lease(lease, span);
+        let limit = if has_level_3 { u64::from_le_bytes(take(source)?) } else { 0 };
+        records.begin_lease(lease, Terms { span, limit: (limit > 0).then_some(Time(limit)) });
     }
     // Those of keys alone make it more.
     check(records.leases().len() == count)?;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use coracle::Moment;
 use coracle_machines::{
     Refusal,
     store::{MAX_UPLOADS, MAX_VALUE_BYTES, UPLOAD_SPAN},
@@ -40,8 +41,9 @@ impl Uploads {
         number: u64,
         offset: u32,
         piece: &[u8],
-        (time, index): (u64, u64),
+        moment: Moment,
     ) -> Result<(), Refusal> {
+        let (time, index) = (moment.time.0, moment.index.0);
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
         if offset.saturating_add(piece.len()) > MAX_VALUE_BYTES {
             return Err(Refusal::ValueTooLong);

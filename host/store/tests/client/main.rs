@@ -6,6 +6,7 @@ mod cluster;
 mod epochs;
 mod locks;
 mod old_members;
+mod simulated;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -22,9 +22,10 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         }
         let behind = usize::try_from(offset).ok().and_then(|offset| value.get(offset..));
         let bytes = behind.unwrap_or_default();
+        let now = self.era.time().max(self.moment.time);
         let life = match record.life {
             Life::Forever => store::Life::Forever,
-            Life::Until(deadline) => store::Life::Span(deadline.saturating_sub(self.moment.time.0)),
+            Life::Until(deadline) => store::Life::Span(deadline.saturating_sub(now.0)),
             Life::Lease(id) => store::Life::Lease(LeaseId(id)),
         };
         Some(Piece {

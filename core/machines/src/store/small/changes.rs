@@ -4,6 +4,7 @@ use coracle::Time;
 
 use super::{
     Obstacle, SmallStore,
+    keys::{RESERVE, record_size},
     records::{Life, Size},
     wide,
 };
@@ -11,18 +12,28 @@ use crate::{
     key_value,
     machine::Refusal,
     store::{
-        self, Condition, Expected, KEY_OVERHEAD, LeaseId, List, MAX_ENDINGS, Operation, Value,
-        deadline,
+        self, Condition, Expected, LeaseId, List, MAX_ENDINGS, Operation, Value, deadline,
+        is_lock_key,
     },
 };
+
+/// The size of the store after the operations counted so far.
+struct Tally {
+    all: Size,
+    /// The lock keys alone, once an operation has touched one.
+    locks: Option<Size>,
+    /// Whether this member's arrays can hold every step.
+    fits: bool,
+}
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
     /// Sets a key for ever.
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), Obstacle> {
-        let before = self.bytes_of(key);
         let operation =
             Operation::Set { key, value: Value::Whole(value), life: store::Life::Forever };
-        if !self.has_room(self.count(self.records.size(), &operation, before)?) {
+        let mut tally = self.tally();
+        self.count(&mut tally, &operation, self.size_of(key))?;
+        if !tally.fits {
             return Err(Obstacle::NoRoom);
         }
         self.carry_out(&operation);
@@ -54,55 +65,58 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
 
     /// Does all operations, or none: they are counted first, each after those before it.
     pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), Obstacle> {
-        let mut size = self.records.size();
-        let mut has_room = true;
+        let mut tally = self.tally();
         for (number, operation) in operations.iter().enumerate() {
             let earlier = operations.iter().take(number);
             let last = earlier.filter(|earlier| key_of(earlier) == key_of(&operation)).last();
-            let before = match last {
-                Some(Operation::Set { key, value, .. }) => Some(record_bytes(key, &value)),
-                Some(Operation::Delete { .. }) => None,
-                None => self.bytes_of(key_of(&operation)),
-            };
-            size = self.count(size, &operation, before)?;
-            has_room &= self.has_room(size);
+            let old = last.map_or_else(|| self.size_of(key_of(&operation)), |it| size_after(&it));
+            self.count(&mut tally, &operation, old)?;
         }
-        if !has_room {
+        if !tally.fits {
             return Err(Obstacle::NoRoom);
         }
         operations.iter().for_each(|operation| self.carry_out(&operation));
         Ok(())
     }
 
-    /// What is there after this operation, on a key that took `before` bytes.
-    fn count(
-        &self,
-        size: Size,
-        operation: &Operation<'_>,
-        before: Option<usize>,
-    ) -> Result<Size, Refusal> {
-        let others = Size {
-            keys: size.keys.saturating_sub(usize::from(before.is_some())),
-            bytes: size.bytes.saturating_sub(before.unwrap_or(0)),
-        };
-        let Operation::Set { key, value, life } = operation else { return Ok(others) };
-        self.check(key, value, *life)?;
-        let after = Size {
-            keys: others.keys.saturating_add(1),
-            bytes: others.bytes.saturating_add(record_bytes(key, value)),
-        };
-        // What makes the store no larger is never refused: a limit may have sunk below what is there.
-        if after.keys > size.keys && wide(after.keys) > self.capacity.keys {
-            return Err(Refusal::TooManyKeys);
-        }
-        if after.bytes > size.bytes && wide(after.bytes) > self.capacity.bytes {
-            return Err(Refusal::OutOfSpace);
-        }
-        Ok(after)
+    fn tally(&self) -> Tally {
+        Tally { all: self.records.size(), locks: None, fits: true }
     }
 
-    const fn has_room(&self, size: Size) -> bool {
-        size.keys <= KEYS && size.bytes <= BYTES
+    /// Adds an operation to the tally. `old` is the size of its key so far.
+    fn count(
+        &self,
+        tally: &mut Tally,
+        operation: &Operation<'_>,
+        old: Size,
+    ) -> Result<(), Refusal> {
+        if let Operation::Set { key, value, life } = operation {
+            self.check(key, value, *life)?;
+        }
+        let new = size_after(operation);
+        let all = tally.all.minus(old).plus(new);
+        tally.all = all;
+        // Only growth is refused, since the capacity may have been lowered below the contents.
+        let (adds_key, adds_bytes) = (new.keys > old.keys, new.bytes > old.bytes);
+        if self.has_level_3() && is_lock_key(key_of(operation)) {
+            let locks =
+                tally.locks.unwrap_or_else(|| self.records.lock_size()).minus(old).plus(new);
+            tally.locks = Some(locks);
+            if adds_bytes {
+                self.capacity.check_lock(all.to_capacity(), locks.to_capacity())?;
+                let room = Size { keys: KEYS, bytes: BYTES };
+                tally.fits &= all.is_within(room) || locks.is_within(RESERVE);
+            }
+            return Ok(());
+        }
+        if adds_key && wide(all.keys) > self.capacity.keys {
+            return Err(Refusal::TooManyKeys);
+        }
+        if adds_bytes && wide(all.bytes) > self.capacity.bytes {
+            return Err(Refusal::OutOfSpace);
+        }
+        tally.fits &= (!adds_key || all.keys <= KEYS) && (!adds_bytes || all.bytes <= BYTES);
+        Ok(())
     }
 
     /// Refuses what may be set nowhere, however much room there is.
@@ -152,21 +166,24 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         let now = self.moment.time.0;
         for _ in 0..MAX_ENDINGS {
             let Some(first) = self.records.first_ended(now) else { return };
-            self.records.delete_one(|record| record.life == Life::Until(first));
+            self.records.delete_first(Life::Until(first));
             self.changed = self.moment.index.0;
         }
     }
 
     /// Deletes the keys of a lease.
     pub(super) fn end_keys_of(&mut self, lease: LeaseId) {
-        while self.records.delete_one(|record| record.life == Life::Lease(lease.0)) {
+        while self.records.delete_first(Life::Lease(lease.0)) {
             self.changed = self.moment.index.0;
         }
     }
 
-    /// The bytes that a key takes, as a capacity counts them.
-    fn bytes_of(&self, key: &[u8]) -> Option<usize> {
-        self.records.get(key).map(|(_, value)| record_bytes(key, &Value::Whole(value)))
+    /// The current size of a key; zero if it is not set.
+    fn size_of(&self, key: &[u8]) -> Size {
+        self.records
+            .get(key)
+            .map(|(_, value)| record_size(key.len(), value.len()))
+            .unwrap_or_default()
     }
 }
 
@@ -176,8 +193,12 @@ fn key_of<'a>(operation: &Operation<'a>) -> &'a [u8] {
     }
 }
 
-fn record_bytes(key: &[u8], value: &Value<'_>) -> usize {
-    KEY_OVERHEAD.saturating_add(key.len()).saturating_add(length(value))
+/// The size of an operation's key afterwards.
+fn size_after(operation: &Operation<'_>) -> Size {
+    match operation {
+        Operation::Set { key, value, .. } => record_size(key.len(), length(value)),
+        Operation::Delete { .. } => Size::default(),
+    }
 }
 
 fn length(value: &Value<'_>) -> usize {

@@ -5,7 +5,8 @@ use core::{cell::Cell, ops::Range};
 use coracle::{BadSnapshot, Source};
 use heapless::Vec;
 
-use crate::store::KEY_OVERHEAD;
+use super::{keys::Header, wide};
+use crate::store::{Capacity, KEY_OVERHEAD};
 
 /// Keys with their values, sorted by key.
 pub(super) struct Records<const BYTES: usize, const KEYS: usize> {
@@ -44,7 +45,7 @@ struct Place {
 }
 
 /// How much there is.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     pub(super) keys: usize,
     /// As a capacity counts them.
@@ -76,7 +77,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         &'a self,
         from: &[u8],
         is_included: bool,
-    ) -> impl Iterator<Item = (&'a [u8], &'a Record, &'a [u8])> + Clone {
+    ) -> impl Iterator<Item = (&'a [u8], &'a Record, &'a [u8])> {
         let position = match self.find(from) {
             Ok(position) if !is_included => position.saturating_add(1),
             Ok(position) | Err(position) => position,
@@ -139,33 +140,35 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         self.find(key).is_ok_and(|position| self.delete_at(position))
     }
 
-    /// Deletes the first key for which this holds, and says whether there was one.
-    pub(super) fn delete_one(&mut self, is_meant: impl Fn(&Record) -> bool) -> bool {
-        let position = self.records.iter().position(is_meant);
+    /// Deletes the first key with this lifetime, and returns whether there was one.
+    pub(super) fn delete_first(&mut self, life: Life) -> bool {
+        let position = self.records.iter().position(|record| record.life == life);
         position.is_some_and(|position| self.delete_at(position))
     }
 
-    /// Reads a key and its value, which stand behind all that are there.
+    /// Appends a key and its value from a snapshot. The key's `start` has already been read.
     pub(super) fn read<S: Source>(
         &mut self,
+        start: &[u8],
         source: &mut S,
-        (key, value): (usize, usize),
-        (version, life): (u64, Life),
+        header: Header,
     ) -> Result<(), BadSnapshot> {
+        let Header { key_bytes: key, value_bytes: value, version, life } = header;
         let place = Place { start: self.end(), key, value };
         let end = place.start.checked_add(place.bytes()).ok_or(BadSnapshot)?;
-        source.read(self.arena.get_mut(place.start..end).ok_or(BadSnapshot)?)?;
+        let body = self.arena.get_mut(place.start..end).ok_or(BadSnapshot)?;
+        copy(body, start);
+        source.read(body.get_mut(start.len()..).ok_or(BadSnapshot)?)?;
         let record = Record { version, life, place };
-        let last = self.records.last().map(|last| self.parts(last).0);
-        if last.is_some_and(|last| last >= self.parts(&record).0) {
+        if self.last_key().is_some_and(|last| last >= self.parts(&record).0) {
             return Err(BadSnapshot);
         }
         self.expect(life);
         self.records.push(record).map_err(|_| BadSnapshot)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &Record, &[u8])> + Clone {
-        self.range(&[], true)
+    pub(super) fn last_key(&self) -> Option<&[u8]> {
+        self.records.last().map(|last| self.parts(last).0)
     }
 
     /// A key with this life is set.
@@ -203,6 +206,30 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
     /// Where the arena's unused part begins.
     fn end(&self) -> usize {
         self.records.last().map_or(0, |last| last.place.end())
+    }
+}
+
+impl Size {
+    pub(super) const fn plus(self, other: Self) -> Self {
+        Self {
+            keys: self.keys.saturating_add(other.keys),
+            bytes: self.bytes.saturating_add(other.bytes),
+        }
+    }
+
+    pub(super) const fn minus(self, other: Self) -> Self {
+        Self {
+            keys: self.keys.saturating_sub(other.keys),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
+
+    pub(super) const fn is_within(self, other: Self) -> bool {
+        self.keys <= other.keys && self.bytes <= other.bytes
+    }
+
+    pub(super) fn to_capacity(self) -> Capacity {
+        Capacity { keys: wide(self.keys), bytes: wide(self.bytes) }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Snapshots: at level 1 those of a [`Machine`](crate::Machine), and from level 2 on with all that came with it.
 
-use coracle::{BadSnapshot, Full, Sink, Source};
+use coracle::{BadSnapshot, Full, Sink, Source, Time};
 
-use super::{SmallStore, leases::Lease, records::Life, wide};
+use super::{SmallStore, keys::Header, leases::Lease, records::Life, wide};
 use crate::store::{Capacity, LeaseId, MIN_LEASE};
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
@@ -10,7 +10,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         if !self.has_versions() {
             return self.write_plain(sink);
         }
-        sink.write(&[LEVEL_2])?;
+        sink.write(&[if self.has_level_3() { LEVEL_3 } else { LEVEL_2 }])?;
         self.function.snapshot(sink)?;
         write_numbers(sink, [self.origin, self.capacity.keys, self.capacity.bytes])?;
         write_numbers(sink, [wide(self.records.size().keys)])?;
@@ -29,8 +29,11 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             sink.write(value)?;
         }
         sink.write(&u32::try_from(self.leases.len()).map_err(|_| Full)?.to_le_bytes())?;
-        for lease in &self.leases {
+        for lease in self.leases.iter() {
             write_numbers(sink, [lease.id.0, lease.span])?;
+            if self.has_level_3() {
+                write_numbers(sink, [lease.limit.map_or(0, |limit| limit.0)])?;
+            }
         }
         sink.write(&[NO_UPLOADS])
     }
@@ -51,14 +54,14 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     /// Reads a snapshot into an empty store. Nothing may be left in the source behind it.
     pub(super) fn read_all<S: Source>(&mut self, source: &mut S) -> Result<(), BadSnapshot> {
         let [level] = read(source)?;
-        if !matches!(level, LEVEL_1 | LEVEL_2) {
+        if !matches!(level, LEVEL_1 | LEVEL_2 | LEVEL_3) {
             return Err(BadSnapshot);
         }
         self.function.restore(source)?;
         if level == LEVEL_1 {
             self.read_plain(source)?;
         } else {
-            self.read_versions(source)?;
+            self.read_versions(source, level)?;
         }
         read::<1, _>(source).map_or(Ok(()), |_| Err(BadSnapshot))
     }
@@ -67,21 +70,25 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         for _ in 0..u32::from_le_bytes(read(source)?) {
             let [key, low, high] = read(source)?;
             let value = u16::from_le_bytes([low, high]);
-            self.read_record(source, (key.into(), value.into()), (0, Life::Forever))?;
+            let (key_bytes, value_bytes) = (key.into(), value.into());
+            let header = Header { key_bytes, value_bytes, version: 0, life: Life::Forever };
+            self.read_record(source, header)?;
         }
         let size = self.records.size();
         let Capacity { keys, bytes } = self.capacity;
         if wide(size.keys) > keys || wide(size.bytes) > bytes { Err(BadSnapshot) } else { Ok(()) }
     }
 
-    fn read_versions<S: Source>(&mut self, source: &mut S) -> Result<(), BadSnapshot> {
+    fn read_versions<S: Source>(&mut self, source: &mut S, level: u8) -> Result<(), BadSnapshot> {
         self.moment = self.era.moment();
+        self.moment.level = level;
         self.changed = self.moment.index.0;
         self.origin = read_number(source)?;
         self.capacity = Capacity { keys: read_number(source)?, bytes: read_number(source)? };
         for _ in 0..read_number(source)? {
-            let key = u16::from_le_bytes(read(source)?).into();
-            let value = u32::from_le_bytes(read(source)?).try_into().map_err(|_| BadSnapshot)?;
+            let key_bytes = u16::from_le_bytes(read(source)?).into();
+            let value_bytes =
+                u32::from_le_bytes(read(source)?).try_into().map_err(|_| BadSnapshot)?;
             let version = read_number(source)?;
             let [kind] = read(source)?;
             let life = match (kind, read_number(source)?) {
@@ -93,7 +100,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             if self.origin == 0 || version < self.origin {
                 return Err(BadSnapshot);
             }
-            self.read_record(source, (key, value), (version, life))?;
+            self.read_record(source, Header { key_bytes, value_bytes, version, life })?;
         }
         self.read_leases(source)?;
         let mut lives = self.records.iter().map(|(_, record, _)| record.life);
@@ -110,26 +117,28 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     fn read_record<S: Source>(
         &mut self,
         source: &mut S,
-        (key, value): (usize, usize),
-        known: (u64, Life),
+        header: Header,
     ) -> Result<(), BadSnapshot> {
         let (longest_key, longest_value) = self.longest();
-        if key > longest_key || value > longest_value {
+        if header.key_bytes > longest_key || header.value_bytes > longest_value {
             return Err(BadSnapshot);
         }
-        self.records.read(source, (key, value), known)
+        self.records.read(source, header)
     }
 
     /// By id.
     fn read_leases<S: Source>(&mut self, source: &mut S) -> Result<(), BadSnapshot> {
         for _ in 0..u32::from_le_bytes(read(source)?) {
             let (id, span) = (LeaseId(read_number(source)?), read_number(source)?);
-            let is_next = self.leases.last().is_none_or(|last| last.id < id);
+            let is_next = self.leases.iter().last().is_none_or(|last| last.id < id);
             if !is_next || span < MIN_LEASE {
                 return Err(BadSnapshot);
             }
-            let lease = Lease::new(id, span, self.moment.time);
-            self.leases.push(lease).map_err(|_| BadSnapshot)?;
+            let limit = if self.has_level_3() { read_number(source)? } else { 0 };
+            let limit = (limit > 0).then_some(Time(limit));
+            if !self.leases.push(Lease::new(id, span, limit, self.moment.time)) {
+                return Err(BadSnapshot);
+            }
         }
         Ok(())
     }
@@ -152,6 +161,7 @@ fn read<const N: usize, S: Source>(source: &mut S) -> Result<[u8; N], BadSnapsho
 /// The first byte of a snapshot.
 const LEVEL_1: u8 = 1;
 const LEVEL_2: u8 = 2;
+const LEVEL_3: u8 = 3;
 
 /// How long a key lives.
 const FOREVER: u8 = 0;

@@ -1,7 +1,7 @@
 //! Bytes from anywhere: they are refused, or they are what they say.
 
-use coracle::StateMachine;
-use coracle_machines::store::{Cursor, LeaseId, Query, Response};
+use coracle::{Index, Moment, StateMachine, Time};
+use coracle_machines::store::{self, Cursor, LeaseId, Query, Response};
 use proptest::prelude::*;
 
 use super::{
@@ -32,17 +32,27 @@ fn lived() -> Store {
     store
 }
 
+/// Snapshots of levels 2 and 3. In the second, all leases but one have a limit.
+fn snapshots() -> [Vec<u8>; 2] {
+    let mut store = lived();
+    store.advance(Moment { index: Index(5), time: Time(30), level: 3 });
+    store.apply(store::Command::Doubt);
+    store.apply(store::Command::LockLease { span: 4000 });
+    [snapshot(&lived()), snapshot(&store)]
+}
+
 fn is_initial(store: &Store) -> bool {
     snapshot(store) == snapshot(&new()) && store.used_bytes() == 0
 }
 
 #[test]
 fn a_cut_snapshot_leaves_the_initial_state() {
-    let bytes = snapshot(&lived());
-    for length in 0..bytes.len() {
-        let mut store = lived();
-        assert!(store.restore(&mut &bytes[..length]).is_err(), "{length}");
-        assert!(is_initial(&store), "{length}");
+    for bytes in snapshots() {
+        for length in 0..bytes.len() {
+            let mut store = lived();
+            assert!(store.restore(&mut &bytes[..length]).is_err(), "{length}");
+            assert!(is_initial(&store), "{length}");
+        }
     }
 }
 
@@ -57,11 +67,14 @@ fn bytes_behind_a_snapshot_are_refused() {
 
 #[test]
 fn a_changed_byte_gives_the_state_that_it_says_or_the_initial_one() {
-    let bytes = snapshot(&lived());
+    snapshots().iter().for_each(|bytes| change_each_byte(bytes));
+}
+
+fn change_each_byte(bytes: &[u8]) {
     let mut taken = 0;
     for place in 0..bytes.len() {
         for change in (0..8).map(|bit| 1 << bit).chain([0xff]) {
-            let mut changed = bytes.clone();
+            let mut changed = bytes.to_vec();
             changed[place] ^= change;
             let mut store = lived();
             if store.restore(&mut changed.as_slice()).is_err() {
