@@ -89,6 +89,7 @@ pub struct Client<A, S, R, const SERVERS: usize, const BYTES: usize> {
     command_room: usize,
     /// The padded length of queries and status requests.
     query_room: usize,
+    opens_without_copies: bool,
     counters: ClientCounters,
 }
 
@@ -222,8 +223,16 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             length: 0,
             command_room,
             query_room: request::QUERY_ROOM.min(usize::from(options.datagram)),
+            opens_without_copies: false,
             counters: ClientCounters::default(),
         })
+    }
+
+    /// Lets sessions open while the cluster has too few copies, for commands that
+    /// [need none](crate::StateMachine::needs_copies). Other commands still wait, but time out with
+    /// an unknown outcome rather than as never sent.
+    pub const fn open_without_copies(&mut self) {
+        self.opens_without_copies = true;
     }
 
     /// Advances time by `elapsed` ticks. A request that timed out is retried at another server.

@@ -87,6 +87,13 @@ pub trait StateMachine {
         true
     }
 
+    /// Whether a client's command, or an errand, must wait for the
+    /// [required copies](crate::Node::need_copies). Return false only if losing it together with
+    /// the only copy is harmless. It applies to machines with an [`Era`].
+    fn needs_copies(_command: &Self::Command<'_>) -> bool {
+        true
+    }
+
     /// The level that the leader should reach on its own once all members support it, or 1 for
     /// none. Use it if the machine's own proposals need that level.
     fn wanted_level(&self) -> u8 {

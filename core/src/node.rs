@@ -6,6 +6,7 @@ mod admin;
 mod apply;
 mod caller;
 mod command;
+mod copies;
 mod image;
 mod levels;
 mod pending;

@@ -176,6 +176,35 @@ impl Command<'_> {
         }
     }
 
+    /// Whether it must wait for the required copies; see
+    /// [`StateMachine::needs_copies`](coracle::StateMachine::needs_copies).
+    ///
+    /// Locks, lease grants and expiry need not. If their only copy is lost, the cluster can only
+    /// continue in a new epoch, where earlier locks and lease ids are void.
+    #[must_use]
+    pub fn needs_copies(&self) -> bool {
+        match self {
+            Self::Add(_)
+            | Self::Sub(_)
+            | Self::Mul(_)
+            | Self::Sum(..)
+            | Self::Set { .. }
+            | Self::Release(_)
+            | Self::Piece { .. } => true,
+            Self::Delete { key } => !is_lock_key(key),
+            Self::Change { operations, .. } => operations.iter().any(|operation| {
+                let (Operation::Set { key, .. } | Operation::Delete { key }) = operation;
+                !is_lock_key(key)
+            }),
+            Self::Lease { .. }
+            | Self::LockLease { .. }
+            | Self::End { .. }
+            | Self::Limit(_)
+            | Self::Doubt
+            | Self::Confirm { .. } => false,
+        }
+    }
+
     /// The leases under which this command creates places in line for locks.
     pub fn lock_leases(&self) -> impl Iterator<Item = LeaseId> {
         let operations =

@@ -97,6 +97,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         let longest = usize::from(self.options.datagram);
         let hint = match kind {
             Kind::Status(_) => PaddingHint::More,
+            Kind::Command if self.opens_without_copies => PaddingHint::WithoutCopies,
             Kind::Admin(_, _, term) if term > Term(0) => PaddingHint::InTerm(term),
             Kind::Command | Kind::Query | Kind::Peers(..) | Kind::Admin(..) => PaddingHint::None,
         };

@@ -230,7 +230,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let mut content =
             |rest: &mut [u8]| command.as_ref().map_or(Some(0), |it| write_plain(it, rest));
         let write = |space: &mut [u8]| stamped(now, space, &mut content);
+        let is_exempt = command.as_ref().is_none_or(|it| !P::Machine::needs_copies(it));
+        let waived = is_exempt.then(|| self.raft.waive_copies());
         let proposed = self.raft.propose_at_level(level, write).ok();
+        if let Some(copies) = waived {
+            self.raft.need_copies(copies);
+        }
         drop(command);
         let retry_at = self.raft.now().plus(self.raft.shortest_election());
         let era = self.machine.era_mut()?;

@@ -65,7 +65,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ) -> Option<usize> {
         let answer = match work {
             // The client retries, and is answered from its session once the copies exist.
-            Work::Applied(entry, _) if !self.raft.has_copies(entry.index) => Answer::Unknown,
+            Work::Applied(entry, _) if !self.may_acknowledge(*entry) => Answer::Unknown,
             Work::Applied(entry, response) => {
                 let place = [entry.term.0, entry.index.0];
                 return self.write_payload(asker, APPLIED, &place, response, buffer);

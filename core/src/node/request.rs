@@ -46,7 +46,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return;
         }
         let work = match request.request.want {
-            Want::Open => self.on_open(&asker),
+            Want::Open => self.on_open(&asker, request.request.padding),
             Want::Command { session, sequence, command } => {
                 let epoch = request.route.epoch;
                 self.on_command(epoch, session, sequence, command)
@@ -77,10 +77,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    fn on_open(&mut self, asker: &Asker<P::Address>) -> Work<P> {
+    fn on_open(&mut self, asker: &Asker<P::Address>, padding: &[u8]) -> Work<P> {
         let most = u64::try_from(self.sessions.most()).unwrap_or(u64::MAX);
         let content = Content::Open(asker.client, most);
-        let proposed = self.propose_content(1, |space| content.write(space));
+        let is_exempt = || PaddingHint::read(padding) == PaddingHint::WithoutCopies;
+        let proposed = self.propose_request(1, content, is_exempt);
         self.proposed(proposed, None)
     }
 
@@ -116,7 +117,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Work::Refused(Refusal::TooLarge(u32::try_from(limit).unwrap_or(u32::MAX)));
         }
         let content = Content::Session { session, sequence, command };
-        let proposed = self.propose_content(level, |space| content.write(space));
+        let proposed = self.propose_request(level, content, || !P::Machine::needs_copies(&known));
         self.proposed(proposed, Some((session, sequence)))
     }
 

@@ -204,6 +204,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         holders.count() + usize::from(self.durability.durable_last() >= index)
     }
 
+    pub(crate) const fn wants_copies(&self) -> bool {
+        self.least_copies > 1
+    }
+
+    /// Lifts the requirement, and returns it for [`need_copies`](Self::need_copies) to restore.
+    pub(crate) const fn waive_copies(&mut self) -> u8 {
+        core::mem::replace(&mut self.least_copies, 1)
+    }
+
     pub(super) fn has_enough_copies(&self) -> bool {
         let least = usize::from(self.least_copies);
         least <= 1 || self.copies().is_none_or(|copies| copies >= least)

@@ -9,6 +9,8 @@ pub(crate) enum PaddingHint {
     More,
     /// The request is valid only in this term.
     InTerm(Term),
+    /// The session is for commands that need no copies, so opening it needs none either.
+    WithoutCopies,
 }
 
 impl PaddingHint {
@@ -17,6 +19,7 @@ impl PaddingHint {
             Self::None => (0, 0),
             Self::More => (1, 0),
             Self::InTerm(term) => (2, term.0),
+            Self::WithoutCopies => (3, 0),
         };
         let [a, b, c, d, e, f, g, h] = term.to_le_bytes();
         [first, a, b, c, d, e, f, g, h]
@@ -28,6 +31,7 @@ impl PaddingHint {
             [2, a, b, c, d, e, f, g, h, ..] => {
                 Self::InTerm(Term(u64::from_le_bytes([*a, *b, *c, *d, *e, *f, *g, *h])))
             }
+            [3, ..] => Self::WithoutCopies,
             _ => Self::None,
         }
     }

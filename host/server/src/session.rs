@@ -172,6 +172,11 @@ impl Session {
         self.link.random.next_u64()
     }
 
+    /// See [`coracle::Client::open_without_copies`].
+    pub fn open_without_copies(&mut self) {
+        self.client.open_without_copies();
+    }
+
     /// Limits the time of every operation.
     pub const fn limit(&mut self, limit: Duration) {
         self.limits = Limits { read: limit, write: limit, status: limit };

@@ -265,6 +265,10 @@ impl StateMachine for Store {
         !self.renewals.is_protected(*id) && !keys.any(|key| key.starts_with(LOCK_PREFIX))
     }
 
+    fn needs_copies(command: &Command<'_>) -> bool {
+        command.needs_copies()
+    }
+
     fn wanted_level(&self) -> u8 {
         // A level needs every member, so it must be reached before a failure makes it necessary.
         if !self.records.leases().is_empty() {

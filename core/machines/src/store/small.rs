@@ -286,6 +286,10 @@ where
         !matches!(command, Command::Release(lease) if self.is_of_a_lock(*lease))
     }
 
+    fn needs_copies(command: &Command<'_>) -> bool {
+        command.needs_copies()
+    }
+
     fn wanted_level(&self) -> u8 {
         if !self.leases.is_empty() {
             return 3;

@@ -30,7 +30,8 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(session: Session, contender: Contender) -> Self {
+    pub(super) fn new(mut session: Session, contender: Contender) -> Self {
+        session.open_without_copies();
         let shared = Arc::new(Shared::new(State::default()));
         Self { shared, session, contender, date_origin: None, is_leaving: false }
     }

@@ -17,6 +17,7 @@ macro_rules! with_both_stores {
     )*};
 }
 
+mod copies;
 mod expiry;
 mod reserve;
 mod world;
