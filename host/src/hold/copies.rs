@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use coracle_server::{Failure, Session};
 
-/// The value of `--copies`, if the cluster takes no commands once one server is down. Taking a lock
-/// is a command.
+/// The value of `--copies`, if no lock can be taken once one server is down. That is so if a
+/// server predates level 3, and therefore wants copies of locks too.
 ///
 /// # Errors
 /// When the cluster does not answer.
@@ -23,7 +23,8 @@ pub fn needs_all_servers(session: &mut Session) -> Result<Option<u8>, Failure> {
         .count();
     // Any server may lead next.
     let statuses = session.statuses(LIMIT)?;
-    let copies = statuses.iter().filter_map(|status| Some(status.witness?.least_copies)).max();
+    let old = statuses.iter().filter(|status| status.upgrade.is_none_or(|it| it.known < 3));
+    let copies = old.filter_map(|status| Some(status.witness?.least_copies)).max();
     Ok(copies.filter(|copies| *copies > 1 && usize::from(*copies) >= servers))
 }
 

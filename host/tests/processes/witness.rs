@@ -222,13 +222,17 @@ fn a_server_that_is_to_have_two_copies_takes_no_commands_alone() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn hold_says_at_the_start_that_two_copies_prevent_failover() {
-    for (copies, is_warned) in [("2", true), ("1", false)] {
-        let team = Team::new("hold", true).start(&["--copies", copies]);
-        let ended = team.ask(&["hold", "--directory", team.folder.path(), "--wait", "1ms", "a"]);
-        let warning = "a: no failover when a server dies: with --copies 2";
-        assert_eq!(ended.errors.contains(warning), is_warned, "{ended:?}");
-    }
+fn hold_takes_a_lock_with_one_of_two_copies() {
+    let mut team = Team::new("hold", true).start(&["--copies", "2"]);
+    team.done(&["client", "lease", "grant", "3s"]);
+    team.nodes[0].kill();
+    team.leader_with(1);
+    let servers = [0, 1].map(|place| team.address(place)).join(",");
+    let hold =
+        ["hold", "--servers", &servers, "--directory", team.folder.path(), "a", "--", "true"];
+    let mut holder = Process::start(&hold);
+    assert!(holder.status().success(), "{}", holder.errors());
+    assert!(!holder.errors().contains("no failover"), "{}", holder.errors());
 }
 
 #[test]

@@ -96,6 +96,44 @@ fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
+fn hold_says_at_the_start_that_two_copies_prevent_failover_with_earlier_servers() {
+    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
+    for (copies, is_warned) in [("2", true), ("1", false)] {
+        let folder = tempfile::TempDir::new().unwrap();
+        let servers = free_ports::<3>().map(|port| format!("127.0.0.1:{port}"));
+        let _nodes = NODES.map(|own| {
+            let [first, second] =
+                [1, 2].map(|next| (own + next) % 3).map(|at| format!("{}={}", at + 1, servers[at]));
+            let id = (own + 1).to_string();
+            let words = [
+                "node",
+                "--id",
+                &id,
+                "--listen",
+                &servers[own],
+                "--peer",
+                &first,
+                "--peer",
+                &second,
+            ];
+            let role: &[&str] = if own == WITNESS { &["--witness"] } else { &["--copies", copies] };
+            Process::start_program(&earlier, &[&words, role].concat())
+        });
+        let (all, path) = (servers.join(","), folder.path().to_str().unwrap());
+        let mut writer =
+            Process::start(&["client", "--timeout", "20s", "--servers", &all, "set", "a", "1"]);
+        assert!(writer.status().success(), "{}", writer.errors());
+        let mut hold =
+            Process::start(&["hold", "--servers", &all, "--directory", path, "--wait", "1ms", "a"]);
+        assert!(!hold.status().success());
+        let warning = "a: no failover when a server dies: with --copies 2";
+        assert_eq!(hold.errors().contains(warning), is_warned, "{}", hold.errors());
+    }
+}
+
 /// The nodes store nothing, so each mix of versions is a new epoch. The versions take turns in opening its locks.
 #[test]
 #[ignore = "needs the program of an earlier version: run tests/run upgrade"]

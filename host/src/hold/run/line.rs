@@ -134,7 +134,7 @@ impl Hold<'_> {
         if let Ok(Some(copies)) = copies {
             self.say(&format!(
                 "no failover when a server dies: with --copies {copies}, no lock can be taken \
-                 while one is down"
+                 while one is down until the servers are upgraded"
             ));
         }
         copies.is_ok()
