@@ -6,13 +6,13 @@ use crate::integer::{Integer, Number, TooLarge};
 
 /// The function `x -> a*x + b`, where x is a node's own initial value.
 ///
-/// Adding, subtracting and multiplying compose into such a function, so this is what is replicated
-/// and what a snapshot holds; a node's value is the function applied to its own initial value, and
-/// nodes that start from different values stay in agreement.
+/// Additions, subtractions and multiplications compose into such a function, so the function is
+/// what gets replicated and snapshotted. Each node applies it to its own initial value, which lets
+/// nodes start from different values.
 ///
-/// The magnitudes of `a` and `b`, and of every operand, must be below `256^BYTES`. A command past
-/// that is refused and changes nothing. All nodes of a cluster must have the same limit. It applies
-/// to the function only, not to the value of a node.
+/// The magnitudes of `a`, `b` and every operand must be below `256^BYTES`. A command that exceeds
+/// this limit is refused and changes nothing. All nodes of a cluster must use the same limit. It
+/// does not apply to a node's resulting value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Affine<const BYTES: usize> {
@@ -21,7 +21,7 @@ pub struct Affine<const BYTES: usize> {
 }
 
 impl<const BYTES: usize> Affine<BYTES> {
-    /// The identity, which is the function before the first command.
+    /// Creates the identity function, the state before the first command.
     #[must_use]
     pub const fn new() -> Self {
         const { assert!(BYTES >= 1 && BYTES <= MAX_BYTES, "a snapshot counts bytes in a u16") };
@@ -34,7 +34,7 @@ impl<const BYTES: usize> Affine<BYTES> {
         self.a.as_integer()
     }
 
-    /// What is added to it.
+    /// The constant term.
     #[must_use]
     pub const fn b(&self) -> Integer<'_> {
         self.b.as_integer()
@@ -43,7 +43,7 @@ impl<const BYTES: usize> Affine<BYTES> {
     /// Adds `operand` to the value.
     ///
     /// # Errors
-    /// `TooLarge` when the operand or the new `b` is past the limit; nothing has changed.
+    /// `TooLarge` if the operand or the new `b` exceeds the limit; nothing has changed.
     pub fn add(&mut self, operand: Integer<'_>) -> Result<(), TooLarge> {
         self.b.add(&Number::new(operand)?)
     }
@@ -51,7 +51,7 @@ impl<const BYTES: usize> Affine<BYTES> {
     /// Subtracts `operand` from the value.
     ///
     /// # Errors
-    /// `TooLarge` when the operand or the new `b` is past the limit; nothing has changed.
+    /// `TooLarge` if the operand or the new `b` exceeds the limit; nothing has changed.
     pub fn sub(&mut self, operand: Integer<'_>) -> Result<(), TooLarge> {
         let mut operand = Number::new(operand)?;
         operand.negate();
@@ -61,7 +61,7 @@ impl<const BYTES: usize> Affine<BYTES> {
     /// Multiplies the value by `operand`.
     ///
     /// # Errors
-    /// `TooLarge` when the operand, the new `a` or the new `b` is past the limit; nothing has
+    /// `TooLarge` if the operand, the new `a` or the new `b` exceeds the limit; nothing has
     /// changed.
     pub fn mul(&mut self, operand: Integer<'_>) -> Result<(), TooLarge> {
         let factor = Number::new(operand)?;
@@ -70,26 +70,28 @@ impl<const BYTES: usize> Affine<BYTES> {
         self.b.multiply(&factor).inspect_err(|TooLarge| self.a = old)
     }
 
-    /// The value of a node that started from `init`; `None` if it, or an intermediate result, does
-    /// not fit `VALUE` bytes. `VALUE = BYTES` plus the bytes of `init` plus one is always enough.
+    /// Computes the value of a node that started from `init`.
+    ///
+    /// Returns `None` if it or an intermediate result does not fit `VALUE` bytes. `BYTES` plus the
+    /// length of `init` plus one always suffices.
     #[must_use]
     pub fn evaluate<const VALUE: usize>(&self, init: Integer<'_>) -> Option<Number<VALUE>> {
         evaluate(self.a(), self.b(), init)
     }
 
-    /// Writes `a` and `b`, the same bytes on every machine.
+    /// Writes `a` and `b` in a platform-independent form.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more.
+    /// `Full` if the sink runs out of space.
     pub fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         write(self.a(), sink)?;
         write(self.b(), sink)
     }
 
-    /// Replaces the function by the one that a snapshot holds.
+    /// Replaces the function with a snapshot's.
     ///
     /// # Errors
-    /// `BadSnapshot` when the bytes are not a function within the limit; the function is then the
+    /// `BadSnapshot` if the bytes are not a function within the limit. It is then reset to the
     /// identity.
     pub fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         let restored = read(source, &mut self.a).and_then(|()| read(source, &mut self.b));
@@ -106,7 +108,7 @@ impl<const BYTES: usize> Default for Affine<BYTES> {
     }
 }
 
-/// `a*init + b`; none when it, or a step on the way, does not fit `VALUE` bytes.
+/// Computes `a*init + b`, or `None` if any step overflows `VALUE` bytes.
 pub(crate) fn evaluate<const VALUE: usize>(
     a: Integer<'_>,
     b: Integer<'_>,
@@ -118,7 +120,7 @@ pub(crate) fn evaluate<const VALUE: usize>(
     Some(value)
 }
 
-/// A byte for the sign, two for the length, little-endian, and the magnitude.
+/// Writes a sign byte, the length as a little-endian u16, and the magnitude.
 fn write<K: Sink>(integer: Integer<'_>, sink: &mut K) -> Result<(), Full> {
     let length = u16::try_from(integer.magnitude().len()).map_err(|_| Full)?;
     sink.write(&[u8::from(integer.is_negative())])?;
@@ -126,7 +128,7 @@ fn write<K: Sink>(integer: Integer<'_>, sink: &mut K) -> Result<(), Full> {
     sink.write(integer.magnitude())
 }
 
-/// Takes what `write` writes, and no other form of the same integer.
+/// Accepts only the canonical form that `write` produces.
 fn read<const BYTES: usize, K: Source>(
     source: &mut K,
     into: &mut Number<BYTES>,

@@ -1,8 +1,8 @@
-//! Byte strings that serialise in one piece, where serde would write a `&[u8]` byte by byte.
+//! Serialises byte strings in one piece, where serde would write a `&[u8]` byte by byte.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A borrowed byte string: in postcard its length and its bytes.
+/// A borrowed byte string, which postcard encodes as its length and its bytes.
 pub(crate) struct Bytes<'a>(pub(crate) &'a [u8]);
 
 impl Serialize for Bytes<'_> {
@@ -22,7 +22,7 @@ pub(crate) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S:
     serializer.serialize_bytes(bytes)
 }
 
-/// For `#[serde(serialize_with)]` on a field of bytes that may be missing.
+/// For `#[serde(serialize_with)]` on an optional field of bytes.
 pub(crate) fn serialize_option<S: Serializer>(
     bytes: &Option<&[u8]>,
     serializer: S,

@@ -1,20 +1,19 @@
-//! Signed integers: borrowed ones of any size, as they are encoded, and owned ones of a fixed
-//! width.
+//! Signed integers: a borrowed, encoded form of any size, and an owned form of fixed width.
 
 use bnum::Uint;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::bytes::Bytes;
 
-/// An exact integer of any size, borrowed: a sign, and the fewest bytes that hold the magnitude,
-/// little-endian. Zero has no bytes and is not negative, so equal integers are equal bytes.
+/// A borrowed integer of any size: a sign and a minimal little-endian magnitude.
 ///
-/// Deserialising refuses any other form of the same integer.
+/// Zero has no bytes and is not negative, so equal integers have equal bytes. Deserialising rejects
+/// non-canonical forms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Integer<'a> {
     negative: bool,
-    /// The last byte, if there is one, is not zero.
+    /// Never ends in a zero byte.
     magnitude: &'a [u8],
 }
 
@@ -22,8 +21,8 @@ impl<'a> Integer<'a> {
     /// Zero.
     pub const ZERO: Self = Self { negative: false, magnitude: &[] };
 
-    /// The integer with this sign and this little-endian magnitude. Zero bytes at the end are
-    /// dropped, and so is the sign of zero.
+    /// Creates an integer from a sign and a little-endian magnitude. Trailing zero bytes and the
+    /// sign of zero are dropped.
     #[must_use]
     pub const fn new(negative: bool, magnitude: &'a [u8]) -> Self {
         let mut magnitude = magnitude;
@@ -39,7 +38,7 @@ impl<'a> Integer<'a> {
         self.negative
     }
 
-    /// The absolute value, little-endian, in the fewest bytes; zero has none.
+    /// The absolute value, little-endian and without trailing zeros; empty for zero.
     #[must_use]
     pub const fn magnitude(self) -> &'a [u8] {
         self.magnitude
@@ -61,18 +60,18 @@ impl<'de: 'a, 'a> Deserialize<'de> for Integer<'a> {
     }
 }
 
-/// An exact integer of a fixed width, owned: its magnitude is below `256^BYTES`.
+/// An owned integer whose magnitude is below `256^BYTES`.
 ///
-/// `Number<16>` comes from the primitive integers, and its `as_integer` is how a small operand is
-/// made: `Number::from(-5).as_integer()`.
+/// `Number<16>` converts from the primitive integers, which is the way to make a small operand:
+/// `Number::from(-5).as_integer()`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Number<const BYTES: usize> {
-    /// Never true of zero.
+    /// False for zero.
     negative: bool,
     magnitude: Magnitude<BYTES>,
 }
 
-/// The magnitude is past the width of a [`Number`]: nothing has changed.
+/// The magnitude exceeds the width of a [`Number`]; nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct TooLarge;
@@ -94,7 +93,7 @@ impl<const BYTES: usize> Number<BYTES> {
     /// Converts an integer to this width.
     ///
     /// # Errors
-    /// `TooLarge` when its magnitude has more than `BYTES` bytes.
+    /// `TooLarge` if its magnitude has more than `BYTES` bytes.
     pub fn new(integer: Integer<'_>) -> Result<Self, TooLarge> {
         let mut bytes = [0; BYTES];
         let taken = bytes.get_mut(..integer.magnitude.len()).ok_or(TooLarge)?;
@@ -102,9 +101,9 @@ impl<const BYTES: usize> Number<BYTES> {
         Ok(Self { negative: integer.negative, magnitude: Magnitude::from_le_bytes(bytes) })
     }
 
-    /// Reads a decimal integer: an optional sign and at least one digit, nothing else.
+    /// Parses a decimal integer: an optional sign and at least one digit.
     ///
-    /// Takes time in the square of the text's length.
+    /// The time is quadratic in the length of the text.
     #[must_use]
     pub fn from_decimal(text: &[u8]) -> Option<Self> {
         let (negative, digits) = match text {
@@ -121,16 +120,16 @@ impl<const BYTES: usize> Number<BYTES> {
         Self::new(Integer::new(negative, &bytes)).ok()
     }
 
-    /// The same integer, borrowed.
+    /// Borrows it as an [`Integer`].
     #[must_use]
     pub const fn as_integer(&self) -> Integer<'_> {
         Integer::new(self.negative, self.magnitude.as_bytes())
     }
 
-    /// Adds `other`, exactly.
+    /// Adds `other`.
     ///
     /// # Errors
-    /// `TooLarge` when the sum does not fit the width; nothing has changed.
+    /// `TooLarge` if the sum overflows; nothing has changed.
     pub fn add(&mut self, other: &Self) -> Result<(), TooLarge> {
         if self.negative == other.negative {
             return self.set(self.negative, self.magnitude.overflowing_add(other.magnitude));
@@ -141,21 +140,21 @@ impl<const BYTES: usize> Number<BYTES> {
         self.set(self.negative, self.magnitude.overflowing_sub(other.magnitude))
     }
 
-    /// Multiplies by `other`, exactly.
+    /// Multiplies by `other`.
     ///
     /// # Errors
-    /// `TooLarge` when the product does not fit the width; nothing has changed.
+    /// `TooLarge` if the product overflows; nothing has changed.
     pub fn multiply(&mut self, other: &Self) -> Result<(), TooLarge> {
         let negative = self.negative != other.negative;
         self.set(negative, self.magnitude.overflowing_mul(other.magnitude))
     }
 
-    /// Changes the sign.
+    /// Flips the sign.
     pub fn negate(&mut self) {
         self.negative = !self.negative && !self.is_zero();
     }
 
-    /// Takes over the result of an operation, unless it has overflowed.
+    /// Stores the result of an operation, unless it overflowed.
     fn set(&mut self, negative: bool, result: (Magnitude<BYTES>, bool)) -> Result<(), TooLarge> {
         let (magnitude, overflow) = result;
         if overflow {
@@ -210,7 +209,7 @@ impl<const BYTES: usize> defmt::Format for Number<BYTES> {
     }
 }
 
-/// Multiplies little-endian bytes by ten and adds a digit; none when they run over.
+/// Multiplies little-endian bytes by ten and adds a digit. Returns `None` on overflow.
 fn append_digit(bytes: &mut [u8], digit: u8) -> Option<()> {
     let mut carry = digit;
     for byte in bytes {
@@ -226,7 +225,7 @@ fn digit_value(digit: u8) -> Option<u8> {
     digit.checked_sub(b'0').filter(|value| *value < 10)
 }
 
-/// Arithmetic on it wraps (`WRAP`) and says so, whatever profile it is compiled in.
+/// Its arithmetic wraps (`WRAP`) and reports the overflow, in every build profile.
 type Magnitude<const BYTES: usize> = Uint<BYTES, 0, WRAP>;
 
 const WRAP: u8 = 0;

@@ -10,43 +10,43 @@ use coracle::{BadSnapshot, Full, Sink, Source};
 use arena::Extent;
 use tree::{Branches, Link, Path, Side, Tree};
 
-/// A key-value store: records in an arena of bytes, and a balanced tree of slots, sorted by key.
+/// A key-value store: records in a byte arena, indexed by a balanced tree of slots.
 ///
-/// The arena and the slots are arrays, boxed slices or borrowed ones, and their lengths are the
-/// capacity: as many keys as slots, and [`KeyValue::capacity_bytes`] of records. The capacity
-/// decides what is refused, so all nodes of a cluster must have the same.
+/// The arena and the slots can be arrays, boxed slices or borrowed slices. Their lengths set the
+/// capacity: one key per slot, and [`KeyValue::capacity_bytes`] of records. The capacity decides
+/// which commands are refused, so it must be the same on all nodes.
 ///
-/// What a command costs grows with the logarithm of the number of keys. The memory of records that were replaced
-/// or deleted is reclaimed bit by bit: when the store is full, a `set` moves up to twenty times its own bytes.
+/// Commands take logarithmic time in the number of keys. Replaced and deleted records are reclaimed
+/// incrementally: in a full store, a `set` moves up to twenty times its own size.
 #[derive(Clone)]
 pub struct KeyValue<B, S> {
     bytes: B,
-    /// The first `keys` are in use, and more than those if some are `free`.
+    /// Slots are used from the front; those of deleted keys are linked from `free`.
     slots: S,
     keys: usize,
     tree: Tree,
-    /// The slots of deleted keys, each with the next one before it.
+    /// The head of the list of freed slots, which is linked through `before`.
     free: Link,
     extent: Extent,
-    /// The bytes of the records that can be found. Never above the capacity.
+    /// The bytes of live records. Never above the capacity.
     live: usize,
 }
 
-/// Where a record stands in the arena, and which records come before it and behind it.
+/// A tree node: the position of a record in the arena, and its two subtrees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Slot {
-    /// Where its key begins.
+    /// The offset of its key.
     start: u32,
     branches: Branches,
-    /// The lengths of its value and of the key.
+    /// The lengths of its value and its key.
     value: u16,
     key: u8,
-    /// How many levels of the tree begin here.
+    /// The height of its subtree.
     height: u8,
 }
 
-/// The lengths of a key and its value, within the limits.
+/// The lengths of a key and its value, checked against the limits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Lengths {
     value: u16,
@@ -62,16 +62,16 @@ pub enum SetError {
     KeyTooLong,
     /// The value is longer than [`MAX_VALUE_BYTES`].
     ValueTooLong,
-    /// Every slot holds another key.
+    /// All slots are in use.
     TooManyKeys,
-    /// The records would take more than the capacity in bytes.
+    /// The records would exceed the capacity in bytes.
     OutOfSpace,
 }
 
-/// The longest key.
+/// The maximum length of a key at level 1, in bytes.
 pub const MAX_KEY_BYTES: usize = 64;
 
-/// The longest value: with its key it fits a datagram of 1200 bytes.
+/// The maximum length of a value at level 1, in bytes. With its key it fits a 1,200-byte datagram.
 pub const MAX_VALUE_BYTES: usize = 960;
 
 impl Slot {
@@ -86,7 +86,7 @@ impl Slot {
 }
 
 impl<B, S> KeyValue<B, S> {
-    /// An empty store in this memory. The content of the memory does not matter.
+    /// Creates an empty store in this memory, which need not be initialised to zero.
     #[must_use]
     pub const fn new(bytes: B, slots: S) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl<B, S> KeyValue<B, S> {
         }
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.keys
@@ -112,7 +112,7 @@ impl<B, S> KeyValue<B, S> {
         self.keys == 0
     }
 
-    /// The bytes that the records take, each four more than its key and value.
+    /// The bytes in use: keys and values, plus four per record.
     #[must_use]
     pub const fn used_bytes(&self) -> usize {
         self.live
@@ -133,37 +133,37 @@ where
     B: AsRef<[u8]> + AsMut<[u8]>,
     S: AsRef<[Slot]> + AsMut<[Slot]>,
 {
-    /// How many keys there can be.
+    /// The maximum number of keys.
     #[must_use]
     pub fn capacity_keys(&self) -> usize {
         self.slots.as_ref().len()
     }
 
-    /// How many bytes the records can take, each four more than its key and value: seven eighths of
-    /// the arena. The last eighth keeps the sweep short.
+    /// The maximum of [`used_bytes`](Self::used_bytes): seven eighths of the arena. The rest keeps
+    /// compaction cheap.
     #[must_use]
     pub fn capacity_bytes(&self) -> usize {
         let room = self.room();
         room.saturating_sub(room.div_ceil(8))
     }
 
-    /// The value of a key.
+    /// Looks up a key's value.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         let link = self.search(key, &mut Path::new()).ok()?;
         self.slots.as_ref().get(link.index()).map(|slot| slot.record(self.bytes.as_ref()).1)
     }
 
-    /// All keys and their values, sorted by key.
+    /// Iterates over keys and values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let arena = self.bytes.as_ref();
         self.tree.iter(self.slots.as_ref()).map(|slot| slot.record(arena))
     }
 
-    /// Sets a key to a value, and replaces the value that it has.
+    /// Sets a key, replacing any previous value.
     ///
     /// # Errors
-    /// Why it was not set; nothing has changed.
+    /// [`SetError`]; nothing has changed.
     pub fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), SetError> {
         let lengths = Lengths::checked(key.len(), value.len())?;
         let mut path = Path::new();
@@ -176,7 +176,7 @@ where
             }
         };
         let Some(slot) = self.slots.as_ref().get(link.index()) else { return Ok(()) };
-        // In two pieces: each is a block copy then, a chain of both would go byte by byte.
+        // Two block copies; a chained iterator would copy byte by byte.
         let body = slot.body_mut(self.bytes.as_mut());
         let (key_room, value_room) = body.split_at_mut_checked(key.len()).unwrap_or_default();
         if !has_key {
@@ -186,7 +186,7 @@ where
         Ok(())
     }
 
-    /// Deletes a key, and says whether there was one.
+    /// Deletes a key, and returns whether it existed.
     pub fn delete(&mut self, key: &[u8]) -> bool {
         let mut path = Path::new();
         let Ok(link) = self.search(key, &mut path) else { return false };
@@ -201,10 +201,10 @@ where
         true
     }
 
-    /// Writes the keys and values, sorted by key. The same pairs always give the same bytes.
+    /// Writes the keys and values, sorted by key. Equal contents give equal bytes.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more.
+    /// `Full` if the sink runs out of space.
     pub fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
         sink.write(&u32::try_from(self.keys).map_err(|_| Full)?.to_le_bytes())?;
         for (key, value) in self.iter() {
@@ -218,11 +218,11 @@ where
         Ok(())
     }
 
-    /// Replaces the keys and values by those of a snapshot.
+    /// Replaces the contents with a snapshot's.
     ///
     /// # Errors
-    /// `BadSnapshot` when the bytes are not a snapshot of a store of this capacity; the store is
-    /// then empty.
+    /// `BadSnapshot` if the bytes are not a snapshot that fits this capacity. The store is then
+    /// empty.
     pub fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         self.clear();
         let restored = self.restore_records(source);
@@ -242,7 +242,7 @@ where
         (0..count).try_for_each(|_| self.restore_record(source))
     }
 
-    /// Reads one record straight into the arena. Its key must be above all keys before it.
+    /// Reads one record straight into the arena. Its key must sort after all earlier ones.
     fn restore_record<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         let mut head = [0; 3];
         source.read(&mut head)?;
@@ -262,8 +262,8 @@ where
         Ok(())
     }
 
-    /// Makes room for another value of a key that is there. Says whether that is the old record's, which has the
-    /// key: it is if it fits exactly.
+    /// Allocates space for a new value of an existing key. Returns whether the old record, which
+    /// already holds the key, is reused because the length is unchanged.
     fn renew(&mut self, link: Link, lengths: Lengths) -> Result<bool, SetError> {
         let old = self.slots.as_ref().get(link.index()).map(Slot::lengths);
         if old == Some(lengths) {
@@ -277,12 +277,12 @@ where
         self.reserve(link, lengths).map(|()| false)
     }
 
-    /// Takes a slot for a new key, and makes room for its record.
+    /// Allocates a slot and a record for a new key.
     fn add(&mut self, lengths: Lengths) -> Result<Link, SetError> {
         if self.keys >= self.capacity_keys() {
             return Err(SetError::TooManyKeys);
         }
-        // Without a free one among them, the first slots are in use, and no other.
+        // With an empty free list, exactly the first `keys` slots are in use.
         let (link, next) = match self.slots.as_ref().get(self.free.index()) {
             Some(slot) => (self.free, slot.branches.before),
             None => {
@@ -295,15 +295,15 @@ where
         Ok(link)
     }
 
-    /// Leaves a record's bytes to the next sweep.
+    /// Marks a record's bytes for the next sweep.
     fn retire(&mut self, link: Link) {
         let Some(slot) = self.slots.as_ref().get(link.index()) else { return };
         slot.retire(self.bytes.as_mut());
         self.live = self.live.saturating_sub(slot.lengths().record_bytes());
     }
 
-    /// Gives a slot bytes of the arena for a record, unless the capacity does not allow it: then nothing has
-    /// changed.
+    /// Allocates arena bytes for a slot's record. Changes nothing if that would exceed the
+    /// capacity.
     fn reserve(&mut self, link: Link, lengths: Lengths) -> Result<(), SetError> {
         let live = self.live.saturating_add(lengths.record_bytes());
         if live > self.capacity_bytes() {
@@ -317,14 +317,14 @@ where
         Ok(())
     }
 
-    /// The slot of a key, or the side of the last slot on the path on which it would be.
+    /// Finds a key's slot, or else the side of the last slot on the path where it belongs.
     fn search(&self, key: &[u8], path: &mut Path) -> Result<Link, Side> {
         let arena = self.bytes.as_ref();
         let order = |slot: &Slot| compare(slot.key(arena), key);
         self.tree.search(self.slots.as_ref(), path, order)
     }
 
-    /// The part of the arena that is used, so that the top bit is free in what stands before a record.
+    /// The usable length of the arena, capped so that the top bit of a record's header stays free.
     fn room(&self) -> usize {
         self.bytes.as_ref().len().min(MAX_ARENA_BYTES)
     }
@@ -346,7 +346,7 @@ impl Lengths {
     }
 }
 
-/// Compares keys as slices are, but mostly without a call: what differs is seldom far from the beginning.
+/// Compares like slices, but usually without calling `memcmp`, since keys tend to differ early.
 #[inline]
 fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
     while let Some(((first, one_rest), (second, other_rest))) =
@@ -360,7 +360,7 @@ fn compare(mut one: &[u8], mut other: &[u8]) -> Ordering {
     one.iter().cmp(other)
 }
 
-/// Unlike `copy_from_slice` it has no panic, even unoptimised.
+/// Unlike `copy_from_slice`, this cannot panic, even unoptimised.
 #[cfg_attr(target_pointer_width = "64", inline)]
 fn copy(into: &mut [u8], from: &[u8]) {
     into.iter_mut().zip(from).for_each(|(to, from)| *to = *from);

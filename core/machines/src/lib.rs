@@ -1,8 +1,11 @@
-//! State machines for coracle, without std and without allocation: a replicated integer, an adder,
-//! a key-value store, and one machine that is all three.
+//! `no_std`, allocation-free state machines for coracle: a replicated integer, an adder and
+//! key-value stores.
 //!
-//! The limits decide how commands are answered, so all nodes of a cluster must have the same ones,
-//! or their states drift apart.
+//! [`store::SmallStore`] is the full store of the `coracle` program. [`Machine`] and the
+//! [`Command`], [`Query`] and limits at this level implement only its level 1.
+//!
+//! Limits decide how commands are answered, so all nodes of a cluster must use the same ones, or
+//! their states diverge.
 #![no_std]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -21,7 +24,7 @@
 #[cfg(test)]
 extern crate std;
 
-/// The same cases in every run, so that a failure is replayed by running the test again.
+/// Generates the same cases in every run, so that failures are reproducible.
 #[cfg(test)]
 fn seeded() -> proptest::prelude::ProptestConfig {
     proptest::prelude::ProptestConfig {

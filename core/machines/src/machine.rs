@@ -1,4 +1,4 @@
-//! One machine that is all three: the integer, the adder and the store.
+//! The level 1 state machine, which combines the integer, the adder and the key-value store.
 
 use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use serde::{Deserialize, Serialize};
@@ -11,17 +11,15 @@ use crate::{
     sum::sum,
 };
 
-/// A replicated integer, an adder and a key-value store.
+/// A replicated integer, an adder and a key-value store: level 1 of the [`store`](crate::store).
 ///
-/// `LIMIT` bytes bound the integer's function (see [`Affine`]), and the lengths of `B` and `S` the
-/// store (see [`KeyValue`]). They decide which commands are refused, so all nodes of a cluster must
-/// have the same ones, or their states drift apart. `INIT` bytes hold this node's own initial
-/// value; they may differ from node to node, as the value itself does.
+/// `LIMIT` bounds the integer's function (see [`Affine`]), and the lengths of `B` and `S` bound the
+/// store (see [`KeyValue`]). They decide which commands are refused, so they must be the same on
+/// all nodes. `INIT` bytes hold this node's own initial value, and may differ between nodes.
 ///
-/// A snapshot is the byte 1; `a` and `b`, each a byte for the sign, the length as a u16 and the
-/// magnitude; the number of keys as a u32; and for each key, in order, its length as a u8, its
-/// value's length as a u16, the key and the value. All is little-endian. The source of a snapshot
-/// must end where the snapshot ends.
+/// A snapshot is the byte 1; `a` and `b`, each as a sign byte, a u16 length and the magnitude; the
+/// number of keys as a u32; and for each key, in order, its length as a u8, its value's length as a
+/// u16, the key and the value. Integers are little-endian. No bytes may follow.
 ///
 /// ```
 /// use coracle::StateMachine;
@@ -33,23 +31,25 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Machine<B, S, const LIMIT: usize = LIMIT_BYTES, const INIT: usize = 16> {
-    /// This node's own, so in no snapshot.
+    /// Local to this node, and not part of snapshots.
     init: Number<INIT>,
     function: Affine<LIMIT>,
     store: KeyValue<B, S>,
 }
 
-/// A machine for a microcontroller: 32 keys and 896 bytes of records, four more for each than its
-/// key and value. Its integer has the usual limit, so it can be in a cluster with any machine whose
-/// store has the same two lengths.
+/// A machine for a microcontroller: 32 keys and 896 bytes, counting four extra bytes per key.
+///
+/// Its integer has the default limit, so it can share a cluster with any machine whose store has
+/// the same capacity.
 pub type Small = Machine<[u8; SMALL_ARENA_BYTES], [Slot; SMALL_KEYS]>;
 
-/// A machine for a host, with an initial value as large as the integer's limit. Its store is in
-/// boxed slices of [`STANDARD_ARENA_BYTES`] and [`STANDARD_KEYS`], unless it is in a cluster with
-/// smaller machines.
+/// A machine for a host, whose initial value can be as large as the integer's limit.
+///
+/// Give it boxed slices of [`STANDARD_ARENA_BYTES`] and [`STANDARD_KEYS`], unless it shares a
+/// cluster with smaller machines.
 pub type Standard<B, S> = Machine<B, S, LIMIT_BYTES, LIMIT_BYTES>;
 
-/// The usual limit of the integer's function: 4096 bits.
+/// The default limit of the integer's function: 4,096 bits.
 pub const LIMIT_BYTES: usize = 512;
 
 /// The length of the arena of a [`Small`] machine.
@@ -64,10 +64,10 @@ pub const STANDARD_ARENA_BYTES: usize = 16 << 20;
 /// The usual number of slots of a [`Standard`] machine.
 pub const STANDARD_KEYS: usize = 65_536;
 
-/// A key, owned by the query that asks for it.
+/// An owned key, for queries.
 pub type Key = heapless::Vec<u8, MAX_KEY_BYTES>;
 
-/// A command.
+/// A command of level 1. [`store::Command`](crate::store::Command) extends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Command<'a> {
@@ -77,9 +77,9 @@ pub enum Command<'a> {
     Sub(#[serde(borrow)] Integer<'a>),
     /// Multiplies the integer; answered by `Done`.
     Mul(#[serde(borrow)] Integer<'a>),
-    /// Adds two operands; answered by `Sum`. It does not change the state.
+    /// Adds two operands without changing the state; answered by `Sum`.
     Sum(i64, i64),
-    /// Sets a key of the store to a value; answered by `Done`.
+    /// Sets a key; answered by `Done`.
     Set {
         /// At most [`MAX_KEY_BYTES`] bytes.
         #[serde(serialize_with = "bytes::serialize")]
@@ -88,7 +88,7 @@ pub enum Command<'a> {
         #[serde(serialize_with = "bytes::serialize")]
         value: &'a [u8],
     },
-    /// Deletes a key of the store; answered by `Deleted`.
+    /// Deletes a key; answered by `Deleted`.
     Delete {
         /// The key. One that is too long is treated as missing.
         #[serde(serialize_with = "bytes::serialize")]
@@ -104,36 +104,36 @@ pub enum Response {
     Done,
     /// The sum of the two operands.
     Sum(i128),
-    /// Whether the key was there.
+    /// Whether the key existed.
     Deleted(bool),
-    /// The command has changed nothing, on any node.
+    /// The command was refused, and changed nothing on any node.
     Refused(Refusal),
 }
 
-/// Why a command changed nothing.
+/// Why a command was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The operand, or what it would make of the integer's function, is past the limit.
+    /// The operand, or the resulting function, exceeds the integer's limit.
     TooLarge,
     /// The key is longer than [`MAX_KEY_BYTES`].
     KeyTooLong,
     /// The value is longer than [`MAX_VALUE_BYTES`](crate::MAX_VALUE_BYTES).
     ValueTooLong,
-    /// The store holds as many keys as it can.
+    /// The store has reached its maximum number of keys.
     TooManyKeys,
-    /// The store's records would take more bytes than it has.
+    /// The store would exceed its capacity in bytes.
     OutOfSpace,
-    /// There is no such lease, or it has ended.
+    /// The lease does not exist, or has expired.
     NoSuchLease,
-    /// A lease must last longer: [`MIN_LEASE`](crate::store::MIN_LEASE).
+    /// The lease's duration is below [`MIN_LEASE`](crate::store::MIN_LEASE).
     SpanTooShort,
-    /// There are as many leases as there may be.
+    /// The store has reached its maximum number of leases.
     TooManyLeases,
-    /// The lease has as many keys as it may have.
+    /// The lease has reached its maximum number of keys.
     TooManyLeaseKeys,
-    /// Pieces of a value are missing: begin anew with the first one.
+    /// Pieces of the value are missing; upload it again from the start.
     MissingPieces,
 }
 
@@ -151,16 +151,16 @@ pub enum Query {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub enum Answer<'a> {
-    /// The integer on the node that answers is `a*init + b`. It may be past every limit, so the
-    /// answer has its three parts, which [`Answer::integer`] puts together.
+    /// The answering node's integer, `a*init + b`. It may exceed any limit, so it comes in three
+    /// parts, which [`Answer::integer`] combines.
     Integer {
-        /// The factor of the function: replicated.
+        /// The replicated factor.
         #[serde(borrow)]
         a: Integer<'a>,
-        /// What the function adds: replicated.
+        /// The replicated constant term.
         #[serde(borrow)]
         b: Integer<'a>,
-        /// The initial value of the node that answers: its own.
+        /// The answering node's own initial value.
         #[serde(borrow)]
         init: Integer<'a>,
     },
@@ -169,8 +169,7 @@ pub enum Answer<'a> {
 }
 
 impl<B, S, const LIMIT: usize, const INIT: usize> Machine<B, S, LIMIT, INIT> {
-    /// A machine before its first command, with this node's initial value, and with its store in
-    /// this memory.
+    /// Creates an empty machine in this memory, with this node's initial value.
     #[must_use]
     pub const fn new(bytes: B, slots: S, init: Number<INIT>) -> Self {
         Self { init, function: Affine::new(), store: KeyValue::new(bytes, slots) }
@@ -182,7 +181,7 @@ impl<B, S, const LIMIT: usize, const INIT: usize> Machine<B, S, LIMIT, INIT> {
         self.init.as_integer()
     }
 
-    /// The replicated function of it.
+    /// The replicated function of the initial value.
     #[must_use]
     pub const fn function(&self) -> &Affine<LIMIT> {
         &self.function
@@ -196,7 +195,7 @@ impl<B, S, const LIMIT: usize, const INIT: usize> Machine<B, S, LIMIT, INIT> {
 }
 
 impl Small {
-    /// A small machine before its first command, with this node's initial value.
+    /// Creates an empty small machine with this node's initial value.
     #[must_use]
     pub const fn small(init: i128) -> Self {
         Self::new([0; SMALL_ARENA_BYTES], [Slot::EMPTY; SMALL_KEYS], Number::from_i128(init))
@@ -258,7 +257,7 @@ where
     B: AsRef<[u8]> + AsMut<[u8]>,
     S: AsRef<[Slot]> + AsMut<[Slot]>,
 {
-    /// Nothing may be left in the source behind the snapshot.
+    /// Rejects trailing bytes.
     fn restore_all<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         let mut byte = [0];
         source.read(&mut byte)?;
@@ -272,8 +271,8 @@ where
 }
 
 impl Answer<'_> {
-    /// The integer on the node that answered; `None` if this answers another query, or if the
-    /// integer, or an intermediate result, does not fit `VALUE` bytes.
+    /// Computes the answering node's integer. Returns `None` if this answers another query, or if
+    /// any step overflows `VALUE` bytes.
     #[must_use]
     pub fn integer<const VALUE: usize>(&self) -> Option<Number<VALUE>> {
         match *self {
@@ -301,7 +300,7 @@ impl From<Result<(), SetError>> for Response {
     }
 }
 
-/// The first byte of every snapshot. Another format gets another one.
+/// The first byte of a snapshot, which identifies its format.
 const VERSION: u8 = 1;
 
 #[cfg(test)]

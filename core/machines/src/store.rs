@@ -1,12 +1,12 @@
-//! The commands and queries of a store that clients coordinate with: versions, conditions, expiry, leases,
-//! lists and changes.
+//! Commands and queries of the coordination store: versions, conditions, expiry, leases, lists and
+//! watches.
 //!
-//! They are those of [`Machine`](crate::Machine), with the same bytes, and more behind them. `coracle-store`
-//! has the state machine for hosts, and [`SmallStore`] is the one for microcontrollers. A program without an
-//! allocator can ask their nodes with these types.
+//! They extend those of [`Machine`](crate::Machine), whose encoding is unchanged. `coracle-store`
+//! has the state machine for hosts, and [`SmallStore`] the one for microcontrollers. Programs
+//! without an allocator can talk to either with these types.
 //!
-//! A key's **version** is the index of the entry that has changed it last, so versions only grow, also when a
-//! key is deleted and set again.
+//! A key's **version** is the index of the entry that last changed it, so versions only grow, even
+//! if a key is deleted and set again.
 
 mod room;
 mod small;
@@ -24,50 +24,49 @@ pub use room::{LOCK_MARKER, is_lock_key};
 pub use small::SmallStore;
 pub use takeover::{Takeover, lease_limit};
 
-/// The longest key, in bytes.
+/// The maximum length of a key, in bytes.
 pub const MAX_KEY_BYTES: usize = 512;
 
-/// The longest value, in bytes.
+/// The maximum length of a value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
-/// The most conditions, and the most operations, of one command.
+/// The maximum number of conditions, and of operations, in one command.
 pub const MAX_OPERATIONS: usize = 64;
 
-/// The most items that an answer lists.
+/// The maximum number of items in one answer.
 pub const MAX_ITEMS: usize = 32;
 
-/// Longer values are not shown in lists: [`Query::Read`] gets them, piece by piece.
+/// The maximum length of a value shown in a list. Fetch longer ones with [`Query::Read`].
 pub const MAX_SHOWN_BYTES: usize = 384;
 
-/// The most bytes of a value that an answer to [`Query::Read`] has.
+/// The maximum number of value bytes in an answer to [`Query::Read`].
 pub const MAX_PIECE_BYTES: usize = 960;
 
-/// The shortest span of a lease, in milliseconds.
+/// The minimum duration of a lease, in milliseconds.
 pub const MIN_LEASE: u64 = 3000;
 
-/// The most leases. There may be no more than keys, either.
+/// The maximum number of leases. The capacity in keys also limits them.
 pub const MAX_LEASES: usize = 65_536;
 
-/// The most keys of one lease, which end at once.
+/// The maximum number of keys under one lease, all of which expire together.
 pub const MAX_LEASE_KEYS: usize = 4096;
 
-/// The most keys that end with their own time at one entry; the others follow at the next ones.
+/// The maximum number of TTLs that expire at one entry; the rest follow at the next ones.
 pub const MAX_ENDINGS: usize = 256;
 
-/// The most values that are handed over in pieces at once. Another one takes the place of that which has
-/// waited longest.
+/// The maximum number of concurrent uploads. A new one evicts the one idle longest.
 pub const MAX_UPLOADS: usize = 16;
 
-/// What a key counts against a [`Capacity`], above its own bytes and those of its value.
+/// The bytes that each key counts against a [`Capacity`], beyond the key and its value.
 pub const KEY_OVERHEAD: usize = 4;
 
-/// How long the pieces of a value are kept after the last of them, in milliseconds.
+/// How long an upload is kept after its last piece, in milliseconds.
 pub const UPLOAD_SPAN: u64 = 60_000;
 
 /// The prefix of the keys that are places in line for locks.
 pub const LOCK_PREFIX: &[u8] = b"\0lock\0";
 
-/// A lease. In commands and queries it is the index of the entry that has begun it.
+/// Identifies a lease. In commands and queries it is the index of the entry that granted it.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -85,9 +84,9 @@ pub enum Command<'a> {
     Sub(#[serde(borrow)] Integer<'a>),
     /// Multiplies the integer; answered by `Done`.
     Mul(#[serde(borrow)] Integer<'a>),
-    /// Adds two operands; answered by `Sum`. It does not change the state.
+    /// Adds two operands without changing the state; answered by `Sum`.
     Sum(i64, i64),
-    /// Sets a key for ever; answered by `Done`.
+    /// Sets a key that never expires; answered by `Done`.
     Set {
         /// The key.
         #[serde(serialize_with = "bytes::serialize")]
@@ -102,46 +101,47 @@ pub enum Command<'a> {
         #[serde(serialize_with = "bytes::serialize")]
         key: &'a [u8],
     },
-    /// Does all operations, in order, if all conditions hold, and else nothing; answered by `Done` or
-    /// `Unmet`. This command and those below are of level 2.
+    /// A transaction: applies all operations in order if all conditions hold, and otherwise none.
+    /// Answered by `Done` or `Unmet`. Level 2 starts with this command.
     Change {
-        /// What must hold before.
+        /// The conditions, which are checked first.
         #[serde(borrow)]
         conditions: List<'a, Condition<'a>>,
-        /// What is done.
+        /// The operations.
         #[serde(borrow)]
         operations: List<'a, Operation<'a>>,
     },
-    /// Begins a lease, whose id is the index of this entry; answered by `Done`. It ends, with its keys, when
-    /// its client has not renewed it for this many milliseconds, [`MIN_LEASE`] at least.
+    /// Grants a lease, whose id is the index of this entry; answered by `Done`. It expires with its
+    /// keys unless it is renewed in time.
     Lease {
-        /// The span.
+        /// The duration in milliseconds, at least [`MIN_LEASE`].
         span: u64,
     },
-    /// Ends a lease and deletes its keys; answered by `Deleted`. Leaders do not admit it for the lease of a
-    /// lock, whose holder counts on the lease until it expires.
+    /// Revokes a lease and deletes its keys; answered by `Deleted`. Leaders refuse it for a lock's
+    /// lease, since the holder relies on that until it expires.
     Release(LeaseId),
-    /// Hands over a piece of a value that is too long for one datagram. [`Value::Pieces`] takes the whole;
-    /// before that it has no effect. Answered by `Done`. A minute after its last piece it is forgotten.
+    /// Uploads a piece of a value that is too long for one datagram; answered by `Done`. It has no
+    /// effect until [`Value::Pieces`] uses the upload, which is dropped a minute after its last
+    /// piece.
     Piece {
-        /// Drawn at random by the client, for all pieces of this value.
+        /// Identifies the upload. The client chooses it at random.
         upload: u64,
-        /// Where the piece begins: what came before must be there.
+        /// The offset of the piece. All earlier bytes must have arrived.
         offset: u32,
         /// Its bytes.
         #[serde(serialize_with = "bytes::serialize")]
         bytes: &'a [u8],
     },
-    /// Ends leases that were not renewed. Only leaders propose it.
+    /// Expires leases that were not renewed. Only leaders propose it.
     End {
         /// The leases.
         #[serde(borrow)]
         leases: List<'a, LeaseId>,
     },
-    /// From now on the store has room for this much. Only leaders propose it.
+    /// Sets the store's capacity. Only leaders propose it.
     Limit(Capacity),
-    /// Like `Lease`, but may use the [reserve for locks](Capacity::lock_reserve). This command and
-    /// those below are of level 3.
+    /// Like `Lease`, but may use the [reserve for locks](Capacity::lock_reserve). Level 3 starts
+    /// with this command.
     LockLease {
         /// The duration, in milliseconds.
         span: u64,
@@ -158,7 +158,8 @@ pub enum Command<'a> {
 }
 
 impl Command<'_> {
-    /// The level that has brought this command: see [`StateMachine::level_of`](coracle::StateMachine::level_of).
+    /// The level that introduced this command; see
+    /// [`StateMachine::level_of`](coracle::StateMachine::level_of).
     #[must_use]
     pub const fn level(&self) -> Option<u8> {
         match self {
@@ -220,29 +221,29 @@ impl Command<'_> {
     }
 }
 
-/// How much a store may hold. Deletions always work.
+/// The limits of a store's size. Deletions always succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Capacity {
-    /// How many keys.
+    /// The number of keys.
     pub keys: u64,
-    /// How many bytes, those of keys and values, and [`KEY_OVERHEAD`] more for each key.
+    /// The bytes of keys and values, plus [`KEY_OVERHEAD`] per key.
     pub bytes: u64,
 }
 
-/// What must hold for a change to happen.
+/// A precondition of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Condition<'a> {
-    /// Of this key.
+    /// The key to check.
     #[serde(serialize_with = "bytes::serialize")]
     pub key: &'a [u8],
-    /// This.
+    /// Its expected state.
     #[serde(borrow)]
     pub is: Expected<'a>,
 }
 
-/// What is expected of a key.
+/// The expected state of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -251,13 +252,13 @@ pub enum Expected<'a> {
     Absent,
     /// It is set.
     Present,
-    /// It is set, and was changed last at this version.
+    /// It is set, and has this version.
     Version(u64),
     /// It has this value.
     Value(#[serde(serialize_with = "bytes::serialize")] &'a [u8]),
 }
 
-/// A part of a change.
+/// One step of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -270,10 +271,10 @@ pub enum Operation<'a> {
         /// Its value.
         #[serde(borrow)]
         value: Value<'a>,
-        /// How long it lives.
+        /// Its lifetime.
         life: Life,
     },
-    /// Deletes a key, if it is there.
+    /// Deletes a key, if it exists.
     Delete {
         /// The key.
         #[serde(serialize_with = "bytes::serialize")]
@@ -281,23 +282,23 @@ pub enum Operation<'a> {
     },
 }
 
-/// A value to be set.
+/// The value to set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Value<'a> {
     /// These bytes.
     Whole(#[serde(serialize_with = "bytes::serialize")] &'a [u8]),
-    /// What was handed over by [`Command::Piece`].
+    /// A value uploaded with [`Command::Piece`].
     Pieces {
-        /// Its number.
+        /// The id of the upload.
         upload: u64,
-        /// How many bytes it must have.
+        /// The expected length, in bytes.
         length: u32,
     },
 }
 
-/// How long a key lives.
+/// The lifetime of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -305,23 +306,23 @@ pub enum Life {
     /// Until it is deleted.
     #[default]
     Forever,
-    /// For this many milliseconds of the cluster's time.
+    /// For this many milliseconds of cluster time.
     Span(u64),
-    /// As long as a lease.
+    /// Until this lease expires or is revoked.
     Lease(LeaseId),
 }
 
-/// When a key ends that is set now for `span` milliseconds. Clocks may differ by a hundredth, and nothing ends
-/// early.
+/// The expiry time of a key that is set at `now` for `span` milliseconds. It allows for 1 % of
+/// clock drift, so that nothing expires early.
 #[must_use]
 pub const fn deadline(now: Time, span: u64) -> Time {
     now.plus(span.saturating_add(span / 100).saturating_add(1))
 }
 
-/// Whether lists and changes of all keys that begin with `prefix` tell of this key.
+/// Whether lists and watches of `prefix` include this key.
 ///
-/// Keys that begin with a zero byte are of programs, such as the places in line for a lock. Only a prefix that
-/// begins with it, too, means them.
+/// Keys that start with a zero byte are internal, such as those of locks. Only a prefix that starts
+/// with a zero byte matches them.
 #[must_use]
 pub fn is_listed(key: &[u8], prefix: &[u8]) -> bool {
     key.starts_with(prefix) && (!prefix.is_empty() || key.first() != Some(&0))
@@ -336,20 +337,20 @@ pub enum Response {
     Done,
     /// The sum of the two operands.
     Sum(i128),
-    /// Whether the key, or the lease, was there.
+    /// Whether the key or lease existed.
     Deleted(bool),
-    /// The command has changed nothing, on any node.
+    /// The command was refused, and changed nothing on any node.
     Refused(Refusal),
-    /// A condition did not hold, and nothing has changed.
+    /// A condition failed, and nothing has changed.
     Unmet {
-        /// The number of the first one that did not, from zero.
+        /// The position of the first failed condition, from zero.
         condition: u8,
-        /// The version of its key; zero if that is not set.
+        /// The version of its key, or zero if that is not set.
         version: u64,
     },
 }
 
-/// A query. `K` holds a key; one that does not fit it is refused.
+/// A query. `K` holds a key; a query whose key does not fit is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
@@ -358,34 +359,35 @@ pub enum Query<K = crate::Key> {
     Integer,
     /// The value of a key, if it fits a datagram; answered by `Value`.
     Get(K),
-    /// A piece of a key's value, at most [`MAX_PIECE_BYTES`]; answered by `Piece`. This query and those below
-    /// came with level 2.
+    /// Reads up to [`MAX_PIECE_BYTES`] of a key's value; answered by `Piece`. Level 2 starts with
+    /// this query.
     Read {
         /// The key.
         key: K,
-        /// Where the piece begins.
+        /// The offset of the piece.
         offset: u32,
-        /// The value that it had at this version, as long as that is remembered; zero for the present one.
+        /// The version to read, if it is still in the history; zero for the current value.
         version: u64,
     },
-    /// The keys that begin with a prefix, in order, if they [are listed](is_listed); answered by `Keys`.
+    /// Lists the [visible](is_listed) keys with a prefix, in order; answered by `Keys`.
     List {
         /// The prefix.
         prefix: K,
-        /// The last key of the page before; none at first.
+        /// The last key of the previous page, or `None` for the first page.
         after: Option<K>,
     },
-    /// What has changed since a version, in order, of keys that [are listed](is_listed); answered by `Changes`.
+    /// Fetches the changes to [visible](is_listed) keys since a cursor, in order; answered by
+    /// `Changes`.
     Changes {
-        /// Of this key, or of the keys that begin with this.
+        /// The key or prefix to watch.
         key: K,
         /// Whether `key` is a prefix.
         is_prefix: bool,
-        /// From here on.
+        /// The position of the first change to return.
         from: Cursor,
     },
-    /// Keeps a lease alive; answered by `Lease`. Its client may count on the lease for 98 % of its span, from
-    /// when it first sent this.
+    /// Renews a lease; answered by `Lease`. The client may rely on the lease for 98 % of its
+    /// duration, counted from when it first sent this query.
     Renew(LeaseId),
     /// How full the store is; answered by `Usage`. Nodes that know only level 2 refuse it.
     Usage,
@@ -397,48 +399,49 @@ pub enum Query<K = crate::Key> {
 #[non_exhaustive]
 #[allow(clippy::large_enum_variant, reason = "without an allocator nothing can be boxed")]
 pub enum Answer<'a> {
-    /// The integer on the node that answers is `a*init + b`.
+    /// The answering node's integer, `a*init + b`.
     Integer {
-        /// The factor of the function: replicated.
+        /// The replicated factor.
         #[serde(borrow)]
         a: Integer<'a>,
-        /// What the function adds: replicated.
+        /// The replicated constant term.
         #[serde(borrow)]
         b: Integer<'a>,
-        /// The initial value of the node that answers: its own.
+        /// The answering node's own initial value.
         #[serde(borrow)]
         init: Integer<'a>,
     },
     /// The value of the key; `None` if the key is missing.
     Value(#[serde(borrow, serialize_with = "bytes::serialize_option")] Option<&'a [u8]>),
-    /// A piece of the value; `None` if the key is not set, or the version asked for is not remembered.
+    /// A piece of the value; `None` if the key is not set, or that version has left the history.
     Piece(#[serde(borrow)] Option<Piece<'a>>),
     /// A page of keys.
     Keys {
-        /// The last entry that was applied.
+        /// The index of the last applied entry.
         at: u64,
-        /// Whether there are no more.
+        /// Whether this is the last page.
         is_last: bool,
         /// The keys.
         #[serde(borrow)]
         keys: Vec<Listed<'a>, MAX_ITEMS>,
     },
-    /// Changes.
+    /// A page of changes.
     Changes {
-        /// Where the next ones begin: ask again from here.
+        /// The cursor for the next query.
         next: Cursor,
-        /// Whether there are some already.
+        /// Whether more changes are already available.
         has_more: bool,
-        /// What changed, in order.
+        /// The changes, in order.
         #[serde(borrow)]
         changes: Vec<Changed<'a>, MAX_ITEMS>,
     },
-    /// The node does not remember changes that far back; another one may.
+    /// This node's history does not reach back that far; another node's may.
     Forgotten {
-        /// It remembers those from this version on; zero while the cluster is not at level 2.
+        /// The oldest version in its history, or zero below level 2.
         from: u64,
     },
-    /// Whether the lease goes on, and its span in milliseconds; `None` if it has ended.
+    /// The duration of the renewed lease in milliseconds, or `None` if it can no longer be relied
+    /// on.
     Lease(Option<u64>),
     /// How full the store is.
     Usage {
@@ -451,7 +454,7 @@ pub enum Answer<'a> {
     },
 }
 
-/// A place among all changes: the first one of a version, or one behind it.
+/// A position in the history of changes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -459,7 +462,7 @@ pub enum Answer<'a> {
 pub struct Cursor {
     /// The version.
     pub version: u64,
-    /// How many changes of this version come before, those of other keys included.
+    /// The number of changes of this version to skip, including those of other keys.
     pub skip: u32,
 }
 
@@ -469,11 +472,11 @@ pub struct Cursor {
 pub struct Piece<'a> {
     /// The key's version.
     pub version: u64,
-    /// How long the key lives: a span is what was left of it at the last applied entry.
+    /// The key's lifetime. A span is the time remaining, as the answering node estimates it.
     pub life: Life,
     /// The length of the whole value.
     pub length: u32,
-    /// The bytes from the offset on.
+    /// The bytes from the requested offset.
     #[serde(serialize_with = "bytes::serialize")]
     pub bytes: &'a [u8],
 }
@@ -497,51 +500,51 @@ pub struct Listed<'a> {
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Shown<'a> {
-    /// The value, of at most [`MAX_SHOWN_BYTES`].
+    /// The whole value, of at most [`MAX_SHOWN_BYTES`].
     Whole(#[serde(serialize_with = "bytes::serialize")] &'a [u8]),
-    /// The length of a longer one.
+    /// The length of a value that is too long to show.
     Long(u32),
 }
 
-/// A change of a key.
+/// A change to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Changed<'a> {
-    /// Its version from then on.
+    /// The version of the change.
     pub version: u64,
     /// The key.
     #[serde(serialize_with = "bytes::serialize")]
     pub key: &'a [u8],
-    /// What became of it.
+    /// The key's new state.
     #[serde(borrow)]
     pub to: Became<'a>,
 }
 
-/// What became of a key.
+/// The state of a key after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Became<'a> {
-    /// It was set to this.
+    /// It was set to this value.
     Set(#[serde(borrow)] Shown<'a>),
-    /// A command has deleted it, or has released its lease.
+    /// It was deleted, or its lease was revoked.
     Deleted,
-    /// Its time, or that of its lease, had come.
+    /// Its TTL or lease expired.
     Ended,
 }
 
-/// Values in their postcard form, one behind the other, so that a command needs no room for them.
+/// A list of values that stays encoded, so that commands need no buffer for them.
 pub struct List<'a, T> {
     encoded: &'a [u8],
     values: PhantomData<T>,
 }
 
 impl<'a, T: Serialize + Deserialize<'a>> List<'a, T> {
-    /// No value.
+    /// The empty list.
     pub const EMPTY: Self = Self { encoded: &[], values: PhantomData };
 
-    /// Writes values at the front of `space`; `None` if they do not fit, or are more than
-    /// [`MAX_OPERATIONS`].
+    /// Encodes values at the start of `space`. Returns `None` if they do not fit, or number more
+    /// than [`MAX_OPERATIONS`].
     pub fn write(values: impl IntoIterator<Item = T>, space: &'a mut [u8]) -> Option<Self> {
         let mut length = 0_usize;
         for (count, value) in values.into_iter().enumerate() {
@@ -551,7 +554,7 @@ impl<'a, T: Serialize + Deserialize<'a>> List<'a, T> {
         Some(Self { encoded: space.get(..length)?, values: PhantomData })
     }
 
-    /// The values.
+    /// Decodes the values in order.
     pub fn iter(&self) -> impl Iterator<Item = T> + 'a {
         let mut rest = self.encoded;
         core::iter::from_fn(move || {
@@ -561,7 +564,7 @@ impl<'a, T: Serialize + Deserialize<'a>> List<'a, T> {
         })
     }
 
-    /// Whether there is none.
+    /// Whether the list is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.encoded.is_empty()
@@ -603,7 +606,7 @@ impl<T> Serialize for List<'_, T> {
     }
 }
 
-/// Takes nothing but whole values, in the one form that each has, and no more than allowed.
+/// Accepts only complete values, and no more than the maximum.
 impl<'de: 'a, 'a, T: Serialize + Deserialize<'a>> Deserialize<'de> for List<'a, T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let encoded = <&'a [u8]>::deserialize(deserializer)?;

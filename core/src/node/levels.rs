@@ -1,5 +1,5 @@
-//! Cluster time, and commands of later levels, on a node whose state machine has them: see
-//! [`Era`](crate::Era). For all other machines this compiles to nothing.
+//! Cluster time and levels, for state machines with an [`Era`](crate::Era). For all others this
+//! compiles to nothing.
 
 use super::pending::Work;
 use super::{Destination, Node, Platform};
@@ -17,13 +17,13 @@ use crate::wire::writer::Writer;
 
 use super::command::write_plain;
 
-/// For how many of the shortest election timeouts members are asked which level they know.
+/// How long members are asked for their level, in minimum election timeouts.
 const PATIENCE: u64 = 4;
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Proposes a command of this level, or of the one that the cluster has reached.
+    /// Proposes a command at its own level or the cluster's, whichever is higher.
     #[inline]
     pub(super) fn propose_content(
         &mut self,
@@ -42,15 +42,15 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             .propose_at_level(level, |space| stamped(now.unwrap_or_default(), space, &mut write))
     }
 
-    /// The cluster's time, if this node leads and has applied all that earlier leaders have proposed: it may
-    /// stamp entries.
+    /// The cluster time, if this node may stamp entries: it leads, and has applied everything from
+    /// earlier terms.
     fn cluster_time(&self) -> Option<Time> {
         self.raft.settled_reign()?;
         self.machine.era().map(|era| era.now(self.raft.now()))
     }
 
-    /// Which level a client's command has, if it can be proposed. Members are asked whether they know it, until
-    /// the cluster has reached it.
+    /// Returns the level of a client's command, if it can be proposed. Until the cluster has
+    /// reached that level, members are asked whether they support it.
     pub(super) fn admit_level(
         &mut self,
         command: &<P::Machine as StateMachine>::Command<'_>,
@@ -73,7 +73,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Err(if is_in_vain { malformed } else { Work::Busy })
     }
 
-    /// The members that have not said in this term that they know this level; `None` if all have.
+    /// The members that have not confirmed this level in this term, or `None` if all have.
     fn unsure_of(&mut self, level: u8) -> Option<PeerSet> {
         let era = self.machine.era_mut()?;
         era.begin_to_learn(self.raft.term());
@@ -90,7 +90,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Asks them which level they know, and says whether that has been in vain for a while.
+    /// Asks members for their level. Returns whether the inquiry has timed out.
     fn ask_for_level(&mut self, others: PeerSet) -> bool {
         let patience = self.raft.shortest_election().times(PATIENCE);
         let Some(era) = self.machine.era_mut() else { return false };
@@ -98,7 +98,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         era.has_asked_for(patience, self.raft.now())
     }
 
-    /// Takes a member's question for our level, or its answer.
+    /// Handles a member's level question or answer.
     #[inline]
     pub(super) fn take_level(&mut self, datagram: &[u8]) -> bool {
         let Some(era) = self.machine.era_mut() else { return false };
@@ -114,7 +114,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         true
     }
 
-    /// Writes the next such question or answer.
+    /// Writes the next level question or answer.
     #[inline]
     pub(super) fn write_level(
         &mut self,
@@ -135,7 +135,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         None
     }
 
-    /// Does what a leader does for its machine: tells it that it leads, and proposes what it wants.
+    /// Tells the machine when its node starts leading, and proposes the machine's own entries.
     #[inline]
     pub(super) fn run_errand(&mut self) {
         let Some(era) = self.machine.era() else { return };
@@ -163,8 +163,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Proposes an entry of the level that the machine wants, in which nothing but time passes. Before that, members
-    /// are asked until all have said that they know it.
+    /// Proposes an empty entry at the level that the machine wants, once all members have confirmed
+    /// it.
     #[cold]
     fn reach_wanted_level(&mut self) {
         let (level, clock) = (self.machine.wanted_level(), self.raft.now());
@@ -180,7 +180,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             None => {
                 let write = |space: &mut [u8]| stamped(now, space, &mut |_| Some(0));
                 self.raft.set_room(self.storage.room());
-                // What the level is wanted for follows at once.
+                // The machine's own entries follow without a delay.
                 (self.raft.propose_at_level(level, write).ok(), Ticks(0))
             }
             Some(others) if may_ask => {
@@ -203,7 +203,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let now = self.cluster_time().unwrap_or_default();
         let era = self.machine.era_mut()?;
         if era.office != reign.unwrap_or_default() {
-            // The end of something may be proposed already, and must not be forgotten before it is decided.
+            // An expiry may already be proposed, and must be remembered until it is decided.
             if era.errand.is_some_and(|entry| self.raft.is_awaited(entry)) {
                 return None;
             }
@@ -222,7 +222,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
         let level = era.moment.level;
         self.next_proposal().filter(|at| *at <= now)?;
-        // A node that is alone may have had no datagram since its storage was full.
+        // A lone node may have received no datagram since its storage was full.
         self.raft.set_room(self.storage.room());
         let is_errand = self.machine.next_errand().is_some_and(|at| at <= now);
         // Without a command the entry only logs the time.
@@ -253,7 +253,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.machine.next_errand().into_iter().chain(stamp).min()
     }
 
-    /// How many ticks may pass before a leader's machine has something to propose.
+    /// The ticks until the leader's next own proposal.
     #[inline]
     pub(super) fn next_errand(&self) -> Option<Ticks> {
         let era = self.machine.era().filter(|era| era.moment.level > 1)?;
@@ -265,8 +265,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Some(era.ticks(self.next_proposal()?.since(now)).max(pause))
     }
 
-    /// Notes that this time has passed since the last call. A node that was stopped for so long may have missed
-    /// what it was to remember as the leader.
+    /// Records a tick. After a long pause, the leader's own timers may have missed renewals.
     #[inline]
     pub(super) fn note_pause(&mut self, elapsed: Ticks) {
         let Some(era) = self.machine.era_mut() else { return };
@@ -277,8 +276,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// Notes that a client wants to keep something alive. The node answers when a majority has confirmed that
-    /// it leads.
+    /// Handles a renewal. It is answered once a majority has confirmed the leadership.
     pub(super) fn on_renewal(&mut self, query: <P::Machine as StateMachine>::Query) -> Work<P> {
         let Some(now) = self.cluster_time() else {
             let is_leader = self.raft.role() == RoleName::Leader;
@@ -291,7 +289,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.confirm().map_or(Work::NotLeader(None), |read| Work::Query(read, query))
     }
 
-    /// A snapshot has taken the place of the state: time goes on from there.
+    /// Resumes the cluster time from a restored snapshot.
     pub(super) fn restart_clock(&mut self) {
         if let Some(era) = self.machine.era_mut() {
             era.count_from(self.raft.now());
@@ -299,7 +297,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
     }
 
-    /// The level of the cluster, and a member that keeps it from the latest one, as a leader knows.
+    /// The cluster's level and, on the leader, a member that blocks the requested one.
     pub(super) fn upgrade(&self) -> Option<Upgrade> {
         let era = self.machine.era()?;
         let (_, lacking) =
@@ -315,7 +313,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 }
 
-/// Writes a command behind the time.
+/// Writes the time, followed by a command.
 fn stamped(
     now: Time,
     space: &mut [u8],
@@ -327,8 +325,8 @@ fn stamped(
     Some(writer.written())
 }
 
-/// Lets the machine know of the entry that it is about to apply. Returns the command's own bytes, or `None` if
-/// this program does not know commands of its level.
+/// Advances the machine to the entry that it is about to apply. Returns the command's bytes, or
+/// `None` if this program does not support its level.
 #[inline]
 pub(super) fn advance<'e, F: StateMachine>(
     machine: &mut F,
@@ -345,7 +343,7 @@ pub(super) fn advance<'e, F: StateMachine>(
     let (time, data) =
         if entry.level > 1 { varint::read_u64(entry.data)? } else { (0, entry.data) };
     let moment = era.reach(entry.id.index, entry.level, Time(time));
-    // Its own entries do not move a leader's clock: it would stand still under a steady load.
+    // A leader's own entries do not reset its clock, which would stop it under steady load.
     if reign != Some(entry.id.term) {
         era.count_from(clock);
     }

@@ -1,13 +1,13 @@
-//! Programs of which one leads at a time. Start several, each with a name of its own:
+//! A leader election. Start several copies, each with its own name:
 //! `cargo run -p coracle-store --example leader -- ann 127.0.0.1:9001 127.0.0.1:9002`
 //!
-//! Promised: no two lead at once, if clocks run alike to 1 % and a step of the work never takes longer than `STEP`.
-//! They lead in the order in which they came. When a leader dies, the next one follows after `SPAN`; when it ends in
-//! order, at once.
+//! No two lead at once, provided clock rates agree within 1 % and no step of the work takes longer
+//! than `STEP`. They lead in order of arrival. The next one takes over `SPAN` after the leader
+//! dies, or at once if it exits normally.
 //!
-//! Not promised: that a leader which stands still (a virtual machine that is moved, a stopped process) notices in
-//! time that it no longer leads. Hence the token, which grows from leader to leader: whatever the work writes to
-//! should remember the highest one that it has seen, and refuse lower ones.
+//! A paused leader (a migrating virtual machine, a stopped process) may not notice in time that it
+//! was replaced. Hence the token, which grows from leader to leader: whatever the work writes to
+//! should remember the highest token and refuse lower ones.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -41,11 +41,11 @@ fn main() -> Result<(), Box<dyn Error>> {
                 other => println!("{name}: {other:?}"),
             }
         }
-        // Here the place is given up, and the next program leads.
+        // Dropping the place lets the next program lead.
     }
 }
 
-/// Works in short steps, and begins none that might outlast the lock.
+/// Works in short steps, and starts none that might outlast the lock.
 fn work(name: &str, place: &Place, token: u64) {
     println!("{name} leads, with the token {token}");
     while place.left() > STEP {

@@ -1,4 +1,4 @@
-//! A client of a cluster of stores.
+//! The store's blocking client.
 
 mod change;
 pub(crate) mod clock;
@@ -31,7 +31,7 @@ pub use usage::Usage;
 pub use value::Found;
 pub use watch::{Event, Watch, What};
 
-/// A client of a cluster of stores, which does one operation after the other.
+/// A blocking client of the store, which runs one operation at a time.
 ///
 /// ```no_run
 /// use coracle_server::address::server;
@@ -57,24 +57,25 @@ pub use watch::{Event, Watch, What};
 ///
 /// # Levels
 ///
-/// [`value`](Client::value), and a [`change`](Client::change) of one key without conditions, work with members
-/// of every version and leave the cluster as it is. All else needs versions, which a cluster has from level 2
-/// on: the first such operation brings it there, for good, once all members know that level. Until then it
-/// fails with [`StoreError::OldMember`].
+/// [`value`](Client::value), and an unconditional [`change`](Client::change) of one key, work with
+/// members of every version and leave the cluster's level alone. Everything else needs level 2. The
+/// first such operation raises the cluster to it, permanently. Until all members support it, they
+/// fail with [`StoreError::OldMember`].
 ///
 /// # Epochs
 ///
-/// A cluster that forms again without its data reuses its indexes. Lease ids are unique all the same. A version
-/// is taken to be of the epoch in which this client has worked so far: in another one the operation fails with
-/// [`StoreError::FormedAnew`], once, and the program must drop the versions that it has kept. To keep a version
-/// longer, or to pass it to another client, keep its [`epoch`](Client::epoch) too: see [`Version`](crate::Version).
+/// A cluster that forms again without its data reuses its indexes. Lease ids stay unique. A version
+/// is assumed to belong to the epoch in which this client has worked so far. After a change of
+/// epoch, one operation fails with [`StoreError::FormedAnew`], and the program must then discard
+/// its versions. To store a version, or pass it to another client, keep its
+/// [`epoch`](Client::epoch) too; see [`Version`](crate::Version).
 pub struct Client {
     session: Session,
     /// The epoch that is known to be at level 2.
     has_versions: Option<Epoch>,
-    /// Whether the last command is what was asked for, and no step on the way to it.
+    /// Whether the last command was the caller's own, rather than a preparatory one.
     is_asked_for: bool,
-    /// Is told how many bytes of a long value have been sent or received, and how many there are.
+    /// Called with the bytes of a long value transferred so far, and its total.
     progress: Progress,
 }
 
@@ -84,14 +85,14 @@ type Progress = Box<dyn FnMut(usize, usize) + Send>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Applied {
-    /// Its entry.
+    /// Its log entry.
     pub entry: EntryId,
-    /// Whether the key was there; known only of a change that does nothing but delete one key.
+    /// Whether the key existed. Known only for a change that just deletes one key.
     pub was_set: Option<bool>,
 }
 
 impl Applied {
-    /// The version of the keys that it has changed.
+    /// The new version of the changed keys.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.entry.index.0
@@ -99,13 +100,14 @@ impl Applied {
 }
 
 impl Client {
-    /// A client that asks in this session.
+    /// Creates a client that uses this session.
     #[must_use]
     pub fn new(session: Session) -> Self {
         Self { session, has_versions: None, is_asked_for: false, progress: Box::new(|_, _| {}) }
     }
 
-    /// The session, for its time limits, for other commands and queries, and to ask which node has answered.
+    /// The underlying session, for timeouts, other commands and queries, and the last node to
+    /// answer.
     pub const fn session(&mut self) -> &mut Session {
         &mut self.session
     }
@@ -116,20 +118,19 @@ impl Client {
         self.session.epoch()
     }
 
-    /// Has this function told how many bytes of a long value have been sent or received, and how many there
-    /// are.
+    /// Sets a callback that gets the bytes of a long value transferred so far, and its total.
     pub fn on_progress(&mut self, told: impl FnMut(usize, usize) + Send + 'static) {
         self.progress = Box::new(told);
     }
 
-    /// Has all operations of a change done, in order, if all its conditions hold; else nothing changes.
+    /// Applies all operations of a change in order if all its conditions hold, and otherwise none.
     ///
-    /// A value that does not fit a datagram is handed over in pieces first. They have no effect before the one
-    /// command that uses them, and are forgotten a minute after the last one.
+    /// A value that does not fit a datagram is uploaded in pieces first. They have no effect until
+    /// the command that uses them, and are dropped a minute after the last one.
     ///
     /// # Errors
-    /// [`StoreError::Unmet`] names the condition that did not hold. Only [`StoreError::is_unknown`] leaves open
-    /// whether the change has taken effect: then [`retry`](Self::retry) finds out.
+    /// [`StoreError::Unmet`] names the failed condition. Only with [`StoreError::is_unknown`] may
+    /// the change have taken effect; call [`retry`](Self::retry) to find out.
     pub fn change(&mut self, change: &Change) -> Result<Applied, StoreError> {
         let named = change.epoch()?;
         let epoch = match named {
@@ -144,7 +145,7 @@ impl Client {
                 Err(StoreError::FormedAnew) if named.is_some_and(|it| Some(it) != self.epoch()) => {
                     return Err(StoreError::OtherEpoch);
                 }
-                // Other clients have handed over so many values meanwhile that ours was dropped.
+                // Other clients' uploads have evicted ours.
                 Err(StoreError::Refused(Refusal::MissingPieces)) if attempts < MOST_ATTEMPTS => {
                     attempts += 1;
                 }
@@ -153,14 +154,15 @@ impl Client {
         }
     }
 
-    /// Asks again for the change whose outcome is unknown: if it has taken effect, it does not take effect
-    /// again, and this gives what the first answer would have been.
+    /// Resends the change whose outcome is unknown. If it has already taken effect, this returns
+    /// the original result without applying it again.
     ///
-    /// A change with a long value can also be refused with [`Refusal::MissingPieces`], if more than a minute
-    /// has passed. Then it has not taken effect and never will: begin anew with [`change`](Self::change).
+    /// After more than a minute, a change with a long value can be refused with
+    /// [`Refusal::MissingPieces`]. It then has not taken effect and never will; call
+    /// [`change`](Self::change) again.
     ///
     /// # Errors
-    /// As [`change`](Self::change).
+    /// As for [`change`](Self::change).
     pub fn retry(&mut self) -> Result<Applied, StoreError> {
         if !self.is_asked_for {
             return Err(Failure::Refused("there is no change to retry".to_owned()).into());
@@ -168,19 +170,20 @@ impl Client {
         applied(self.session.retry()?)
     }
 
-    /// What another process needs to go on with the change whose outcome is unknown, if there is one: its
-    /// [`Session::resume`] takes it, decoded. Other than [`Session::token`] this is never a mere piece of a
-    /// value.
+    /// A token with which another process can retry the change whose outcome is unknown, if there
+    /// is one. Decode it and pass it to [`Session::resume`].
+    ///
+    /// Unlike [`Session::token`], it never refers to a mere piece of a value.
     #[must_use]
     pub fn token(&self) -> Option<String> {
         self.session.token().filter(|_| self.is_asked_for)
     }
 
-    /// Brings the cluster to level 2, if it is not there yet, so that keys have versions. The operations that
-    /// need them do this themselves.
+    /// Raises the cluster to level 2 if necessary, so that keys have versions. Operations that need
+    /// versions call this themselves.
     ///
     /// # Errors
-    /// [`StoreError::OldMember`] if not all members know that level.
+    /// [`StoreError::OldMember`] unless all members support that level.
     pub fn need_versions(&mut self) -> Result<(), StoreError> {
         if self.has_versions.is_some() && self.has_versions == self.epoch() {
             return Ok(());
@@ -195,7 +198,7 @@ impl Client {
 
     /// Asks whether the cluster is at level 2. The answer also reveals its epoch.
     fn probe(&mut self) -> Result<bool, StoreError> {
-        // No node remembers changes from before the first entry, and says from where on it does.
+        // No history reaches back to version zero, so the answer says where it starts.
         let all = Query::Changes { key: &[][..], is_prefix: true, from: Cursor::default() };
         self.ask(&all, |answer| match answer {
             Answer::Forgotten { from } => Some(from > 0),
@@ -209,7 +212,7 @@ impl Client {
         self.session.world().or(self.epoch())
     }
 
-    /// The same, but asks the cluster if it is not known yet.
+    /// Like `known_epoch`, but asks the cluster if necessary.
     fn working_epoch(&mut self) -> Result<Epoch, StoreError> {
         if self.known_epoch().is_none() {
             self.probe()?;
@@ -217,7 +220,7 @@ impl Client {
         self.known_epoch().ok_or_else(no_epoch)
     }
 
-    /// Hands over the long values of a change, and then has it done.
+    /// Uploads the long values of a change, and then commits it.
     fn send(
         &mut self,
         prepared: &Prepared<'_>,
@@ -250,15 +253,15 @@ impl Client {
         Ok(())
     }
 
-    /// Has a command done that nobody notices unless others follow. So if its outcome is unknown, nothing has
-    /// happened.
+    /// Runs a preparatory command. It has no visible effect, so an unknown outcome counts as a
+    /// refusal.
     fn step(&mut self, command: &[u8]) -> Result<(), StoreError> {
         self.is_asked_for = false;
         let response = self.session.try_change(command).map_err(Failure::unnoticed)?;
         applied(response.ok_or(StoreError::OldMember)?).map(drop)
     }
 
-    /// Commits a command of level 2, and only in `epoch` if there is one.
+    /// Commits a command of level 2, and only in `epoch` if one is given.
     fn command(&mut self, command: &[u8], epoch: Option<Epoch>) -> Result<Applied, StoreError> {
         self.is_asked_for = true;
         let Some(epoch) = epoch else {
@@ -268,7 +271,7 @@ impl Client {
             InEpoch::Applied(entry, response) => applied((entry, response)),
             InEpoch::NotUnderstood => Err(StoreError::OldMember),
             InEpoch::OtherEpoch => {
-                // Moves this client to the present epoch, so that the error comes only once.
+                // Moves this client to the current epoch, so that the error is reported only once.
                 self.probe()?;
                 Err(StoreError::FormedAnew)
             }
@@ -283,7 +286,7 @@ impl Client {
         ask(&mut self.session, query, take)
     }
 
-    /// Another session with the same servers.
+    /// Opens another session with the same servers.
     pub(crate) fn another(&self) -> Result<Session, StoreError> {
         another(&self.session, self.session.servers())
     }
@@ -295,7 +298,7 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Asks a query of level 2, and takes what is needed from the answer.
+/// Sends a query of level 2, and extracts a result from the answer.
 pub(crate) fn ask<T>(
     session: &mut Session,
     query: &Query<&[u8]>,
@@ -304,7 +307,7 @@ pub(crate) fn ask<T>(
     read_bytes(session, query, |bytes| take(postcard::from_bytes(bytes).ok()?))
 }
 
-/// The same, but takes the answer's postcard bytes.
+/// Like `ask`, but passes the encoded answer.
 pub(crate) fn read_bytes<T>(
     session: &mut Session,
     query: &impl Serialize,
@@ -313,7 +316,7 @@ pub(crate) fn read_bytes<T>(
     let world = session.world();
     match session.ask(query, take) {
         Ok(answer) => answer.ok_or(StoreError::OldMember),
-        // Otherwise only an answer changes it.
+        // A failed query changes the epoch only if the old one has ended.
         Err(_) if session.world() != world => Err(StoreError::FormedAnew),
         Err(failure) => Err(failure.into()),
     }
@@ -323,7 +326,7 @@ fn no_epoch() -> StoreError {
     Failure::Refused("the cluster has not named its epoch".to_owned()).into()
 }
 
-/// Another session, with these servers.
+/// Opens another session with these servers.
 fn another(
     session: &Session,
     servers: &[coracle::Server<std::net::SocketAddr>],
@@ -332,7 +335,7 @@ fn another(
     session.with_servers(servers).map_err(failure).map_err(StoreError::from)
 }
 
-/// What came of a command.
+/// Converts a command's response into a result.
 fn applied((entry, response): (EntryId, Response)) -> Result<Applied, StoreError> {
     match response {
         Response::Deleted(was_set) => Ok(Applied { entry, was_set: Some(was_set) }),
@@ -344,11 +347,11 @@ fn applied((entry, response): (EntryId, Response)) -> Result<Applied, StoreError
     }
 }
 
-/// The bytes of a command that travel.
+/// Encodes a command.
 pub(crate) fn encode(command: &Command<'_>) -> Vec<u8> {
-    // A vector takes whatever is written to it.
+    // Writing to a vector cannot fail.
     postcard::to_stdvec(command).unwrap_or_default()
 }
 
-/// How often a value is handed over before its change is given up.
+/// How many times a value is uploaded before its change fails.
 const MOST_ATTEMPTS: u32 = 3;

@@ -1,5 +1,7 @@
-//! Keys, changes and outcomes as JSON, in the one form that all programs around a store print. A key or value
-//! that is not UTF-8 is in hexadecimal digits, under its name with `_hex` behind it.
+//! The JSON form of keys, changes and results, shared by the command line and HTTP.
+//!
+//! A key or value that is not UTF-8 is written in hexadecimal, with `_hex` appended to its field
+//! name.
 
 use coracle::{EntryId, Epoch};
 use coracle_machines::store::{Answer, LeaseId, Life, Query};
@@ -9,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::client::ask;
 use crate::{Content, Event, Item, Version, What};
 
-/// Puts bytes under a name, or under another one in hexadecimal digits if they are not UTF-8.
+/// Inserts bytes as text under `name`, or in hexadecimal under `name_hex` if they are not UTF-8.
 pub fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     match bytes.map(|bytes| (str::from_utf8(bytes), bytes)) {
         None => object.insert(name.to_owned(), Value::Null),
@@ -31,7 +33,7 @@ pub fn tagged(mut object: Value, epoch: Option<Epoch>) -> Value {
     object
 }
 
-/// A change that has taken effect.
+/// Renders a change that has taken effect.
 #[must_use]
 pub fn applied(EntryId { term, index }: EntryId, was_set: Option<bool>) -> Value {
     let mut applied = json!({ "term": term.0, "index": index.0 });
@@ -41,7 +43,7 @@ pub fn applied(EntryId { term, index }: EntryId, was_set: Option<bool>) -> Value
     applied
 }
 
-/// A key and its value, if it has one; and its version and life, where the cluster has versions.
+/// Renders a key with its value, if any, and from level 2 on its version and lifetime.
 #[must_use]
 pub fn found(key: &[u8], value: Option<&[u8]>, details: Option<(u64, Life)>) -> Value {
     let mut object = Map::new();
@@ -58,7 +60,7 @@ pub fn found(key: &[u8], value: Option<&[u8]>, details: Option<(u64, Life)>) -> 
     Value::Object(object)
 }
 
-/// A key of a list, with its value or without.
+/// Renders a listed key, with or without its value.
 #[must_use]
 pub fn item(item: &Item, with_value: bool) -> Value {
     let Item { key, version, value } = item;
@@ -71,7 +73,7 @@ pub fn item(item: &Item, with_value: bool) -> Value {
     Value::Object(object)
 }
 
-/// A change of a key.
+/// Renders a watch event.
 #[must_use]
 pub fn event(event: &Event) -> Value {
     let Event { version, key, what } = event;
@@ -85,7 +87,7 @@ pub fn event(event: &Event) -> Value {
     Value::Object(object)
 }
 
-/// A value that is not known is `null`, with its `value_length` beside it.
+/// An unavailable value is `null`, with its `value_length` beside it.
 fn put_content(object: &mut Map<String, Value>, content: &Content) {
     put(object, "value", content.whole());
     if let Content::Long(length) = content {
@@ -97,20 +99,20 @@ fn put_content(object: &mut Map<String, Value>, content: &Content) {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unmet {
-    /// The line that it stands on, if it stands on one.
+    /// Its line in the input, if it has one.
     pub line: Option<usize>,
-    /// Its key, and what was there instead.
+    /// Its key.
     pub key: Vec<u8>,
-    /// Zero if the key was not set.
+    /// The key's actual version, or zero if it was not set.
     pub version: u64,
-    /// The value at that version, if it is short and not forgotten.
+    /// The value at that version, if it is short and still in the history.
     pub value: Option<Vec<u8>>,
     /// The epoch of the version.
     pub epoch: Option<Epoch>,
 }
 
 impl Unmet {
-    /// Asks for what was there.
+    /// Describes a failed condition, fetching the key's actual value.
     pub fn new(line: Option<usize>, key: &[u8], version: u64, session: &mut Session) -> Self {
         let query = Query::Read { key, offset: 0, version };
         let take = |answer: Answer<'_>| match answer {
@@ -121,13 +123,13 @@ impl Unmet {
             _ => None,
         };
         let epoch = session.epoch();
-        // The value is a courtesy: where it cannot be read it is left out, never shown as empty.
+        // The value is optional: if it cannot be read, it is omitted rather than shown as empty.
         let value = if version == 0 { None } else { ask(session, &query, take).ok().flatten() };
         let value = value.filter(|_| epoch.is_none() || session.epoch() == epoch);
         Self { line, key: key.to_vec(), version, value, epoch }
     }
 
-    /// In its form.
+    /// Renders it as JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         let mut unmet = Map::new();

@@ -1,5 +1,7 @@
-//! A store that small clusters coordinate with: keys with versions, conditions, expiry, leases, lists and
-//! changes. [`Store`] is the state machine of a member on a host, and [`Client`] asks a cluster of them.
+//! A coordination store for small clusters: keys with versions, conditions, expiry, leases, locks,
+//! lists and watches.
+//!
+//! [`Store`] is the state machine for hosts, and [`Client`] talks to a cluster of them.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
@@ -22,7 +24,7 @@ pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store};
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 
-/// The same cases in every run, so that a failure is replayed by running the test again.
+/// Generates the same cases in every run, so that failures are reproducible.
 #[cfg(test)]
 fn seeded(cases: u32) -> proptest::prelude::ProptestConfig {
     proptest::prelude::ProptestConfig {

@@ -1,10 +1,11 @@
-//! Locks: one program at a time, first come, first served.
+//! Distributed locks, granted in order of arrival.
 //!
-//! [`Client::stand_in_line`] waits for a lock and keeps it; [`Client::lines`] shows who holds which, and who waits. A
-//! [`Contender`] makes the decisions. Programs with other clocks or sockets, such as simulators, can drive it
-//! themselves.
+//! [`Client::stand_in_line`] waits for a lock and keeps it; [`Client::lines`] lists holders and
+//! waiters. Programs that want no threads step a [`Driver`]. Those with their own client run a
+//! [`Contender`], which makes the decisions without any I/O.
 //!
-//! A lock is a line of keys that begin with a zero byte, each with a lease of its own. The first one holds the lock.
+//! A lock is a queue of hidden keys, called places, each under its own lease. The first place holds
+//! the lock.
 
 mod claim;
 mod contender;
@@ -40,17 +41,17 @@ pub use watcher::Watcher;
 use state::State;
 use watcher::PACE;
 
-/// How to stand in line.
+/// Options for acquiring a lock; also available as [`LockOptions`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wish {
     who: String,
     span: Duration,
 }
 
-/// A place in line for a lock, which threads of its own keep until it is given up.
+/// A place in a lock's queue, kept alive by background threads.
 ///
-/// Dropping it gives it up, too. What the lock protects must have ended before, for the next in line may begin at
-/// once. A program that ends without that leaves its place to end by itself.
+/// Dropping it releases the place. The protected work must have stopped by then, because the next
+/// in line may start at once. If the program exits without dropping it, the place expires.
 #[derive(Debug)]
 #[must_use = "the place is given up when it is dropped"]
 pub struct Place {
@@ -59,26 +60,28 @@ pub struct Place {
 }
 
 impl Wish {
-    /// For 10 seconds, as this process on this machine.
+    /// Creates options with a span of 10 seconds, naming this host and process.
     #[must_use]
     pub fn new() -> Self {
         Self { who: driver::this_process(), span: MAX_HOLD }
     }
 
-    /// What others are told of the one that stands in line: 128 bytes at most, and the rest is cut off.
+    /// Sets the description that others see. It is truncated to 128 bytes.
     #[must_use]
     pub fn who(self, who: impl Into<String>) -> Self {
         Self { who: who.into(), ..self }
     }
 
-    /// After how long without a renewal the place ends: [`MIN_HOLD`] to [`MAX_HOLD`]. A shorter span frees the lock
-    /// of a dead machine sooner, and loses it sooner when no node leads.
+    /// Sets how long the place lasts without a renewal, from [`MIN_HOLD`] to [`MAX_HOLD`]. A
+    /// shorter span frees a dead machine's lock sooner, but also loses the lock sooner while there
+    /// is no leader.
     #[must_use]
     pub fn span(self, span: Duration) -> Self {
         Self { span: span.clamp(MIN_HOLD, MAX_HOLD), ..self }
     }
 
-    /// The same up to [`LONGEST_HOLD`], for nodes with slow heartbeats: see [`Contender::with_long_span`].
+    /// Like [`span`](Self::span), but up to [`LONGEST_HOLD`], for nodes with slow heartbeats; see
+    /// [`Contender::with_long_span`].
     #[must_use]
     pub fn long_span(self, span: Duration) -> Self {
         Self { span: span.clamp(MIN_HOLD, LONGEST_HOLD), ..self }
@@ -92,10 +95,10 @@ impl Default for Wish {
 }
 
 impl Client {
-    /// Stands in line for the lock with this name: 1 to 128 bytes, none of them zero.
+    /// Queues for the lock with this name, which has 1 to 128 bytes, none of them zero.
     ///
     /// # Errors
-    /// When no lock can have the name, and when the cluster cannot be reached or has members that are too old.
+    /// If the name is invalid, the cluster is unreachable, or some of its members are too old.
     pub fn stand_in_line(&mut self, name: &str, wish: &Wish) -> Result<Place, StoreError> {
         let (driver, watcher) = self.lock_driver(name, wish)?;
         let shared = Arc::clone(&driver.shared);
@@ -137,10 +140,10 @@ impl Client {
 }
 
 impl Place {
-    /// How it stands, when that has changed since the last call, or `None` if it has not for this long.
+    /// Waits up to `longest` for the status to differ from the last one returned.
     ///
-    /// While the lock is held, each renewal is a change. [`Stand::Lost`] comes when the time of the lock is over, at
-    /// the latest, and is the last one.
+    /// While the lock is held, each renewal counts as a change. [`Stand::Lost`] is final, and comes
+    /// no later than the end of the lock's validity.
     #[must_use]
     pub fn next(&self, longest: Duration) -> Option<Stand> {
         let end = clock::now().saturating_add(longest);
@@ -158,38 +161,38 @@ impl Place {
         }
     }
 
-    /// How it stands now.
+    /// The current status.
     #[must_use]
     pub fn stand(&self) -> Stand {
         self.shared.lock().stand(clock::now())
     }
 
-    /// For how long the lock can be counted on without another renewal; zero if it is not held.
+    /// How long the lock stays valid without another renewal; zero if it is not held.
     #[must_use]
     pub fn left(&self) -> Duration {
         if let Stand::Held(held) = self.stand() { held.left() } else { Duration::ZERO }
     }
 
-    /// For how long the cluster has left this place's requests unanswered; zero if none is open.
+    /// How long the cluster has left this place's requests unanswered; zero if none is outstanding.
     ///
-    /// A place that waits keeps its [`Stand`] meanwhile, but cannot take the lock.
+    /// A waiting place keeps its [`Stand`] meanwhile, but cannot take the lock.
     #[must_use]
     pub fn silence(&self) -> Duration {
         self.shared.lock().silence(now())
     }
 
-    /// Gives the place up, and waits until the cluster has confirmed that, or its span is over.
+    /// Releases the place, and blocks until the cluster confirms that or the span is over.
     pub fn leave(&self) {
         self.shared.change(|state| state.is_leaving = true);
         let mut state = self.shared.lock();
-        // A thread that has panicked renews nothing, so that the place ends.
+        // If the thread has panicked, the place simply expires.
         while !state.has_left && !self.thread.is_finished() {
             state = self.shared.wait(state, Duration::from_secs(1));
         }
     }
 
-    /// Renews the place no longer, and does not give it up either: it ends when its span is over. This is for a
-    /// program that does not know whether all has ended that the lock protects.
+    /// Stops renewing the place without releasing it, so that it expires. Use this if the protected
+    /// work may still be running.
     pub fn abandon(&self) {
         self.shared.change(|state| state.is_abandoned = true);
     }
@@ -202,8 +205,8 @@ impl Drop for Place {
 }
 
 impl Change {
-    /// Only while this place holds the lock: whatever its program believes, the cluster knows. If it does not, the
-    /// condition has the version 0.
+    /// Requires that this place holds the lock, as judged by the cluster. If it does not, the
+    /// condition fails with version 0.
     #[must_use]
     pub fn if_held(self, place: &Place) -> Self {
         let (key, version) = place.shared.lock().held_place(clock::now()).unwrap_or_default();
@@ -212,22 +215,22 @@ impl Change {
 }
 
 impl Held {
-    /// The moment at which this percentage of the time is over that counts: on the clock of [`now`].
+    /// The time, on the clock of [`now`], at which this percentage of the validity has passed.
     #[must_use]
     pub fn at(&self, percent: u32) -> Duration {
         let span = self.until.saturating_sub(self.since);
         self.since.saturating_add(span / 100 * percent)
     }
 
-    /// For how much longer the lock can be counted on, if no renewal is answered any more.
+    /// How long the lock stays valid without another renewal.
     #[must_use]
     pub fn left(&self) -> Duration {
         self.until.saturating_sub(now())
     }
 }
 
-/// The clock of all that is said here about locks. It goes on while the machine sleeps: on Linux it is
-/// `CLOCK_BOOTTIME`.
+/// Reads the clock that all lock times refer to. On Linux it is `CLOCK_BOOTTIME`, which keeps
+/// running during a suspend.
 #[must_use]
 pub fn now() -> Duration {
     clock::now()

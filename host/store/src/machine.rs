@@ -32,45 +32,46 @@ use renewals::Renewals;
 use snapshot::Frozen;
 use uploads::Uploads;
 
-/// The longest initial value of a node's integer, in bytes.
+/// The maximum size of a node's initial value of the integer, in bytes.
 pub const INIT_BYTES: usize = 2048;
 
-/// What a store has room for if nothing else is said.
+/// The default capacity of a store.
 pub const STANDARD_CAPACITY: Capacity = limits::FIRST_CAPACITY;
 
-/// A replicated integer, an adder, and a store of keys with versions, conditions, expiry and leases.
+/// The store's state machine: keys with versions, conditions, expiry and leases, plus a replicated
+/// integer and an adder.
 ///
-/// Until its cluster has reached level 2 it is a [`Machine`](coracle_machines::Machine) for 65,536 keys in an
-/// arena of 64 MiB: answers, responses and snapshots have the same bytes.
+/// Below level 2 it is byte for byte a [`Machine`](coracle_machines::Machine) with 65,536 keys and
+/// a 64 MiB arena, in its answers, responses and snapshots.
 ///
-/// What a command costs depends on what it touches and not on how many keys there are. A snapshot is taken in
-/// an instant, if its [`Sink`] has the rest written later.
+/// The cost of a command depends on what it touches rather than on the size of the store. Taking a
+/// snapshot is nearly free if its [`Sink`] defers the writing.
 pub struct Store {
-    /// This node's own, so in no snapshot.
+    /// Local to this node, and not part of snapshots.
     init: Number<INIT_BYTES>,
-    /// What this node was started with. Once it leads, it has the cluster agree on that.
+    /// This node's configured capacity, which it replicates when it leads.
     wanted: Capacity,
     era: Era,
     function: Affine<LIMIT_BYTES>,
     records: Records,
     uploads: Uploads,
     capacity: Capacity,
-    /// The first entry of level 2, which is the version of all keys from before; zero at level 1.
+    /// The first entry of level 2, and the version of all older keys; zero at level 1.
     origin: u64,
     /// Whether leases can have limits, and locks a reserve.
     has_level_3: bool,
-    /// The entry that is being applied, or was last.
+    /// The entry being applied, or else the last one.
     moment: Moment,
-    /// Below here is what nodes remember on their own.
+    /// This and the fields below are not replicated.
     history: History,
     renewals: Renewals,
-    /// The leases that are to be ended, encoded.
+    /// The buffer for the lease list in the leader's own commands.
     errand: Vec<u8>,
 }
 
 impl Store {
-    /// A store before its first command, with this node's initial value of the integer, and with room for
-    /// this much once the cluster has reached level 2.
+    /// Creates an empty store with this node's initial value of the integer. The capacity applies
+    /// from level 2 on, when this node leads.
     #[must_use]
     pub fn new(init: Number<INIT_BYTES>, capacity: Capacity) -> Self {
         Self {
@@ -90,31 +91,31 @@ impl Store {
         }
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.records.map().len()
     }
 
-    /// Whether there is no key.
+    /// Whether the store is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How many bytes count against the capacity: those of keys and values, and four more for each key.
+    /// The bytes that count against the capacity: keys and values, plus four per key.
     #[must_use]
     pub const fn used_bytes(&self) -> u64 {
         self.records.bytes()
     }
 
-    /// What the store has room for, as the cluster has agreed.
+    /// The capacity that the cluster has agreed on.
     #[must_use]
     pub const fn capacity(&self) -> Capacity {
         self.capacity
     }
 
-    /// The changes that this node remembers.
+    /// This node's recent changes.
     pub(crate) const fn history(&self) -> &History {
         &self.history
     }
@@ -123,7 +124,7 @@ impl Store {
         self.origin > 0
     }
 
-    /// The last applied entry and its time. After a snapshot was restored, only the node knows them at first.
+    /// The last applied entry and its time. Right after a restore, only the era knows them.
     fn now(&self) -> Moment {
         let known = self.era.moment();
         if known.index > self.moment.index { known } else { self.moment }
@@ -187,7 +188,7 @@ impl StateMachine for Store {
                 self.capacity = capacity;
                 Ok(())
             }
-            // A later version's. It has no level here, so nobody proposes it.
+            // Unreachable: this version cannot decode later commands.
             _ => Ok(()),
         };
         result.map_or_else(Response::Refused, |()| Response::Done)
@@ -218,7 +219,7 @@ impl StateMachine for Store {
                 capacity: self.capacity,
                 leases: self.records.leases().len() as u64,
             },
-            // A later version's, which no datagram of this one has.
+            // Unreachable: this version cannot decode later queries.
             _ => Answer::Value(None),
         }
     }
@@ -275,7 +276,7 @@ impl StateMachine for Store {
             return 3;
         }
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
-        // A member with less room than that would stop where others take a command.
+        // Until the capacity is agreed, a smaller member would stop at commands that others accept.
         let is_smaller = self.wanted.keys < keys || self.wanted.bytes < bytes;
         if is_smaller { 2 } else { 1 }
     }
@@ -342,7 +343,7 @@ impl StateMachine for Store {
         }
         let leases = self.records.leases();
         let keys = |id: &LeaseId| leases.get(id).map_or(0, |lease| lease.keys.len());
-        // One entry does not end many more keys than one lease may have.
+        // Limits the keys that one entry deletes to about the maximum of one lease.
         let is_enough = |ending: &[LeaseId]| {
             ending.len() == MAX_OPERATIONS
                 || ending.iter().map(keys).sum::<usize>() >= MAX_LEASE_KEYS
@@ -357,7 +358,7 @@ fn too_large(TooLarge: TooLarge) -> Refusal {
     Refusal::TooLarge
 }
 
-/// The longest number in postcard.
+/// The longest integer in postcard, in bytes.
 const VARINT_BYTES: usize = 10;
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub struct Version {
     pub epoch: Option<Epoch>,
 }
 
-/// A text is neither a number nor a tag.
+/// The text is neither a number nor a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ParseVersionError;
@@ -65,8 +65,8 @@ pub const fn lease_id(index: u64, epoch: Epoch) -> LeaseId {
     LeaseId(if index < DISTANT { offset(epoch) + index } else { index })
 }
 
-/// The inverse of [`lease_id`]: what commands and queries call this lease in `epoch`. An index stays as it is,
-/// and so does an id of another epoch, which then names no lease.
+/// The inverse of [`lease_id`]: the id that commands and queries use in `epoch`. A bare index is
+/// unchanged, and so is an id from another epoch, which then matches no lease.
 #[must_use]
 pub const fn lease_index(id: LeaseId, epoch: Epoch) -> LeaseId {
     let index = id.0.wrapping_sub(offset(epoch));

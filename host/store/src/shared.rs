@@ -1,9 +1,9 @@
-//! What a program and a thread of this library tell each other.
+//! State shared between a program and this library's threads.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A state whose changes can be waited for.
+/// A mutex with a condition variable.
 #[derive(Debug)]
 pub(crate) struct Shared<S> {
     state: Mutex<S>,
@@ -19,14 +19,14 @@ impl<S> Shared<S> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes it, and wakes all that wait.
+    /// Modifies the state, and wakes all waiters.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut S) -> T) -> T {
         let changed = change(&mut self.lock());
         self.changed.notify_all();
         changed
     }
 
-    /// Waits until somebody has changed it, or for this long, or less.
+    /// Waits for a change, for at most `longest`. It may wake spuriously.
     pub(crate) fn wait<'s>(
         &self,
         state: MutexGuard<'s, S>,
@@ -37,5 +37,5 @@ impl<S> Shared<S> {
     }
 }
 
-/// A limit that the clocks of all systems can add to the present time.
+/// A timeout that overflows no system's clock.
 const LONGEST: Duration = Duration::from_secs(3600);

@@ -1,4 +1,4 @@
-//! Questions for changes, which wait until there is one.
+//! Holds queries for changes on the server until there is one.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -12,32 +12,32 @@ use coracle_server::Questions;
 
 use crate::{Key, Store, machine::map::Bytes};
 
-/// Keeps questions for changes that have not happened yet.
+/// Holds watch queries until a matching change happens.
 ///
-/// A change is looked up by its key and by what that begins with, so that its cost does not depend on how many
-/// questions wait for others. What is ready is forgotten here.
+/// Each change is looked up by its key and that key's prefixes, so its cost does not depend on the
+/// number of unrelated watches. A query is removed once it is ready.
 #[derive(Debug, Default)]
 pub struct Watches {
     waiting: HashMap<u64, Watch>,
-    /// The questions for one key each.
+    /// The queries for single keys.
     keys: BTreeMap<Bytes, BTreeSet<u64>>,
-    /// The questions for all that begins with something.
+    /// The queries for prefixes.
     prefixes: BTreeMap<Bytes, BTreeSet<u64>>,
-    /// The change that each question begins with, and its number.
+    /// The first change of each query, and the query's number.
     begins: BTreeSet<(u64, u64)>,
     /// The next change to look at.
     next: u64,
 }
 
-/// A question that waits.
+/// A waiting query.
 #[derive(Debug)]
 struct Watch {
     key: Bytes,
     is_prefix: bool,
     begin: u64,
-    /// What came before this change was there when the question came.
+    /// The end of the history when the query arrived.
     kept: u64,
-    /// Earlier changes are not meant. A member that lags behind may have to apply some yet.
+    /// The first version to report. A lagging member may still have to apply earlier ones.
     version: u64,
 }
 
@@ -46,7 +46,7 @@ impl Questions<Store> for Watches {
         self.forget(number);
         let Query::Changes { key, is_prefix, from } = query else { return false };
         if from.skip == u32::MAX {
-            // It is behind all changes of its version: this client asks for what there is, not for what comes.
+            // A cursor at the end of a version asks for an immediate answer.
             return false;
         }
         let has_none = match store.query(query) {
@@ -87,7 +87,7 @@ impl Questions<Store> for Watches {
         let history = store.history();
         let told = ready.len();
         if self.next < history.first() && !self.waiting.is_empty() {
-            // Changes were forgotten before anybody looked at them.
+            // Changes left the history before they were matched.
             ready.extend(self.waiting.keys());
         } else if !self.waiting.is_empty() {
             for number in self.next..history.end() {
@@ -99,8 +99,8 @@ impl Questions<Store> for Watches {
                 };
                 ready.extend(found.filter(is_new));
             }
-            // What a question begins with must not be forgotten while it waits: its client would be told that
-            // it may have missed something. So it is answered, and asks again from a later place.
+            // If a query's start left the history, its client would be told that it missed changes.
+            // So answer it in time, and the client asks again from a later cursor.
             let old = self.begins.iter().take_while(|(begin, _)| *begin < history.recent());
             ready.extend(old.map(|(_, question)| *question));
         }
@@ -116,16 +116,16 @@ impl Questions<Store> for Watches {
 }
 
 impl Watches {
-    /// The questions that mean a key.
+    /// The queries that match a key.
     fn meant<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a BTreeSet<u64>> {
         self.keys.get(key).into_iter().chain(self.steps(key).flatten())
     }
 
-    /// The questions for what a key begins with, in one step more than it has bytes at most.
+    /// The queries for a key's prefixes, in at most one step per byte plus one.
     fn steps<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Option<&'a BTreeSet<u64>>> {
         let mut bound = Bound::Included(key);
         iter::from_fn(move || {
-            // The last prefix up to here: no other one has more in common with the key.
+            // The greatest prefix up to here shares the most bytes with the key.
             let range = (Bound::Unbounded, bound);
             let (prefix, questions) = self.prefixes.range::<[u8], _>(range).next_back()?;
             let common = iter::zip(&**prefix, key).take_while(|(left, right)| left == right);

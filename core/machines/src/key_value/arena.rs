@@ -1,20 +1,19 @@
-//! Records in the arena: the number of their slot in four bytes, the key, the value.
+//! The arena of records. Each is its slot number in four bytes, the key and the value.
 
 use super::{
     Lengths, Slot, copy,
     tree::{Link, word},
 };
 
-/// Which parts of an arena are in use.
+/// The parts of an arena that are in use.
 ///
-/// Records come one behind the other. What was replaced or deleted is reclaimed by a sweep, which moves the
-/// records behind it down. It takes a few records at a time, each time that one is written, so that no command
-/// waits until all are moved.
+/// Records are appended. A sweep reclaims replaced and deleted ones by moving later records down.
+/// It advances a little with each write, so that no command waits for a whole pass.
 #[derive(Clone, Copy)]
 pub(super) struct Extent {
-    /// Where the unused part begins.
+    /// The start of the unused part.
     tail: usize,
-    /// The next record of the sweep, and where it goes. Zero where there is no sweep.
+    /// The sweep's next record and its destination; zero if no sweep is running.
     from: usize,
     to: usize,
 }
@@ -22,8 +21,8 @@ pub(super) struct Extent {
 impl Extent {
     pub(super) const EMPTY: Self = Self { tail: 0, from: 0, to: 0 };
 
-    /// Takes room for a record of this slot, and sweeps for it. There is some, since the store holds no more than
-    /// the capacity, of which an eighth of the arena is left.
+    /// Allocates a record for this slot, and advances the sweep. This cannot run out of space,
+    /// since the capacity leaves an eighth of the arena free.
     pub(super) fn reserve(
         &mut self,
         arena: &mut [u8],
@@ -35,7 +34,7 @@ impl Extent {
         if self.from > 0 || self.tail > arena.len().saturating_sub(arena.len() / BEGIN) {
             self.sweep(arena, slots, bytes.saturating_mul(PACE));
         }
-        // Small arenas may need it all at once: the rest of this sweep, and then another one.
+        // A small arena may need the rest of this sweep and another whole one.
         for _ in 0..2 {
             if self.tail.saturating_add(bytes) > arena.len() {
                 self.sweep(arena, slots, usize::MAX);
@@ -50,10 +49,10 @@ impl Extent {
         Some(())
     }
 
-    /// Goes on with the sweep through about this many bytes, or begins one.
+    /// Sweeps about this many bytes, starting a sweep if none is running.
     fn sweep(&mut self, arena: &mut [u8], slots: &mut [Slot], bytes: usize) {
         let end = self.from.saturating_add(bytes).min(self.tail);
-        // Records without a gap between them move together.
+        // Adjacent records move together.
         let mut first = self.from;
         while self.from < end {
             let word = read_word(arena, self.from);
@@ -75,7 +74,7 @@ impl Extent {
         }
     }
 
-    /// Moves the records from the first of them to where the sweep is.
+    /// Moves the records between `first` and the sweep's position down.
     fn move_down(&mut self, arena: &mut [u8], mut first: usize) {
         let gap = first.saturating_sub(self.to);
         if gap == 0 {
@@ -83,7 +82,7 @@ impl Extent {
             return;
         }
         while first < self.from {
-            // Pieces that do not overlap: each is a block copy then.
+            // Non-overlapping pieces allow block copies.
             let bytes = gap.min(self.from.saturating_sub(first));
             let (before, behind) = arena.split_at_mut_checked(first).unwrap_or_default();
             let place = before.get_mut(self.to..).unwrap_or_default();
@@ -106,13 +105,13 @@ impl Slot {
         body.split_at_checked(usize::from(self.key)).unwrap_or_default()
     }
 
-    /// The bytes of the key and the value, one behind the other.
+    /// The key followed by the value.
     pub(super) fn body_mut<'a>(&self, arena: &'a mut [u8]) -> &'a mut [u8] {
         let body = arena.get_mut(word(self.start)..).unwrap_or_default();
         body.get_mut(..self.lengths().body_bytes()).unwrap_or_default()
     }
 
-    /// Leaves the record to the next sweep.
+    /// Marks the record for the next sweep.
     pub(super) fn retire(&self, arena: &mut [u8]) {
         let bytes = u32::try_from(self.lengths().record_bytes()).unwrap_or(0);
         write_word(arena, word(self.start).saturating_sub(WORD_BYTES), DEAD | bytes);
@@ -125,7 +124,7 @@ impl Slot {
 }
 
 impl Lengths {
-    /// What a record takes.
+    /// The size of a record, including its header.
     pub(super) fn record_bytes(self) -> usize {
         self.body_bytes().saturating_add(WORD_BYTES)
     }
@@ -146,15 +145,15 @@ fn write_word(arena: &mut [u8], at: usize, word: u32) {
     }
 }
 
-/// Marks a record that is gone; its length stands below. No slot has such a number.
+/// Marks a dead record, whose length is in the lower bits. No slot number has this bit.
 const DEAD: u32 = 1 << 31;
 
 const WORD_BYTES: usize = 4;
 
-/// A sweep begins when less than this part of the arena is unused.
+/// A sweep starts when less than 1/16 of the arena is unused.
 const BEGIN: usize = 16;
 
-/// How many bytes a sweep passes for each one that is written: enough to come to its end before the arena's is
-/// reached. A sweep leaves the 7/8 that are the capacity, and what was written meanwhile, 1/19 at most: less than
-/// the 15/16 at which the next one begins.
+/// Bytes swept per byte written: enough to finish before the arena fills. A sweep leaves at most
+/// the capacity (7/8) plus what was written meanwhile (1/19), which is below the 15/16 that starts
+/// the next one.
 const PACE: usize = 20;

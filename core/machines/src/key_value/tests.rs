@@ -12,7 +12,7 @@ use super::{
 type Store = KeyValue<Box<[u8]>, Box<[Slot]>>;
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// What an earlier use has left in a slot.
+/// Leftovers in a slot from an earlier use.
 const DIRTY: Slot = Slot {
     start: 3,
     branches: Branches { before: Link(1), behind: Link(0) },
@@ -37,7 +37,7 @@ fn used(model: &Model) -> usize {
     model.iter().map(|(key, value)| 4 + key.len() + value.len()).sum()
 }
 
-/// What the documentation says that `set` does.
+/// The documented behaviour of `set`.
 fn set_model(model: &mut Model, store: &Store, key: &[u8], value: &[u8]) -> Result<(), SetError> {
     if key.len() > MAX_KEY_BYTES {
         return Err(SetError::KeyTooLong);

@@ -1,5 +1,4 @@
-//! The order of the keys: a balanced tree of slots (that of Adelson-Velsky and Landis), so that a new key and a
-//! deleted one change a path of it and nothing else.
+//! An AVL tree of slots, ordered by key. Inserting or deleting a key changes only one path.
 
 use core::cmp::Ordering;
 
@@ -12,7 +11,7 @@ use super::Slot;
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub(super) struct Link(pub(super) u32);
 
-/// What hangs below a slot: keys before its own, and keys behind it.
+/// A slot's subtrees, of smaller and of larger keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub(super) struct Branches {
@@ -26,17 +25,17 @@ pub(super) enum Side {
     Behind,
 }
 
-/// From the root to a slot, without that. Each level down is one more.
+/// The ancestors of a slot, from the root down.
 pub(super) type Path = Vec<Link, DEPTH>;
 
-/// The slot at the top of all.
+/// The root slot.
 #[derive(Clone, Copy)]
 pub(super) struct Tree(pub(super) Link);
 
 impl Link {
     pub(super) const NONE: Self = Self(u32::MAX);
 
-    /// That of no slot lies behind all slots.
+    /// The null link's index is beyond all slots.
     #[inline]
     pub(super) fn index(self) -> usize {
         word(self.0)
@@ -73,8 +72,8 @@ impl Side {
 impl Tree {
     pub(super) const EMPTY: Self = Self(Link::NONE);
 
-    /// Goes down to the slot that compares as equal, or to where it would be: to this side of the last slot on the
-    /// path.
+    /// Descends to the slot that compares equal, or else returns the side of the last slot on the
+    /// path where it belongs.
     pub(super) fn search(
         self,
         slots: &[Slot],
@@ -94,7 +93,7 @@ impl Tree {
         Err(side)
     }
 
-    /// Adds a slot behind all others.
+    /// Appends a slot after all others.
     pub(super) fn push(&mut self, slots: &mut [Slot], link: Link) {
         let (mut path, mut last) = (Path::new(), self.0);
         while let Some(slot) = slots.get(last.index()) {
@@ -104,7 +103,7 @@ impl Tree {
         self.insert(slots, link, path, Side::Behind);
     }
 
-    /// All slots, in order.
+    /// Iterates over the slots in order.
     pub(super) fn iter(self, slots: &[Slot]) -> impl Iterator<Item = &Slot> {
         let mut path = Path::new();
         let mut next = self.0;
@@ -119,7 +118,7 @@ impl Tree {
         })
     }
 
-    /// Adds a slot below the last one of a path.
+    /// Inserts a slot as a child of the last one on the path.
     pub(super) fn insert(&mut self, slots: &mut [Slot], link: Link, path: Path, side: Side) {
         if let Some(slot) = slots.get_mut(link.index()) {
             (slot.branches, slot.height) = (Branches::NONE, 1);
@@ -131,7 +130,7 @@ impl Tree {
         self.balance(slots, path);
     }
 
-    /// Takes out the slot to which a path leads.
+    /// Removes the slot to which the path leads.
     pub(super) fn remove(&mut self, slots: &mut [Slot], link: Link, mut path: Path) {
         let Branches { before, behind } = branches(slots, link);
         if before == Link::NONE || behind == Link::NONE {
@@ -139,7 +138,7 @@ impl Tree {
             self.replace(slots, path.last(), link, rest);
             return self.balance(slots, path);
         }
-        // The next slot in order has nothing before it: it leaves its place and takes this one's.
+        // The in-order successor has no left child, so it can leave its place and take this one.
         let depth = path.len();
         let mut next = link;
         let mut below = behind;
@@ -162,7 +161,7 @@ impl Tree {
         self.balance(slots, path);
     }
 
-    /// Restores the balance from the end of a path upwards, as far as heights have changed.
+    /// Rebalances from the end of the path upwards, for as long as heights change.
     fn balance(&mut self, slots: &mut [Slot], mut path: Path) {
         while let Some(link) = path.pop() {
             let before = height(slots, link);
@@ -176,7 +175,7 @@ impl Tree {
         }
     }
 
-    /// Puts a slot into the place of another one, below this one or at the root.
+    /// Replaces a child of `above`, or the root.
     fn replace(&mut self, slots: &mut [Slot], above: Option<&Link>, old: Link, new: Link) {
         let Some(above) = above.and_then(|above| slots.get_mut(above.index())) else {
             self.0 = new;
@@ -187,14 +186,14 @@ impl Tree {
     }
 }
 
-/// Adds a slot to a path, which has room for the highest tree.
+/// Appends a slot to a path, whose capacity suffices for the tallest tree.
 #[inline]
 fn pass(path: &mut Path, link: Link) {
     path.push(link).unwrap_or_default();
 }
 
-/// Makes both sides of a slot equally high, but for one level, and gives the slot that is above both then. They
-/// may differ by two levels before.
+/// Rebalances a slot whose subtrees differ in height by up to two, and returns the new subtree
+/// root.
 fn level(slots: &mut [Slot], link: Link) -> Link {
     let branches = branches(slots, link);
     let (before, behind) = (height(slots, branches.before), height(slots, branches.behind));
@@ -217,7 +216,7 @@ fn level(slots: &mut [Slot], link: Link) -> Link {
     rotate(slots, link, side)
 }
 
-/// The slot on this side takes the place of the one above it, which goes to the other side.
+/// Rotates the child on this side up.
 fn rotate(slots: &mut [Slot], link: Link, side: Side) -> Link {
     let risen = branches(slots, link).on(side);
     let between = branches(slots, risen).on(side.other());
@@ -232,7 +231,7 @@ fn rotate(slots: &mut [Slot], link: Link, side: Side) -> Link {
     risen
 }
 
-/// Sets the height of a slot, from those below it.
+/// Recomputes a slot's height from its children's.
 fn measure(slots: &mut [Slot], link: Link) {
     let Branches { before, behind } = branches(slots, link);
     let highest = height(slots, before).max(height(slots, behind));
@@ -249,11 +248,11 @@ fn branches(slots: &[Slot], link: Link) -> Branches {
     slots.get(link.index()).map_or(Branches::NONE, |slot| slot.branches)
 }
 
-/// A number of 32 bits as one of an address: what does not fit lies behind everything.
+/// Converts to `usize`, saturating so that an overflow is out of bounds.
 #[inline]
 pub(super) fn word(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-/// An arena has room for less than 2^29 records, and such a tree has 42 levels at most.
+/// An arena holds fewer than 2^29 records, so the tree has at most 42 levels.
 const DEPTH: usize = 42;

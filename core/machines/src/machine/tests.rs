@@ -10,7 +10,7 @@ use crate::{
     STANDARD_KEYS, Slot,
 };
 
-/// A sink without an end.
+/// An unbounded sink.
 struct Bytes(Vec<u8>);
 
 impl Sink for Bytes {
@@ -53,7 +53,7 @@ fn get(machine: &Small, key: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// A machine in which nothing is as it was at first.
+/// A machine in which every part has changed.
 fn lived() -> Small {
     let mut machine = Small::small(4);
     assert_eq!(mul(&mut machine, -3), Response::Done);

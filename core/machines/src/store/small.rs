@@ -24,30 +24,30 @@ use keys::Keys;
 use leases::{ENDED_AT_ONCE, Leases, VARINT_BYTES};
 use records::Record;
 
-/// The store that clients coordinate with, in arrays: for a microcontroller, without an allocator.
+/// The coordination store for microcontrollers, in fixed arrays.
 ///
-/// It does what `coracle_store::Store` does on a host, with room for `KEYS` keys and as many leases, and for
-/// `BYTES` bytes of keys, values, and four more for each key. Clients can ask for keys that fit `K`. `INIT`
-/// bytes hold this node's own initial value of the integer.
+/// It behaves like `coracle_store::Store` on a host. It has memory for `KEYS` keys, as many leases,
+/// and `BYTES` bytes of keys and values (counting four extra per key), plus the [reserve for
+/// locks](Capacity::lock_reserve). Clients can query keys that fit `K`. `INIT` bytes hold this
+/// node's own initial value of the integer. Commands take time linear in the size of the store.
 ///
-/// # How much it holds
-/// That is a [`Capacity`] which all members have in common, and not this member's own room. They must all begin
-/// with the same one: in a cluster of these stores, one that each of them has room for. From level 2 on a leader
-/// with another capacity has all members agree on its own.
+/// # Capacity
 ///
-/// **A member without the room that the others have stops**, since its state would differ from theirs: its node
-/// ends with [`Violation::Level`](coracle::Violation::Level), and nobody is told that the command was refused. A
-/// snapshot for which it has no room is a [`BadSnapshot`]. Neither can happen where all members have the room for
-/// what they began with, and no host is among them.
+/// Commands are refused according to a [`Capacity`] that all members share, not according to this
+/// member's memory. All members must start with the same one, and small stores should have the
+/// memory for it. From level 2 on, the leader replicates its own capacity.
 ///
-/// On top of `KEYS` and `BYTES` it has the [reserve for locks](Capacity::lock_reserve).
+/// **A member with less memory than a command needs stops**, since its state would diverge. Its
+/// node fails with [`Violation::Level`](coracle::Violation::Level), and no client is told of a
+/// refusal. A snapshot that does not fit is a [`BadSnapshot`]. Neither can happen in a cluster of
+/// small stores that all have the memory for their initial capacity.
 ///
-/// # What it leaves out
-/// - It takes no values in pieces: clients that send them to a leader of this type are told that it does not know
-///   the command. It stops, as above, where a leader on a host has taken a piece.
-/// - It remembers no changes. It answers [`Query::Changes`] as long as there are none, and then `Forgotten`.
+/// # Differences from the host's store
 ///
-/// What a command costs grows with the number of keys, and with their bytes: it is meant for small stores.
+/// - It accepts no uploads. As the leader it rejects them as unknown commands; as a follower it
+///   stops, as above, if a host has accepted one.
+/// - It keeps no history. It answers [`Query::Changes`] while nothing has changed, and otherwise
+///   with `Forgotten`.
 ///
 /// ```
 /// use coracle::{Index, Moment, StateMachine, Ticks, Time};
@@ -62,9 +62,9 @@ use records::Record;
 /// assert_eq!(store.query(&Query::Get(key)), Answer::Value(Some(b"on")));
 /// ```
 pub struct SmallStore<const BYTES: usize, const KEYS: usize, K = Key, const INIT: usize = 16> {
-    /// This node's own, so in no snapshot.
+    /// Local to this node, and not part of snapshots.
     init: Number<INIT>,
-    /// What the cluster has begun with.
+    /// The cluster's initial capacity.
     first: Capacity,
     era: Era,
     function: Affine<LIMIT_BYTES>,
@@ -72,29 +72,28 @@ pub struct SmallStore<const BYTES: usize, const KEYS: usize, K = Key, const INIT
     leases: Leases<KEYS>,
     takeover: Takeover,
     capacity: Capacity,
-    /// The first entry of level 2, which is the version of all keys from before; zero at level 1.
+    /// The first entry of level 2, and the version of all older keys; zero at level 1.
     origin: u64,
-    /// The entry that is being applied, or was last.
+    /// The entry being applied, or else the last one.
     moment: Moment,
-    /// The last entry that has changed a key, or that may have: what came before level 2 is not known. Zero if
-    /// that was not asked yet.
+    /// The last entry that may have changed a key; zero until level 2 or a snapshot makes it known.
     changed: u64,
-    /// The leases that are to be ended, encoded.
+    /// The buffer for the lease list in the leader's own commands.
     errand: [u8; ENDED_AT_ONCE * VARINT_BYTES],
     keys: PhantomData<fn() -> K>,
 }
 
 /// Why a command does not take effect here.
 enum Obstacle {
-    /// It does on no node.
+    /// All nodes refuse it.
     Refused(Refusal),
-    /// Other nodes have the room for it.
+    /// Other nodes apply it, but this one lacks the memory.
     NoRoom,
 }
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
-    /// A store before its first command, with this node's initial value of the integer, and with the capacity
-    /// that all members of the cluster begin with. The node counts `millisecond` ticks in a millisecond.
+    /// Creates an empty store with this node's initial value of the integer, and the capacity that
+    /// all members start with. The node counts `millisecond` ticks per millisecond.
     #[must_use]
     pub const fn new(init: Number<INIT>, capacity: Capacity, millisecond: Ticks) -> Self {
         const { assert!(KEYS < MAX_LEASE_KEYS, "a lease could have more keys than it may") };
@@ -115,31 +114,31 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         }
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.records.size().keys
     }
 
-    /// Whether there is no key.
+    /// Whether the store is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// What the store may hold, as the cluster has agreed.
+    /// The capacity that the cluster has agreed on.
     #[must_use]
     pub const fn capacity(&self) -> Capacity {
         self.capacity
     }
 
-    /// Whether this member had not the room that the others have. It needs a board, or a type, with more.
+    /// Whether this member stopped because it has less memory than the others.
     #[must_use]
     pub const fn has_stopped(&self) -> bool {
         self.era.known() == 0
     }
 
-    /// The node ends: commands of level 1 are above what this machine knows from now on.
+    /// Stops the node, by claiming to support no level at all.
     fn stop(&mut self) {
         self.era = Era::new(0, Ticks(1));
     }
@@ -152,13 +151,13 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         self.moment.level >= 3
     }
 
-    /// What a leader of this type has the others agree on: what they began with, if it has that much room.
+    /// The capacity to propose as the leader: the initial one, capped by this member's memory.
     fn wanted(&self) -> Capacity {
         let Capacity { keys, bytes } = self.first;
         Capacity { keys: keys.min(wide(KEYS)), bytes: bytes.min(wide(BYTES)) }
     }
 
-    /// As before the first command.
+    /// Resets to the initial state.
     fn clear(&mut self) {
         self.function = Affine::new();
         self.records.clear();
@@ -191,7 +190,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             Command::Doubt => self.doubt(),
             Command::Confirm { leases } => leases.iter().for_each(|lease| self.confirm(lease)),
             Command::Release(lease) => return Ok(Response::Deleted(self.end_lease(lease))),
-            // Only a leader on a host takes it.
+            // Only a host accepts this as the leader.
             Command::Piece { .. } => return Err(Obstacle::NoRoom),
             Command::End { leases } => {
                 for lease in leases.iter() {
@@ -255,7 +254,7 @@ where
     }
 
     fn snapshot<S: Sink>(&self, sink: &mut S) -> Result<(), Full> {
-        // What is here is not the state that the other nodes have.
+        // A stopped store has diverged from the others.
         if self.has_stopped() { Err(Full) } else { self.write(sink) }
     }
 
@@ -277,7 +276,7 @@ where
     }
 
     fn level_of(command: &Command<'_>) -> Option<u8> {
-        // It has no room for values in pieces.
+        // There is no memory for uploads.
         command.level().filter(|_| !matches!(command, Command::Piece { .. }))
     }
 

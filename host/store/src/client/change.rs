@@ -1,4 +1,4 @@
-//! Changes, and how they are cut so that each command fits a datagram.
+//! Transactions, and how they are split into commands that each fit a datagram.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::{StoreError, encode};
 use crate::numbers::{Version, lease_index};
 
-/// Operations that are done in order if all conditions hold, or not at all.
+/// A transaction: its operations are applied in order if all conditions hold, and otherwise none.
 ///
 /// ```
 /// use coracle_store::Change;
@@ -28,13 +28,13 @@ use crate::numbers::{Version, lease_index};
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Keys, and what must hold for each before any operation is done.
+    /// Keys and their expected states, all checked before any operation.
     pub conditions: Vec<(Vec<u8>, Is)>,
-    /// What is done.
+    /// The operations, in order.
     pub operations: Vec<Do>,
 }
 
-/// What must hold for a key.
+/// The expected state of a key; also available as [`Precondition`](crate::Precondition).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Is {
@@ -42,9 +42,9 @@ pub enum Is {
     Absent,
     /// It is set.
     Present,
-    /// It is set, and was changed last at this version.
+    /// It is set, and has this version.
     Version(u64),
-    /// It has this value, which must fit a datagram with all else.
+    /// It has this value, which must fit one datagram with the rest of the change.
     Value(Vec<u8>),
     /// Like `Version`, but the change fails with [`StoreError::OtherEpoch`] unless the cluster is in this epoch.
     VersionIn(u64, Epoch),
@@ -56,20 +56,20 @@ impl From<Version> for Is {
     }
 }
 
-/// An operation.
+/// One step of a change; also available as [`Mutation`](crate::Mutation).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Do {
     /// Sets a key.
     Set {
-        /// The key, of 512 bytes at most.
+        /// The key, of at most 512 bytes.
         key: Vec<u8>,
-        /// Its value, of 1 MiB at most.
+        /// Its value, of at most 1 MiB.
         value: Vec<u8>,
-        /// How long it lives.
+        /// Its lifetime.
         life: Life,
     },
-    /// Deletes a key, if it is there.
+    /// Deletes a key, if it exists.
     Delete {
         /// The key.
         key: Vec<u8>,
@@ -77,49 +77,49 @@ pub enum Do {
 }
 
 impl Change {
-    /// No condition and no operation.
+    /// Creates an empty change.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Only if the key is not set.
+    /// Requires that the key is not set.
     #[must_use]
     pub fn if_absent(self, key: impl Into<Vec<u8>>) -> Self {
         self.if_is(key, Is::Absent)
     }
 
-    /// Only if the key is set.
+    /// Requires that the key is set.
     #[must_use]
     pub fn if_present(self, key: impl Into<Vec<u8>>) -> Self {
         self.if_is(key, Is::Present)
     }
 
-    /// Only if the key was changed last at this version.
+    /// Requires that the key has this version.
     #[must_use]
     pub fn if_version(self, key: impl Into<Vec<u8>>, version: u64) -> Self {
         self.if_is(key, Is::Version(version))
     }
 
-    /// Only if the key was changed last at this version of this epoch.
+    /// Requires that the key has this version, in this epoch.
     #[must_use]
     pub fn if_version_in(self, key: impl Into<Vec<u8>>, version: u64, epoch: Epoch) -> Self {
         self.if_is(key, Is::VersionIn(version, epoch))
     }
 
-    /// Only if the key has this value.
+    /// Requires that the key has this value.
     #[must_use]
     pub fn if_value(self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Self {
         self.if_is(key, Is::Value(value.into()))
     }
 
-    /// Sets a key until it is deleted.
+    /// Sets a key that never expires.
     #[must_use]
     pub fn set(self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Self {
         self.set_with(key, value, Life::Forever)
     }
 
-    /// Sets a key that ends after this time, unless it is set again before.
+    /// Sets a key that expires after `span`, unless it is set again.
     #[must_use]
     pub fn set_for(
         self,
@@ -130,7 +130,7 @@ impl Change {
         self.set_with(key, value, Life::Span(milliseconds(span)))
     }
 
-    /// Sets a key that ends with a lease.
+    /// Sets a key that is deleted when the lease ends.
     #[must_use]
     pub fn set_under(
         self,
@@ -141,7 +141,7 @@ impl Change {
         self.set_with(key, value, Life::Lease(lease))
     }
 
-    /// Deletes a key, if it is there.
+    /// Deletes a key, if it exists.
     #[must_use]
     pub fn delete(mut self, key: impl Into<Vec<u8>>) -> Self {
         self.operations.push(Do::Delete { key: key.into() });
@@ -158,7 +158,7 @@ impl Change {
         self
     }
 
-    /// The epoch that its conditions name, if they do.
+    /// The epoch that the conditions name, if any.
     pub(super) fn epoch(&self) -> Result<Option<Epoch>, StoreError> {
         let mut named = self.conditions.iter().filter_map(|(_, is)| match is {
             Is::VersionIn(_, epoch) => Some(*epoch),
@@ -185,7 +185,7 @@ impl Change {
             || self.conditions.iter().any(|(_, is)| matches!(is, Is::Version(_)))
     }
 
-    /// The command for this in `epoch`, and the values that have to be handed over before.
+    /// Builds the command for `epoch`, and lists the values to upload first.
     pub(super) fn prepare(
         &self,
         epoch: Option<Epoch>,
@@ -221,7 +221,7 @@ impl Change {
         Ok(Prepared { command, uploads, is_new: true })
     }
 
-    /// Refuses what the store would refuse, before anything long is sent.
+    /// Rejects what the store would refuse, before anything is uploaded.
     fn check(&self) -> Result<(), StoreError> {
         if self.conditions.len().max(self.operations.len()) > MAX_OPERATIONS {
             return Err(StoreError::TooMany);
@@ -241,7 +241,7 @@ impl Change {
         Ok(())
     }
 
-    /// The command that members of every version know, if one will do.
+    /// The equivalent command of level 1, if there is one.
     fn plain(&self) -> Option<Command<'_>> {
         match (self.conditions.as_slice(), self.operations.as_slice()) {
             ([], [Do::Set { key, value, life: Life::Forever }])
@@ -256,18 +256,18 @@ impl Change {
     }
 }
 
-/// A change as it is sent.
+/// A change that is ready to send.
 #[derive(Debug)]
 pub(super) struct Prepared<'a> {
-    /// The bytes of the command that does it.
+    /// The encoded command.
     pub command: Vec<u8>,
-    /// The values that it uses.
+    /// The values to upload first.
     pub uploads: Vec<Upload<'a>>,
     /// Whether the command is of level 2.
     pub is_new: bool,
 }
 
-/// A value that is handed over in pieces.
+/// A value that is sent in pieces.
 #[derive(Debug)]
 pub(super) struct Upload<'a> {
     pub number: u64,
@@ -307,7 +307,7 @@ fn operation(operation: &Do, epoch: Option<Epoch>) -> Operation<'_> {
     }
 }
 
-/// The longest value that is still whole, if a command gets shorter without it.
+/// The longest inline value, if uploading it would shorten the command.
 fn longest_value<'o, 'a>(
     operations: &'o mut [Operation<'a>],
 ) -> Option<(&'o mut Value<'a>, &'a [u8])> {
@@ -321,7 +321,7 @@ fn longest_value<'o, 'a>(
     values.max_by_key(|(_, bytes)| bytes.len())
 }
 
-/// Names the longest of the parts that cannot be handed over before.
+/// Builds the error, naming the longest part that cannot be uploaded.
 fn too_long(
     conditions: &[Condition<'_>],
     operations: &[Operation<'_>],
@@ -344,21 +344,21 @@ fn total(parts: &[impl Serialize]) -> usize {
 }
 
 fn size(part: &impl Serialize) -> usize {
-    // What can be written has a size.
+    // Measuring fails only for types that cannot be encoded.
     serialized_size(part).unwrap_or(usize::MAX / MAX_OPERATIONS / 4)
 }
 
-/// The same time in whole milliseconds, and never less.
+/// Converts to milliseconds, rounding up.
 pub(crate) fn milliseconds(span: Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// The longest command that every member has room for: one that sets the longest key of level 1 to its longest
+/// The longest command that every member accepts: a `Set` of level 1 with the longest key and
 /// value.
 const COMMAND_BYTES: usize = 1028;
-/// The number of the command, and the lengths of its two lists.
+/// The command's tag and the lengths of its two lists.
 const LISTS_BYTES: usize = 1 + 2 * 2;
-/// The most that [`Value::Pieces`] takes.
+/// The maximum encoded size of [`Value::Pieces`].
 const PIECES_BYTES: usize = 16;
 
 #[cfg(test)]

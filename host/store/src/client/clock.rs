@@ -1,10 +1,10 @@
-//! A clock that goes on while the machine sleeps, for leases do so too.
+//! Deadlines on a clock that keeps running during a suspend, as leases do.
 
 use std::time::Duration;
 
 pub(crate) use coracle_server::system_clock as now;
 
-/// A moment until which a lease can be counted on.
+/// The time until which a lease is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Until(pub(super) Duration);
 

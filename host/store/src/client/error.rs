@@ -1,4 +1,4 @@
-//! Why an operation on the store failed.
+//! Errors of store operations.
 
 use std::fmt;
 
@@ -13,44 +13,44 @@ use coracle_server::Failure;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The cluster has not answered, or has not taken the request.
+    /// The cluster did not answer, or did not accept the request.
     Failure(Failure),
-    /// The store has refused the change.
+    /// The store refused the change.
     Refused(Refusal),
     /// A condition did not hold.
     Unmet {
-        /// Its place among the conditions, from zero.
+        /// Its position among the conditions, from zero.
         condition: usize,
-        /// The version that its key has instead; zero if it is not set.
+        /// The actual version of its key, or zero if that is not set.
         version: u64,
     },
-    /// This needs level 2, and not all members know it. Only a request that is delayed on its way until all do can
-    /// still take effect.
+    /// This needs a level that not all members support. It can take effect only if a delayed copy
+    /// of the request arrives after they all do.
     OldMember,
-    /// A part of the change is too long for a datagram, in which all conditions and keys have to fit.
+    /// The conditions and keys of the change do not fit one datagram.
     TooLong {
-        /// The longest part, in words.
+        /// A description of the longest part.
         part: String,
-        /// How many bytes the change takes, without the values that are handed over before.
+        /// The size of the change, without uploaded values.
         bytes: usize,
-        /// How many there may be.
+        /// The maximum size.
         limit: usize,
     },
     /// The change has too many parts.
     TooMany,
-    /// No server that answers remembers changes that far back.
+    /// No reachable server's history goes back that far.
     Forgotten {
-        /// They are remembered from this version on.
+        /// The oldest version that is still available.
         from: u64,
     },
-    /// The cluster was formed anew, and has lost some or all of its data. Versions, cursors and leases from
-    /// before mean nothing to it.
+    /// The cluster has formed again, and lost some or all of its data. Earlier versions, cursors
+    /// and leases are void.
     FormedAnew,
     /// The keys change faster than they can be read.
     Restless,
-    /// A version names another epoch than the cluster's.
+    /// A version belongs to another epoch than the cluster's.
     OtherEpoch,
-    /// The lease belongs to a lock. It ends when the holder stops renewing it.
+    /// The lease belongs to a lock. It expires when the holder stops renewing it.
     LeaseOfLock,
 }
 
@@ -118,7 +118,7 @@ impl From<Failure> for StoreError {
     }
 }
 
-/// What is the case, and what to do.
+/// Describes a refusal and its remedy.
 fn reason(refusal: Refusal) -> String {
     match refusal {
         Refusal::TooLarge => "the integer would be past its limit".to_owned(),

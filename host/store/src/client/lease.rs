@@ -1,4 +1,4 @@
-//! Leases: keys that end when their program does.
+//! Leases, which delete their keys when their program stops.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use super::{Client, StoreError, Until, encode, no_epoch};
 use crate::numbers::{has_offset, lease_id, lease_index};
 use crate::shared::Shared;
 
-/// A lease that a thread of its own keeps alive, until this is dropped: then the lease is released, and its keys
-/// are deleted.
+/// A lease that a background thread keeps alive; also available as
+/// [`LeaseGuard`](crate::LeaseGuard). Dropping it revokes the lease and deletes its keys.
 ///
-/// The cluster ends a lease, with its keys, when it was not renewed for its span. Nobody else can have such a key
-/// while [`is_held`](Self::is_held) is true, if the clocks of the machines differ by 1 % at most. Once it is
-/// false it stays so.
+/// The cluster expires a lease and its keys if it is not renewed within its span. While
+/// [`is_held`](Self::is_held) is true, nobody else can own such a key, provided clock rates agree
+/// within 1 %. Once it is false, it stays false.
 ///
-/// It is no fence: a program that is stopped, or whose virtual machine stands still, does not notice the end. What
-/// must never be done twice needs the key's version as a token that the resource checks.
+/// This is not a fence: a stopped program, or a paused virtual machine, does not notice the expiry.
+/// For work that must never happen twice, have the resource check the key's version as a token.
 #[must_use = "a lease is released when it is dropped"]
 pub struct Lease {
     id: LeaseId,
@@ -44,33 +44,35 @@ pub struct LeaseKeeper {
     has_ended: bool,
 }
 
-/// What the program and the thread tell each other.
+/// The state shared by the program and the keeper.
 #[derive(Debug)]
 struct State {
-    /// It can be counted on until then.
+    /// The end of its validity.
     until: Until,
-    /// Whether it has ended, or might have.
+    /// Whether it has expired, or might have.
     is_lost: bool,
-    /// Whether the program does not need it any longer.
+    /// Whether the program has dropped it.
     is_dropped: bool,
 }
 
 impl Client {
-    /// Begins a lease and keeps it alive. `span` is how long its keys outlive this program: 3 seconds at least,
-    /// and more than an election takes.
+    /// Grants a lease and keeps it alive.
+    ///
+    /// `span` is how long its keys outlive this program. It must be at least 3 seconds, and should
+    /// be longer than an election.
     ///
     /// # Errors
-    /// When the cluster does not answer or refuses. Nothing has changed then.
+    /// If the cluster refuses or does not answer.
     pub fn hold(&mut self, span: Duration) -> Result<Lease, StoreError> {
         let id = self.lease(span)?;
         let ended = || Failure::Refused("the lease ended before it was renewed".to_owned());
         Ok(self.keep(id)?.ok_or_else(ended)?)
     }
 
-    /// Keeps a lease alive that was begun elsewhere, or `None` if it has ended.
+    /// Keeps an existing lease alive. Returns `None` if it has expired.
     ///
     /// # Errors
-    /// When no leader answers.
+    /// If no leader answers.
     pub fn keep(&mut self, id: LeaseId) -> Result<Option<Lease>, StoreError> {
         let Some(keeper) = self.lease_keeper(id)? else { return Ok(None) };
         let shared = Arc::clone(&keeper.shared);
@@ -96,36 +98,37 @@ impl Client {
         Ok(Some(LeaseKeeper { id, client, shared, interval, renew_at, has_ended: false }))
     }
 
-    /// Begins a lease, which ends when it is not renewed for its span. [`hold`](Self::hold) renews it by itself.
+    /// Grants a lease that expires unless it is renewed within `span`. [`hold`](Self::hold) also
+    /// renews it.
     ///
     /// Its id is unique across epochs. For a command that bypasses this client, convert it with
     /// [`lease_index`](crate::lease_index).
     ///
     /// # Errors
-    /// When the cluster does not answer or refuses. A lease that nobody knows of ends soon.
+    /// If the cluster refuses or does not answer. A lease granted without an answer simply expires.
     pub fn lease(&mut self, span: Duration) -> Result<LeaseId, StoreError> {
         let applied = self.command(&encode(&Command::Lease { span: milliseconds(span) }), None)?;
         Ok(lease_id(applied.version(), self.epoch().ok_or_else(no_epoch)?))
     }
 
-    /// Renews a lease, and says until when it can be counted on; `None` if it has ended.
+    /// Renews a lease, and returns how long it is valid, or `None` if it has expired.
     ///
     /// # Errors
-    /// When no leader answers: ask again.
+    /// If no leader answers; retry then.
     pub fn renew(&mut self, lease: LeaseId) -> Result<Option<Until>, StoreError> {
         Ok(renew(self, lease)?.map(|(until, _)| until))
     }
 
-    /// Ends a lease and deletes its keys. Says whether it was still there.
+    /// Revokes a lease and deletes its keys. Returns whether it still existed.
     ///
     /// # Errors
-    /// When the cluster does not answer, and [`StoreError::LeaseOfLock`].
+    /// If the cluster does not answer, and [`StoreError::LeaseOfLock`].
     pub fn release(&mut self, lease: LeaseId) -> Result<bool, StoreError> {
         let epoch =
             if has_offset(lease) { Some(self.working_epoch()?) } else { self.known_epoch() };
         let index = epoch.map_or(lease, |epoch| lease_index(lease, epoch));
         match self.command(&encode(&Command::Release(index)), epoch) {
-            // At level 2 all members understand the command, so the leader has not admitted it.
+            // At level 2 every member knows the command, so the leader must have rejected it.
             Err(StoreError::OldMember) if self.probe()? => Err(StoreError::LeaseOfLock),
             applied => Ok(applied?.was_set == Some(true)),
         }
@@ -133,27 +136,28 @@ impl Client {
 }
 
 impl Lease {
-    /// Its id, under which keys are set: [`Change::set_under`](crate::Change::set_under).
+    /// Its id, for [`Change::set_under`](crate::Change::set_under).
     #[must_use]
     pub const fn id(&self) -> LeaseId {
         self.id
     }
 
-    /// Whether it can still be counted on.
+    /// Whether it is still valid.
     #[must_use]
     pub fn is_held(&self) -> bool {
         !self.left().is_zero()
     }
 
-    /// For how long it can be counted on without another renewal; zero once it is lost.
+    /// How long it stays valid without another renewal; zero once it is lost.
     #[must_use]
     pub fn left(&self) -> Duration {
         self.shared.lock().left(now())
     }
 
-    /// Waits until the lease can be counted on for no longer than `margin`, for instance the time that the program
-    /// needs to stop its work. That is not before renewals have failed, unless the margin is more than half of
-    /// the span.
+    /// Blocks until at most `margin` of the lease is left, such as the time that the program needs
+    /// to stop.
+    ///
+    /// That happens only after renewals have failed, unless the margin exceeds half the span.
     pub fn lost(&self, margin: Duration) {
         let mut state = self.shared.lock();
         loop {
@@ -165,8 +169,8 @@ impl Lease {
         }
     }
 
-    /// Ends it and waits until its keys are deleted, or the cluster has not answered for some seconds. Dropping it
-    /// does the same.
+    /// Revokes it, like dropping it. Blocks until its keys are deleted, or the request times out
+    /// after a few seconds.
     pub fn release(self) {
         drop(self);
     }
@@ -176,7 +180,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         self.shared.change(|state| state.is_dropped = true);
         if let Some(thread) = self.thread.take() {
-            // A thread that has panicked renews nothing, so that the lease ends.
+            // If the thread has panicked, the lease simply expires.
             let _ended = thread.join();
         }
     }
@@ -256,7 +260,7 @@ impl LeaseKeeper {
 }
 
 impl State {
-    /// How long it can be counted on. Once that was no time, no renewal changes it.
+    /// How long the lease stays valid. Once that is zero, no renewal revives it.
     fn left(&mut self, now: Duration) -> Duration {
         let left = if self.is_lost { Duration::ZERO } else { self.until.left_at(now) };
         self.is_lost = left.is_zero();
@@ -264,8 +268,8 @@ impl State {
     }
 }
 
-/// Renews a lease, and says until when it can be counted on, and its span. That begins when the question is first
-/// sent.
+/// Renews a lease, and returns its deadline and span. The span counts from when the request was
+/// first sent.
 fn renew(client: &mut Client, id: LeaseId) -> Result<Option<(Until, Duration)>, StoreError> {
     let epoch = client.working_epoch()?;
     let sent = client.session.now();
@@ -280,16 +284,16 @@ fn renew(client: &mut Client, id: LeaseId) -> Result<Option<(Until, Duration)>, 
     Ok(span.map(Duration::from_millis).map(until))
 }
 
-/// How much of a lease's span its client can count on. Its clock may be slower than it should be, and the cluster's
-/// faster, by 1 % each.
+/// The part of a span that the client can rely on, if its clock is 1 % slow and the cluster's 1 %
+/// fast.
 pub(crate) fn counted_on(span: Duration) -> Duration {
     span / 100 * 98
 }
 
-/// How often a lease is renewed in its span.
+/// Renewals per span.
 const RENEWALS: u32 = 5;
-/// How long one renewal may take.
+/// The range of timeouts for one renewal.
 const SHORTEST_LIMIT: Duration = Duration::from_millis(600);
 const LONGEST_LIMIT: Duration = Duration::from_secs(3);
-/// The pause after a renewal that was not answered.
+/// The delay before retrying a renewal.
 const AGAIN: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Lists of keys that are consistent as of one version.
+//! Consistent listings of keys.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +7,23 @@ use coracle_machines::store::{Answer, Cursor, Query, Shown};
 use super::watch::{Told, changes};
 use super::{Client, Event, StoreError, What, value};
 
-/// Keys and their values, all as of one version.
+/// A consistent snapshot of some keys and their values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Listing {
-    /// The version.
+    /// The version of the snapshot.
     pub at: u64,
-    /// By key.
+    /// The items, sorted by key.
     pub items: Vec<Item>,
 }
 
-/// Some keys.
+/// One page of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
-    /// By key.
+    /// The items, sorted by key.
     pub items: Vec<Item>,
-    /// Whether there are no more.
+    /// Whether this is the last page.
     pub is_last: bool,
 }
 
@@ -39,18 +39,18 @@ pub struct Item {
     pub value: Content,
 }
 
-/// A value, or what is known of it.
+/// A value, or only its length.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Content {
     /// The value.
     Whole(Vec<u8>),
-    /// The length of a longer one, which [`Client::read_at`] gets.
+    /// The length of a value that was too long to include; fetch it with [`Client::read_at`].
     Long(usize),
 }
 
 impl Listing {
-    /// Where the changes begin that came after this: [`Client::watch`] goes on from here.
+    /// The cursor of the first change after this listing, for [`Client::watch`].
     #[must_use]
     pub const fn next(&self) -> Cursor {
         behind(self.at)
@@ -58,7 +58,7 @@ impl Listing {
 }
 
 impl Content {
-    /// The bytes, if they are all here.
+    /// The bytes, if the value is included.
     #[must_use]
     pub fn whole(&self) -> Option<&[u8]> {
         match self {
@@ -73,18 +73,18 @@ impl From<Shown<'_>> for Content {
         match shown {
             Shown::Whole(value) => Self::Whole(value.to_vec()),
             Shown::Long(length) => Self::Long(usize::try_from(length).unwrap_or(usize::MAX)),
-            // A form that later versions may add: the value has to be read.
+            // A variant of a later version, so the value must be read separately.
             _ => Self::Long(0),
         }
     }
 }
 
 impl Client {
-    /// The keys that begin with a prefix, with their whole values, as they all were at one version. `progress`
-    /// is told how many keys were found so far.
+    /// Lists the keys with a prefix and their whole values, as of one version. `progress` gets the
+    /// number of keys found so far.
     ///
     /// # Errors
-    /// When no node could answer, and [`StoreError::Restless`].
+    /// If no node can answer, and [`StoreError::Restless`].
     pub fn list(
         &mut self,
         prefix: impl AsRef<[u8]>,
@@ -93,10 +93,10 @@ impl Client {
         self.gather(prefix.as_ref(), progress, true)
     }
 
-    /// The same, but of values that do not fit a list it gives the length alone.
+    /// Like [`list`](Self::list), but returns only the lengths of long values.
     ///
     /// # Errors
-    /// As [`list`](Self::list).
+    /// As for [`list`](Self::list).
     pub fn outline(
         &mut self,
         prefix: impl AsRef<[u8]>,
@@ -105,11 +105,13 @@ impl Client {
         self.gather(prefix.as_ref(), progress, false)
     }
 
-    /// The first keys behind `after` that begin with a prefix, `most` at most. Two pages, and the parts of a long
-    /// one, are as of different versions; a [`list`](Self::list) is consistent.
+    /// Lists up to `most` keys with a prefix, starting after `after`.
+    ///
+    /// Unlike a [`list`](Self::list), this is not a snapshot: two pages, or parts of a long one,
+    /// may reflect different versions.
     ///
     /// # Errors
-    /// When no node could answer.
+    /// If no node can answer.
     pub fn page(
         &mut self,
         prefix: impl AsRef<[u8]>,
@@ -144,14 +146,14 @@ impl Client {
                 if !with_values || self.read_values(&mut keys)? {
                     return Ok(keys.listing());
                 }
-                // A value was changed before it was read.
+                // A value changed before it was read.
                 is_remembered = self.catch_up(prefix, &mut keys)?;
             }
         }
         Err(StoreError::Restless)
     }
 
-    /// Asks for one page after the other, between which keys may change.
+    /// Fetches all pages. Keys may change between them.
     fn all_pages(
         &mut self,
         prefix: &[u8],
@@ -174,8 +176,7 @@ impl Client {
         }
     }
 
-    /// Makes of the pages what the keys are now, by what has changed since the first one. False if that is
-    /// forgotten.
+    /// Replays the changes since the first page. Returns false if they have left the history.
     fn catch_up(&mut self, prefix: &[u8], keys: &mut Keys) -> Result<bool, StoreError> {
         loop {
             match changes(&mut self.session, prefix, true, at_once(keys.next))? {
@@ -191,7 +192,7 @@ impl Client {
         }
     }
 
-    /// Reads the values that are too long for a list. False if one was changed before.
+    /// Reads the long values. Returns false if one has changed meanwhile.
     fn read_values(&mut self, keys: &mut Keys) -> Result<bool, StoreError> {
         let long = keys.items.iter_mut().filter(|(_, (_, value))| value.whole().is_none());
         for (key, (version, content)) in long {
@@ -202,7 +203,7 @@ impl Client {
         Ok(true)
     }
 
-    /// As many keys as an answer has, and the version as of which they are.
+    /// Fetches one answer's keys, and the version they reflect.
     fn some_keys(
         &mut self,
         prefix: &[u8],
@@ -222,11 +223,11 @@ impl Client {
     }
 }
 
-/// What is gathered for a list.
+/// A listing in progress.
 #[derive(Debug, PartialEq)]
 struct Keys {
     items: BTreeMap<Vec<u8>, (u64, Content)>,
-    /// Where the changes begin that are not in it yet.
+    /// The first change that it does not include.
     next: Cursor,
     /// Whether all pages are as of the same version.
     is_consistent: bool,
@@ -247,7 +248,7 @@ impl Keys {
     fn listing(self) -> Listing {
         let items = self.items.into_iter();
         let items = items.map(|(key, (version, value))| Item { key, version, value }).collect();
-        // The next changes begin with the version behind that of the state.
+        // The cursor points at the version after the state's.
         Listing { at: self.next.version.saturating_sub(1), items }
     }
 }
@@ -257,8 +258,8 @@ const fn behind(version: u64) -> Cursor {
     Cursor { version: version.saturating_add(1), skip: 0 }
 }
 
-/// The same place in other words, for questions that are answered at once even if nothing has changed since: it
-/// is behind everything of the version before.
+/// An equivalent cursor, at the end of the previous version. Servers answer it at once instead of
+/// waiting for a change.
 const fn at_once(from: Cursor) -> Cursor {
     match from {
         Cursor { version, skip: 0 } if version > 0 => {
@@ -268,7 +269,7 @@ const fn at_once(from: Cursor) -> Cursor {
     }
 }
 
-/// How often a list is begun. Each time, more has changed meanwhile than the cluster remembers.
+/// How many times a listing starts over because the changes have outrun the history.
 const MOST_ATTEMPTS: u32 = 5;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reading values, piece by piece.
+//! Reads values in pieces.
 
 use coracle_machines::store::{Answer, Life, Query};
 use coracle_server::Session;
@@ -6,7 +6,7 @@ use coracle_server::Session;
 use super::{Client, StoreError, ask};
 use crate::numbers::lease_id;
 
-/// A key's value.
+/// A key's value and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Found {
@@ -14,25 +14,25 @@ pub struct Found {
     pub value: Vec<u8>,
     /// The version at which it was set.
     pub version: u64,
-    /// How long the key lives: a span is what is left of it.
+    /// The key's lifetime. A span is the time remaining.
     pub life: Life,
 }
 
 impl Client {
-    /// The value of a key with its version, or `None` if it is not set.
+    /// Reads a key's value and version, or `None` if it is not set.
     ///
     /// # Errors
-    /// When no node could answer.
+    /// If no node can answer.
     pub fn read(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Found>, StoreError> {
         self.need_versions()?;
         self.read_at(key, 0)
     }
 
-    /// The value that a key got at this version, or `None` if the cluster does not remember it any more.
-    /// Zero stands for the present value.
+    /// Reads the value that a key was given at `version`, or `None` if that has left the history.
+    /// Zero means the current value.
     ///
     /// # Errors
-    /// When no node could answer.
+    /// If no node can answer.
     pub fn read_at(
         &mut self,
         key: impl AsRef<[u8]>,
@@ -41,10 +41,11 @@ impl Client {
         read(&mut self.session, key.as_ref(), version, &mut self.progress)
     }
 
-    /// The value of a key alone. Members of every version answer this, and the cluster stays at its level.
+    /// Reads only a key's value. This works with members of every version, and does not raise the
+    /// level.
     ///
     /// # Errors
-    /// When no node could answer.
+    /// If no node can answer.
     pub fn value(&mut self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, StoreError> {
         match self.read_at(&key, 0) {
             Err(StoreError::OldMember) => {
@@ -58,7 +59,7 @@ impl Client {
     }
 }
 
-/// Reads a value of any length. All its pieces are of one version.
+/// Reads a value of any length, with all pieces from one version.
 pub(super) fn read(
     session: &mut Session,
     key: &[u8],
@@ -81,7 +82,7 @@ pub(super) fn read(
             }
             return Ok(Some(found));
         }
-        // It was changed, and the cluster has forgotten what it was.
+        // The value changed, and the old one has left the history.
         if version != 0 {
             return Ok(None);
         }
@@ -95,7 +96,7 @@ impl Found {
     }
 }
 
-/// A piece, and the length of the whole value.
+/// Reads a piece, and the length of the whole value.
 fn piece(
     session: &mut Session,
     key: &[u8],
@@ -114,6 +115,5 @@ fn piece(
     })
 }
 
-/// How often a value is read from its beginning. Each time, the cluster has forgotten the old one, and more was
-/// changed since than it remembers.
+/// How many times a read starts over because the value has left the history.
 const MOST_ATTEMPTS: u32 = 5;

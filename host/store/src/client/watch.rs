@@ -1,4 +1,4 @@
-//! Watching keys: each change once, in order, across servers that die.
+//! Watches, which deliver each change once and in order, across server failures.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,32 +10,33 @@ use coracle_server::{Failure, Session};
 use super::{Client, Content, StoreError, another, ask, no_epoch, value};
 use crate::Version;
 
-/// A change of a key.
+/// A change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// The version of the change, and of the key from then on. All keys of one change have the same.
+    /// The version of the change, shared by all keys of one transaction.
     pub version: u64,
     /// The key.
     pub key: Vec<u8>,
-    /// What has happened to it.
+    /// The kind of change.
     pub what: What,
 }
 
-/// What has happened to a key.
+/// The kind of change to a key; also available as [`EventKind`](crate::EventKind).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum What {
-    /// It was set to this. Of a long value that has been replaced and forgotten meanwhile, the length is left.
+    /// It was set to this value. If a long value has already left the history, only its length
+    /// remains.
     Set(Content),
     /// It was deleted.
     Deleted,
-    /// Its time was over, or its lease has ended.
+    /// Its TTL or lease expired.
     Ended,
 }
 
 impl What {
-    /// In one word, for programs.
+    /// A one-word name for machine-readable output.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -46,20 +47,20 @@ impl What {
     }
 }
 
-/// The changes of a key, or of the keys with a prefix: each once, in order. [`Client::watch`] begins it.
+/// An iterator over the changes to a key or prefix, each once and in order; see [`Client::watch`].
 ///
-/// It waits for the next change for as long as that takes, and turns to another server when one does not answer.
-/// Of the errors, only [`StoreError::Failure`] is no end: after it, it can be asked again and goes on where it
-/// was. All others come once, and then `None`.
+/// It blocks until the next change, and switches servers if one stops answering. After a
+/// [`StoreError::Failure`] it can be polled again and resumes where it was. Any other error is
+/// final, and is followed by `None`.
 pub struct Watch {
-    /// Its own, so that the client is free for other things.
+    /// A separate session, which leaves the client free.
     session: Session,
     /// Reads values that are too long for an answer.
     reader: Session,
     epoch: Epoch,
     key: Vec<u8>,
     is_prefix: bool,
-    /// Where the changes at hand began, and where those behind them begin.
+    /// The cursors at the start and the end of the buffered changes.
     asked: Cursor,
     next: Cursor,
     at_hand: VecDeque<Event>,
@@ -67,21 +68,23 @@ pub struct Watch {
     ended: Option<StoreError>,
 }
 
-/// For how long questions were not answered.
+/// How long requests have gone unanswered.
 #[derive(Debug, Default)]
 struct Unheard {
-    /// Since another server was turned to.
+    /// Since the last switch of servers.
     here: Duration,
-    /// Since the caller was told.
+    /// Since the last error returned to the caller.
     anywhere: Duration,
 }
 
 impl Client {
-    /// Watches a key, or all keys that begin with it, from a place among the changes on; without one, from now
-    /// on. [`Listing::next`](crate::Listing::next) and [`Watch::next_cursor`] give such places.
+    /// Watches a key or a prefix, from a cursor or else from now.
+    ///
+    /// [`Listing::next`](crate::Listing::next) and [`Watch::next_cursor`] provide cursors.
     ///
     /// # Errors
-    /// When no node could answer, and [`StoreError::FormedAnew`] if the cluster has not got to that place yet.
+    /// If no node can answer, and [`StoreError::FormedAnew`] if the cursor is in the cluster's
+    /// future.
     pub fn watch(
         &mut self,
         key: impl Into<Vec<u8>>,
@@ -91,10 +94,11 @@ impl Client {
         self.begin_watch(key.into(), is_prefix, from, None)
     }
 
-    /// The same from the first change of a version, which may come from another client or process.
+    /// Like [`watch`](Self::watch), but starts at a version, which may come from another client or
+    /// process.
     ///
     /// # Errors
-    /// As [`watch`](Self::watch), and [`StoreError::OtherEpoch`].
+    /// As for [`watch`](Self::watch), and [`StoreError::OtherEpoch`].
     pub fn watch_from(
         &mut self,
         key: impl Into<Vec<u8>>,
@@ -143,8 +147,8 @@ impl Client {
         })
     }
 
-    /// Whether the node that has answered last has applied everything before this place. Some entries change
-    /// nothing, so that a list may be as of an earlier version.
+    /// Whether the last node to answer has applied everything before this cursor. A listing can
+    /// report an earlier version, since some entries change nothing.
     fn has_got_to(&mut self, place: Cursor) -> Result<bool, StoreError> {
         let answered = self.session.answered_by();
         let server = self.session.servers().iter().position(|server| server.id == answered);
@@ -163,7 +167,7 @@ impl Watch {
         self.epoch
     }
 
-    /// The next change, or `None` if there is none for so long.
+    /// Waits up to `longest` for the next change.
     ///
     /// # Errors
     /// See [`Watch`].
@@ -183,15 +187,15 @@ impl Watch {
             }
             let asked = self.session.now();
             self.ask(left.min(PATIENCE))?;
-            // Where too many wait, a server answers at once that there is nothing.
+            // A server with too many waiting queries answers at once.
             if self.at_hand.is_empty() {
                 self.session.sleep(PAUSE.saturating_sub(self.since(asked)).min(left));
             }
         }
     }
 
-    /// Where to go on with another [`Client::watch`], without missing anything. Between two changes of one
-    /// version this is the first one of that version, so that some are told again.
+    /// The cursor from which another [`Client::watch`] misses nothing. In the middle of a
+    /// transaction it points to its start, so some changes are repeated.
     #[must_use]
     pub fn next_cursor(&self) -> Cursor {
         match self.at_hand.front() {
@@ -200,7 +204,7 @@ impl Watch {
         }
     }
 
-    /// Asks once, and takes what comes.
+    /// Sends one request, and buffers the result.
     fn ask(&mut self, longest: Duration) -> Result<(), StoreError> {
         let asked = self.session.now();
         self.session.limit(longest);
@@ -226,7 +230,7 @@ impl Watch {
         self.at_hand.extend(events);
     }
 
-    /// Turns to the next server if the present one is silent for longer than it may keep a question.
+    /// Switches servers if the current one stays silent for longer than it may hold a query.
     fn on_silence(&mut self, failure: Failure, waited: Duration) -> Result<(), StoreError> {
         self.unheard.here += waited;
         self.unheard.anywhere += waited;
@@ -243,7 +247,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Looks for a server that remembers more than the one that was asked.
+    /// Looks for a server with a longer history.
     fn ask_others(&mut self, mut from: u64) -> Result<(), StoreError> {
         let servers = self.session.servers().to_vec();
         for place in 0..servers.len() {
@@ -260,7 +264,7 @@ impl Watch {
                     return Ok(());
                 }
                 Ok(Told::Forgotten(other)) => from = from.min(other),
-                // It does not answer, and may never do so again.
+                // This server may be gone for good.
                 Err(StoreError::Failure(_)) => {}
                 Err(error) => return Err(self.end(error)),
             }
@@ -268,7 +272,7 @@ impl Watch {
         Err(self.end(StoreError::Forgotten { from }))
     }
 
-    /// Asks the first of these servers from now on, as long as it answers.
+    /// Prefers the first of these servers from now on.
     fn turn_to(
         &mut self,
         servers: &[coracle::Server<std::net::SocketAddr>],
@@ -283,7 +287,7 @@ impl Watch {
         error
     }
 
-    /// Reads the value of the next change if it is long. If that fails, the change stays the next one.
+    /// Fetches the next change's value if it is long. On failure the change stays buffered.
     fn complete_next(&mut self) -> Result<(), StoreError> {
         let Some(Event { version, key, what: What::Set(content @ Content::Long(_)) }) =
             self.at_hand.front_mut()
@@ -292,7 +296,7 @@ impl Watch {
         };
         match value::read(&mut self.reader, key, *version, &mut |_, _| {}) {
             Ok(Some(found)) => *content = Content::Whole(found.value),
-            // It was replaced and is forgotten: only its length is left.
+            // The value has left the history, so only its length remains.
             Ok(None) => {}
             Err(error @ StoreError::Failure(_)) => return Err(error),
             Err(error) => {
@@ -316,7 +320,7 @@ impl Iterator for Watch {
     }
 }
 
-/// What a server says about changes.
+/// A server's answer to a query for changes.
 #[derive(Debug)]
 pub(crate) enum Told {
     Changes {
@@ -324,11 +328,11 @@ pub(crate) enum Told {
         has_more: bool,
         events: Vec<Event>,
     },
-    /// It remembers those from this version on.
+    /// Its history starts at this version.
     Forgotten(u64),
 }
 
-/// Asks for changes. A server may keep the question for a while if there are none yet.
+/// Queries changes. If there are none yet, the server may hold the query for a while.
 pub(crate) fn changes(
     session: &mut Session,
     key: &[u8],
@@ -353,14 +357,13 @@ pub(crate) fn changes(
     })
 }
 
-/// The time between two questions at least, if nothing has changed.
+/// The minimum interval between queries that return nothing.
 const PAUSE: Duration = Duration::from_millis(20);
-/// After this time without an answer another server is asked as well, for the first one may have died with the
-/// question.
+/// The delay before a query also goes to another server, in case the first died holding it.
 const PACE: Duration = Duration::from_secs(1);
-/// A server that is silent for longer has not kept the question: that takes 2 seconds at most.
+/// A server holds a query for at most 2 seconds, so a longer silence means that it is gone.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// After this time without an answer of any server the caller is told.
+/// How long all servers may be silent before the caller gets an error.
 const SILENCE: Duration = Duration::from_secs(12);
-/// How long nothing may listen at a server before it is given up.
+/// How long a server's port may be closed before it is skipped.
 const REFUSED: Duration = Duration::from_millis(500);

@@ -1,5 +1,4 @@
-//! The decisions of a client that stands in line for a lock. There is no I/O here and no clock, so that the same
-//! code runs in a program and in a simulator.
+//! The client side of the lock protocol, without I/O or a clock.
 
 use std::mem;
 use std::time::Duration;
@@ -13,25 +12,25 @@ use super::keys;
 use super::question::{Ask, Question, Reply, Trouble};
 use crate::client::{encode, milliseconds};
 
-/// Stands in line for a lock, and says when it holds the lock and until when that can be counted on.
+/// A state machine that queues for a lock, and reports when and for how long it holds it.
 ///
-/// Ask [`next`](Self::next) what to do. A question goes to the cluster, one at a time, and its end to
-/// [`take`](Self::take). All times are of one clock, which goes on while the machine sleeps.
+/// Call [`next`](Self::next) for the next action. Send one request at a time, and pass its outcome
+/// to [`take`](Self::take). All times must come from one clock that keeps running during a suspend.
 ///
-/// All questions must go through one [`coracle::Client`], or one `Session`, and a command that was given up must not
-/// be retried there. So nothing that was begun in one epoch can go on in another.
+/// All requests must go through one [`coracle::Client`] or `Session`, and an abandoned command must
+/// not be retried there. That keeps an operation from continuing in another epoch.
 #[derive(Debug)]
 pub struct Contender {
-    /// What the keys of all places in line begin with.
+    /// The key prefix of this lock's places.
     line: Vec<u8>,
     who: Vec<u8>,
-    /// That of the last place.
+    /// The number of the latest place.
     number: u64,
     span: Duration,
     phase: Phase,
-    /// What the question that was asked last is for.
+    /// The purpose of the outstanding request.
     asked: Option<Step>,
-    /// After trouble nothing is asked before this time, but for renewals.
+    /// After a failure, only renewals are sent before this time.
     pause_until: Duration,
     /// Why it has no place yet.
     refused: Option<Refusal>,
@@ -41,37 +40,38 @@ pub struct Contender {
     is_leaving: bool,
 }
 
-/// What a [`Contender`] needs.
+/// The next action of a [`Contender`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// This is to be asked.
+    /// Send this request.
     Ask(Question),
-    /// Nothing is to be asked for this long, unless [`Contender::leave`] or [`Contender::look`] is called.
+    /// Wait this long, unless [`Contender::leave`] or [`Contender::look`] is called.
     Wait(Duration),
-    /// Nothing is to be asked any more.
+    /// The contender has finished.
     Nothing,
 }
 
-/// How a contender stands.
+/// The status of a contender; also available as [`LockStatus`](super::LockStatus).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stand {
-    /// It has no place in line yet, or does not know which.
+    /// It has no place in line yet, or does not know its position.
     Coming,
-    /// The store has refused its place, or to open the lock. It asks again.
+    /// The store refused its place, or the marker that opens the lock. It will retry.
     Refused(Refusal),
-    /// Others are before it.
+    /// Others are ahead of it.
     Waiting {
-        /// How many there were when the line was read.
+        /// Their number when the queue was last read.
         ahead: usize,
     },
-    /// It is the first one. But the cluster was formed anew, and somebody may still count on the lock from before.
+    /// It is first, but the cluster has formed again, and an earlier holder may still rely on the
+    /// lock.
     Closed {
-        /// For how much longer.
+        /// The remaining wait.
         longest: Duration,
     },
     /// It holds the lock.
     Held(Held),
-    /// It has held the lock, and will not again.
+    /// It held the lock and has lost it for good.
     Lost(Why),
     /// It has given up its place.
     Left,
@@ -80,43 +80,44 @@ pub enum Stand {
 /// A lock that is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// It grows from holder to holder. What remembers the highest one that it has seen can refuse earlier holders.
+    /// The fencing token, which grows from holder to holder. A resource that remembers the highest
+    /// one can refuse earlier holders.
     pub token: u64,
-    /// When the last renewal was sent that was answered.
+    /// When the last successful renewal was sent.
     pub since: Duration,
-    /// The lock can be counted on until then.
+    /// The end of the lock's validity.
     pub until: Duration,
 }
 
-/// Why a lock is lost.
+/// Why a lock was lost; also available as [`LossReason`](super::LossReason).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
     /// No renewal was answered in time.
     Silence,
-    /// The cluster has ended the lease.
+    /// The cluster expired the lease.
     Ended,
-    /// The cluster was formed anew, and may grant the lock to others once its time is over.
+    /// The cluster has formed again, and may grant the lock to others once its validity ends.
     FormedAnew,
 }
 
-/// Where a contender is on its way.
+/// The progress of a contender.
 #[derive(Debug)]
 enum Phase {
     /// It has no place.
     Begin,
-    /// It has a lease, and asks for this place at once.
+    /// It has a lease, and requests this place next.
     Join(LeaseId, Vec<u8>),
     InLine(InLine),
-    /// There may be a place that it does not want any more.
+    /// It deletes a place that may exist but is no longer wanted.
     Clear(Vec<u8>),
-    /// It has lost the lock, and what the lock protects may still be about to end.
+    /// It has lost the lock, and the protected work may still be stopping.
     Lost(Vec<u8>, Why),
-    /// It gives up this place, and has until then for that.
+    /// It releases this place, and gives up at that time.
     Leave(Vec<u8>, Duration),
     Left,
 }
 
-/// What a question is for.
+/// The purpose of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Begin,
@@ -126,11 +127,12 @@ enum Step {
 }
 
 impl Contender {
-    /// A contender for the lock with this name. `None` if no lock can have it: a name has 1 to 128 bytes, none of
-    /// them zero.
+    /// Creates a contender for the lock with this name. Returns `None` unless the name has 1 to 128
+    /// bytes, none of them zero.
     ///
-    /// `who` tells others who stands in line; what is behind 128 bytes is cut off. `random` must be another number
-    /// for each contender. The place ends when it was not renewed for `span`, which is [`MIN_HOLD`] to [`MAX_HOLD`].
+    /// `who` describes it to others, and is truncated to 128 bytes. `random` must differ between
+    /// contenders. The place expires unless it is renewed within `span`, which is clamped to the
+    /// range from [`MIN_HOLD`] to [`MAX_HOLD`].
     #[must_use]
     pub fn new(name: &str, who: &str, random: u64, span: Duration) -> Option<Self> {
         Some(Self {
@@ -147,17 +149,17 @@ impl Contender {
         })
     }
 
-    /// The same with another span: up to [`LONGEST_HOLD`], for nodes with slow heartbeats.
+    /// Sets a span of up to [`LONGEST_HOLD`], for nodes with slow heartbeats.
     ///
-    /// All contenders for the lock must have the same span if it is above [`MAX_HOLD`]. Otherwise two may hold the
-    /// lock after a cluster that stores nothing was formed anew. And the next one may find a free lock only after a
-    /// fifth of the span.
+    /// Above [`MAX_HOLD`], all contenders for the lock must use the same span. Otherwise two may
+    /// hold it after a cluster without storage forms again. The next in line may also take a fifth
+    /// of the span to notice that the lock is free.
     #[must_use]
     pub fn with_long_span(self, span: Duration) -> Self {
         Self { span: span.clamp(MIN_HOLD, LONGEST_HOLD), ..self }
     }
 
-    /// What it needs now. A question that has not ended yet is given up.
+    /// Returns the next action. Any outstanding request is abandoned.
     pub fn next(&mut self, now: Duration) -> Next {
         if let Some(step) = self.asked.take() {
             self.on_trouble(step, now);
@@ -193,10 +195,10 @@ impl Contender {
         Next::Ask(Question { ask, longest })
     }
 
-    /// The end of the question that [`next`](Self::next) has asked for. `sent` is a time before its first copy was
-    /// sent, and `now` one after its end.
+    /// Handles the outcome of the request from [`next`](Self::next). `sent` is a time before it was
+    /// first sent, and `now` a time after it ended.
     pub fn take(&mut self, end: Result<Reply<'_>, Trouble>, sent: Duration, now: Duration) {
-        // A lock whose time is over is lost, whatever comes after that.
+        // An expired lock is lost, whatever arrives later.
         self.expire(now);
         let Some(step) = self.asked.take() else { return };
         match (step, end, &mut self.phase) {
@@ -213,38 +215,38 @@ impl Contender {
         }
     }
 
-    /// Whether this status makes it open the locks of a new epoch, for which it needs the members' clocks.
+    /// Whether this status makes it open the locks of a new epoch, which needs the members' clocks.
     #[must_use]
     pub fn needs_date(&self, status: &Status) -> bool {
         matches!(&self.phase, Phase::InLine(place) if place.opens_epoch(status))
     }
 
-    /// Gives the place up. Call it when all has ended that the lock protects.
+    /// Releases the place. Call it once the protected work has stopped.
     pub const fn leave(&mut self) {
         self.is_leaving = true;
     }
 
-    /// The key of its place, and the version of that, once it has one.
+    /// The key and version of its place, once it has one.
     #[must_use]
     pub fn place(&self) -> Option<(&[u8], u64)> {
         if let Phase::InLine(place) = &self.phase { Some(place.place()) } else { None }
     }
 
-    /// The key of the place right before its own, and the version of that. When it may have gone, call
-    /// [`look`](Self::look).
+    /// The key and version of the place just ahead. Call [`look`](Self::look) when that may be
+    /// gone.
     #[must_use]
     pub fn before(&self) -> Option<(&[u8], u64)> {
         if let Phase::InLine(place) = &self.phase { place.before() } else { None }
     }
 
-    /// Looks at once whether the place before its own is still there.
+    /// Checks at once whether the place ahead still exists.
     pub const fn look(&mut self) {
         if let Phase::InLine(place) = &mut self.phase {
             place.look();
         }
     }
 
-    /// How it stands.
+    /// The current status.
     #[must_use]
     pub fn stand(&self, now: Duration) -> Stand {
         match &self.phase {
@@ -266,7 +268,7 @@ impl Contender {
         }
     }
 
-    /// A holder has lost the lock. Any other contender stands in line anew.
+    /// A holder has lost the lock; a waiter queues again.
     fn end_place(&mut self, why: Why) {
         let phase = mem::replace(&mut self.phase, Phase::Begin);
         self.phase = match phase {
@@ -287,12 +289,12 @@ impl Contender {
                 return;
             }
             Phase::Begin | Phase::Leave(..) | Phase::Left => return,
-            // Nothing was asked yet that would make this place.
+            // The place has not been requested yet.
             Phase::Join(..) => return,
             Phase::InLine(place) => place.into_key(),
             Phase::Clear(key) | Phase::Lost(key, _) => key,
         };
-        // Behind that the cluster has ended it by itself.
+        // After that it has expired anyway.
         self.phase = Phase::Leave(key, now.saturating_add(self.span));
         self.pause_until = now;
     }
@@ -308,7 +310,7 @@ impl Contender {
                 (self.refused, self.overflow) = (None, None);
                 Phase::InLine(InLine::new(key, index, lease, self.span, now))
             }
-            // The lease has ended before, since this machine has slept.
+            // The lease expired first, for example during a suspend.
             (_, _, Response::Refused(Refusal::NoSuchLease)) => Phase::Begin,
             (_, _, Response::Refused(refusal)) => {
                 match self.overflow {
@@ -318,7 +320,7 @@ impl Contender {
                 Phase::Begin
             }
             (Step::Clear, Phase::Leave(..), _) => Phase::Left,
-            // Another contender has drawn the same number, or the place is cleared away.
+            // Another contender drew the same number, or the place has been deleted.
             _ => Phase::Begin,
         };
     }
@@ -335,7 +337,7 @@ impl Contender {
         }
         let phase = mem::replace(&mut self.phase, Phase::Begin);
         self.phase = match (step, phase) {
-            // The place may be there, or may still come.
+            // The place may exist, or may still be created.
             (Step::Join, Phase::Join(_, key)) => Phase::Clear(key),
             (Step::InLine(topic), Phase::InLine(mut place)) => {
                 place.on_trouble(topic, now);
@@ -347,16 +349,16 @@ impl Contender {
     }
 }
 
-/// The shortest span of a lock.
+/// The minimum span of a lock.
 pub const MIN_HOLD: Duration = Duration::from_secs(3);
-/// The longest span of a lock, as a rule. For this time nobody gets a lock after the cluster was formed anew.
+/// The usual maximum span of a lock. A new epoch grants no lock for this long.
 pub const MAX_HOLD: Duration = Duration::from_secs(10);
-/// The longest span of a lock where heartbeats are slow. Nobody gets such a lock for its span after the cluster
-/// was formed anew.
+/// The maximum span of a lock with slow heartbeats. A new epoch does not grant such a lock until
+/// its span has passed.
 pub const LONGEST_HOLD: Duration = Duration::from_secs(60);
-/// How often a place is renewed in its span.
+/// Renewals per span.
 pub(super) const RENEWALS: u32 = 5;
-/// The pause after a question that was not answered.
+/// The delay before retrying a request.
 pub(super) const AGAIN: Duration = Duration::from_millis(100);
-/// From the number of one place to the next one of the same contender: 2^64 by the golden ratio.
+/// The step between a contender's place numbers: 2^64 divided by the golden ratio.
 const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -1,4 +1,4 @@
-//! A place in line: how it is renewed, and how it comes to hold the lock.
+//! Renews a place in line, and advances it until it holds the lock.
 
 use std::time::Duration;
 
@@ -16,63 +16,64 @@ use crate::Key;
 use crate::client::{counted_on, encode};
 use crate::numbers::DISTANT;
 
-/// A place in line, which its lease keeps there.
+/// A place in line, kept by its lease.
 ///
-/// All answers are of one epoch, or the place is lost.
+/// The place is lost if answers come from more than one epoch.
 #[derive(Debug)]
 pub(super) struct InLine {
     key: Vec<u8>,
-    /// That of its key: the line is in the order of these.
+    /// The version of its key, which orders the queue.
     version: u64,
     lease: LeaseId,
     span: Duration,
     epoch: Option<Epoch>,
-    /// When the last renewal was sent that was answered.
+    /// When the last successful renewal was sent.
     renewed: Option<Duration>,
     renew_at: Duration,
     goal: Goal,
-    /// Before this time nothing is asked for the goal.
+    /// The earliest time for the goal's next request.
     ask_at: Duration,
-    /// How many were before it when the line was read.
+    /// The number of places ahead when the queue was read.
     ahead: Option<usize>,
-    /// It is the first one, but the lock is closed until then.
+    /// It is first, but the lock stays closed until then.
     closed_until: Duration,
-    /// Whether nobody can count on the lock from an earlier epoch. The marker says so for spans up to `MAX_HOLD`.
+    /// Whether all locks of earlier epochs have expired. The marker proves that for spans up to
+    /// `MAX_HOLD`.
     is_epoch_old: bool,
-    /// Why the store does not open the lock.
+    /// Why the store refused the marker.
     refused: Option<Refusal>,
 }
 
-/// What a place needs next.
+/// The next step towards the lock.
 #[derive(Debug)]
 enum Goal {
-    /// To know all places before it.
+    /// List the places ahead.
     Count(Count),
-    /// That this place is gone, which is right before it and has this version.
+    /// Wait until the place just ahead, with this key and version, is gone.
     Follow(Vec<u8>, u64),
-    /// To know whether the lock is open, for it is the first one.
+    /// It is first: read the marker to see whether the lock is open.
     Enter,
-    /// To know how old the epoch is, for the lock is closed: this marker is there, at this version.
+    /// The lock is closed under this marker and version: find out the epoch's age.
     Open(Marker, u64),
-    /// To replace the marker of this version by this one.
+    /// Write this marker, replacing that version.
     Mark(Marker, u64),
-    /// Nothing more. It holds the lock, with this token.
+    /// It holds the lock, with this token.
     Hold(u64),
 }
 
-/// What has been read of the line.
+/// The part of the queue that has been read.
 #[derive(Debug, Default)]
 struct Count {
-    /// The last key of the page before.
+    /// The last key of the previous page.
     after: Option<Key>,
     /// Whether the place itself was found.
     is_there: bool,
     ahead: usize,
-    /// The last one of those ahead.
+    /// The nearest place ahead.
     before: Option<(Vec<u8>, u64)>,
 }
 
-/// What a question of a place is about.
+/// The subject of a place's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Topic {
     Renewal,
@@ -108,7 +109,7 @@ impl InLine {
         self.key
     }
 
-    /// Its key and the version of that.
+    /// Its key and version.
     pub(super) fn place(&self) -> (&[u8], u64) {
         (&self.key, self.version)
     }
@@ -117,12 +118,12 @@ impl InLine {
         matches!(self.goal, Goal::Hold(_))
     }
 
-    /// The key and the version of the place right before it.
+    /// The key and version of the place just ahead.
     pub(super) fn before(&self) -> Option<(&[u8], u64)> {
         if let Goal::Follow(key, version) = &self.goal { Some((key, *version)) } else { None }
     }
 
-    /// The place before it may be gone.
+    /// Checks at once whether the place ahead is gone.
     pub(super) const fn look(&mut self) {
         if let Goal::Follow(..) = &self.goal {
             self.ask_at = Duration::ZERO;
@@ -148,7 +149,7 @@ impl InLine {
         since.saturating_add(counted_on(self.span))
     }
 
-    /// What is to be asked, or for how long nothing is. A renewal comes first.
+    /// The next request, or else the time to wait. Renewals take priority.
     pub(super) fn question(&self, line: &[u8], now: Duration) -> Result<(Topic, Ask), Duration> {
         if self.renew_at <= now {
             return Ok((Topic::Renewal, Ask::Query(Query::Renew(self.lease))));
@@ -169,10 +170,10 @@ impl InLine {
         Ok((Topic::Goal, ask))
     }
 
-    /// Takes an answer.
+    /// Handles a reply.
     ///
     /// # Errors
-    /// When the place is gone.
+    /// If the place is gone.
     pub(super) fn take(
         &mut self,
         topic: Topic,
@@ -195,7 +196,7 @@ impl InLine {
                 Ok(())
             }
             (Topic::Goal, Reply::Applied(_, response)) => {
-                // Whoever was faster has opened it as well.
+                // If another contender was faster, the lock is open all the same.
                 self.goal = Goal::Enter;
                 self.refused = None;
                 if let Response::Refused(refusal) = response {
@@ -208,7 +209,7 @@ impl InLine {
         }
     }
 
-    /// A question was not answered.
+    /// Handles an unanswered request.
     pub(super) fn on_trouble(&mut self, topic: Topic, now: Duration) {
         let again = now.saturating_add(AGAIN);
         match topic {
@@ -248,7 +249,7 @@ impl InLine {
                     let looks = if is_next { LOOKS } else { RENEWALS };
                     self.ask_at = now.saturating_add(self.span / looks);
                 } else if self.ahead == Some(1) {
-                    // Nobody comes between, so it is the first one now.
+                    // Nobody can cut in, so it is first now.
                     self.ahead = Some(0);
                     self.goal = Goal::Enter;
                 } else {
@@ -261,7 +262,7 @@ impl InLine {
         Ok(())
     }
 
-    /// All of the line was read, page by page. Places before this one can only have gone meanwhile, so if none was
+    /// Acts on the whole queue. Places ahead can only disappear between pages, so if none was
     /// found, there is none.
     fn decide(&mut self, now: Duration) -> Result<(), Why> {
         let Goal::Count(count) = &mut self.goal else { return Ok(()) };
@@ -288,7 +289,7 @@ impl InLine {
         } else if self.renewed.is_some_and(|since| now < since.saturating_add(self.span / 5 * 2)) {
             self.goal = Goal::Hold(marker.base.saturating_add(self.version));
         } else {
-            // There would be too little time left to begin.
+            // Too little of the span is left to start with.
             self.renew_at = now;
         }
     }
@@ -319,10 +320,10 @@ impl InLine {
             && self.closed_for(status).is_zero()
     }
 
-    /// For how much longer a holder from an earlier epoch may count on the lock.
+    /// How much longer a holder from an earlier epoch may rely on the lock.
     fn closed_for(&self, status: &Status) -> Duration {
         let age = status.upgrade.map_or(0, |upgrade| upgrade.epoch_milliseconds);
-        // A node's clock may be faster by 1 % than that of a holder from before.
+        // A node's clock may be 1 % fast, and an earlier holder's 1 % slow.
         let closed = self.span.max(MAX_HOLD) / 100 * 102;
         closed.saturating_sub(Duration::from_millis(age))
     }
@@ -359,7 +360,7 @@ impl Count {
     }
 }
 
-/// The command that makes a place. It can be made once, and only while the lease is there.
+/// The command that creates a place. It succeeds once, and only while the lease exists.
 pub(super) fn join(key: &[u8], who: &[u8], lease: LeaseId) -> Vec<u8> {
     let set = Operation::Set { key, value: Value::Whole(who), life: Life::Lease(lease) };
     change(Condition { key, is: Expected::Absent }, set)
@@ -377,25 +378,25 @@ fn change(condition: Condition<'_>, operation: Operation<'_>) -> Vec<u8> {
     let (mut first, mut second) = ([0; CHANGE_BYTES], [0; CHANGE_BYTES]);
     let conditions = List::write([condition], &mut first);
     let operations = List::write([operation], &mut second);
-    // There is room for the longest key and text.
+    // The buffers fit the longest key and description.
     let (Some(conditions), Some(operations)) = (conditions, operations) else { return Vec::new() };
     encode(&Command::Change { conditions, operations })
 }
 
-/// A key that a query has room for: those of locks are short, and so are those that the store lists.
+/// Converts a key for a query. Lock keys and listed keys always fit.
 fn known(key: &[u8]) -> Key {
     Key::new(key).unwrap_or_default()
 }
 
-/// A key and a text.
+/// Enough for a key and a description.
 const CHANGE_BYTES: usize = 512;
-/// How often the next in line looks in its span whether it is its turn. With a long span traffic counts more.
+/// Polls per span by the next in line. Long spans poll less, to save traffic.
 const LOOKS: u32 = 20;
-/// The pause after the store has refused to open the lock.
+/// The delay before retrying a refused marker.
 const REFUSED: Duration = Duration::from_secs(1);
-/// Tokens grow by 2^20 in a second at least, and entries by less.
+/// The date adds 2^20 to tokens per second, which is more than entries can.
 const DATE_BITS: u32 = 20;
-/// By how much tokens grow at least when a cluster was formed anew that has kept them. The date grows by more
-/// meanwhile, so that this matters only to clocks that are wrong. Holders rewrite the marker after half as many
+/// The minimum growth of tokens in a new epoch that has kept the marker. The date normally adds
+/// more, so this matters only with wrong clocks. Holders rewrite the marker after half as many
 /// entries.
 const STEP: u64 = 1 << 23;

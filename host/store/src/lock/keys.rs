@@ -3,27 +3,27 @@
 use coracle::Epoch;
 use coracle_machines::store::{LOCK_MARKER, LOCK_PREFIX};
 
-/// The longest name of a lock, and the longest text of a place, in bytes.
+/// The maximum length of a lock's name and of a place's description, in bytes.
 const MAX_BYTES: usize = 128;
 
-/// Of all places of all locks.
+/// The prefix of all places.
 pub(super) const LOCKS: &[u8] = LOCK_PREFIX;
 
 /// Its value says in which epoch locks are granted: see [`Marker`].
 pub(super) const MARKER: &[u8] = LOCK_MARKER;
 
-/// What the keys of all places in line for a lock begin with; `None` if the lock cannot have this name.
+/// The key prefix of a lock's places, or `None` if the name is invalid.
 pub(super) fn line(name: &str) -> Option<Vec<u8>> {
     let is_valid = !name.is_empty() && name.len() <= MAX_BYTES && !name.contains('\0');
     is_valid.then(|| [LOCKS, name.as_bytes(), b"\0"].concat())
 }
 
-/// As much of a text as a place has room for.
+/// Truncates a description to the maximum length.
 pub(super) fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_BYTES)]
 }
 
-/// The key of a place, with a number that nobody else draws.
+/// The key of a place with a unique number.
 pub(super) fn place(line: &[u8], number: u64) -> Vec<u8> {
     [line, format!("{number:016x}").as_bytes()].concat()
 }
@@ -40,11 +40,11 @@ pub(super) fn name_of(key: &[u8]) -> Option<&str> {
     str::from_utf8(&rest[..end]).ok()
 }
 
-/// In which epoch locks are granted, and what their tokens are above.
+/// The epoch in which locks are granted, and the base of their tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Marker {
     pub(super) epoch: Epoch,
-    /// A token is this and the version of the place.
+    /// A token is this plus the place's version.
     pub(super) base: u64,
 }
 
@@ -53,7 +53,7 @@ impl Marker {
         (u128::from(self.base) << 64 | u128::from(self.epoch.0)).to_le_bytes()
     }
 
-    /// What cannot be read opens nothing.
+    /// An unreadable marker opens no epoch.
     pub(super) fn decode(value: &[u8]) -> Self {
         let Some(value) = value.first_chunk::<16>() else { return Self::default() };
         let both = u128::from_le_bytes(*value);

@@ -1,37 +1,38 @@
-//! Who holds which lock, and who waits.
+//! Lists the holders and waiters of locks.
 
 use std::collections::BTreeMap;
 
 use super::keys::{LOCKS, MARKER, Marker, line, name_of};
 use crate::{Client, StoreError};
 
-/// All who stand in line for one lock.
+/// The queue of one lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Line {
     /// The name of the lock.
     pub name: String,
-    /// Whether the first one holds the lock. If not, the cluster was formed anew, and grants no lock yet.
+    /// Whether the first place holds the lock. If not, the cluster has formed again and grants none
+    /// yet.
     pub is_open: bool,
-    /// In their order.
+    /// The places, in order.
     pub places: Vec<Standing>,
 }
 
-/// A place in a line.
+/// One place in a queue; also available as [`QueueEntry`](super::QueueEntry).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standing {
-    /// What it says of itself.
+    /// Its description.
     pub who: String,
-    /// The token that it has as the holder.
+    /// The token that it has, or will have, as the holder.
     pub token: u64,
 }
 
 impl Client {
-    /// All lines in which somebody stands, by the names of the locks; or the one for this lock alone.
+    /// Lists the non-empty queues of all locks by name, or only that of `name`.
     ///
     /// # Errors
-    /// As [`list`](Self::list).
+    /// As for [`list`](Self::list).
     pub fn lines(&mut self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
         let prefix = name.map_or_else(|| Some(LOCKS.to_vec()), line);
         let Some(prefix) = prefix else { return Ok(Vec::new()) };

@@ -1,4 +1,4 @@
-//! What a contender asks the cluster, and what it is told.
+//! A contender's requests and their outcomes.
 
 use std::time::Duration;
 
@@ -7,19 +7,19 @@ use coracle_machines::store::{Answer, Query, Response};
 
 use crate::Key;
 
-/// A question to the cluster.
+/// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// What is asked.
+    /// Its content.
     pub ask: Ask,
-    /// After this time without an answer it is given up.
+    /// Its timeout.
     pub longest: Duration,
 }
 
-/// What is asked.
+/// The content of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// A command, as its postcard bytes.
+    /// An encoded command.
     Command(Vec<u8>),
     /// A linearizable read.
     Query(Query<Key>),
@@ -27,7 +27,7 @@ pub enum Ask {
     Status,
 }
 
-/// The answer to a question.
+/// The reply to a request.
 #[derive(Clone, Debug)]
 #[allow(clippy::large_enum_variant, reason = "it lives no longer than a call")]
 pub enum Reply<'a> {
@@ -35,15 +35,17 @@ pub enum Reply<'a> {
     Applied(u64, Response),
     /// A query was answered by a node in this epoch.
     Answered(Epoch, Answer<'a>),
-    /// The status of a node, and the time since 1970. Where [`needs_date`](super::Contender::needs_date) says so,
-    /// that must be the [`agreed_date`](super::agreed_date) of the members; otherwise it is ignored.
+    /// A node's status, and the time since 1970. If [`needs_date`](super::Contender::needs_date) is
+    /// true, that must be the members' [`agreed_date`](super::agreed_date); otherwise it is
+    /// ignored.
     Status(Status, Duration),
 }
 
-/// Why a question has no answer.
+/// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// Nobody has answered in time, or no node understands it. A command may have taken effect, or may still do so.
+    /// It timed out, or no node understands it. A command may have taken effect, or may still do
+    /// so.
     Unanswered,
     /// The epoch of earlier answers has ended.
     FormedAnew,

@@ -4,25 +4,25 @@ use std::time::Duration;
 
 use super::{Contender, Stand, Why};
 
-/// What the program and the threads tell each other.
+/// The status of a place, and the program's requests.
 #[derive(Debug)]
 pub(super) struct State {
     stand: Stand,
-    /// What the program was told last.
+    /// The status last returned to the program.
     told: Option<Stand>,
-    /// The key of the place and its version.
+    /// The key and version of the place.
     place: Option<(Vec<u8>, u64)>,
-    /// The same of the one before, which is to be watched.
+    /// The key and version of the place ahead, to be watched.
     pub(super) before: Option<(Vec<u8>, u64)>,
-    /// Whether that may be gone.
+    /// Whether the place ahead may be gone.
     pub(super) is_woken: bool,
-    /// Whether the program gives the place up.
+    /// Whether the program is releasing the place.
     pub(super) is_leaving: bool,
-    /// Whether it leaves the place to end by itself.
+    /// Whether the program leaves the place to expire.
     pub(super) is_abandoned: bool,
-    /// Whether nothing is asked any more.
+    /// Whether the driver has finished.
     pub(super) has_left: bool,
-    /// When the first question was sent since the last one that was answered.
+    /// When the oldest request since the last answer was sent.
     pub(super) unanswered_since: Option<Duration>,
 }
 
@@ -44,10 +44,10 @@ impl Default for State {
 }
 
 impl State {
-    /// What was not told yet.
+    /// The status, if it differs from the last one returned.
     pub(super) fn news(&mut self, now: Duration) -> Option<Stand> {
         let stand = self.stand(now);
-        // Time goes on, which is no news.
+        // A shrinking wait is not a change.
         let is_old = match (stand, self.told) {
             (Stand::Closed { .. }, Some(Stand::Closed { .. })) => true,
             (stand, told) => told == Some(stand),
@@ -56,7 +56,7 @@ impl State {
         (!is_old).then_some(stand)
     }
 
-    /// How it stands. Once the lock is lost, it stays so.
+    /// The current status. A loss is final.
     pub(super) fn stand(&mut self, now: Duration) -> Stand {
         if self.is_over() {
             return Stand::Left;
@@ -79,7 +79,7 @@ impl State {
         }
     }
 
-    /// The key of the place and its version, while it holds the lock.
+    /// The key and version of the place, while it holds the lock.
     pub(super) fn held_place(&mut self, now: Duration) -> Option<(Vec<u8>, u64)> {
         if let Stand::Held(_) = self.stand(now) { self.place.clone() } else { None }
     }

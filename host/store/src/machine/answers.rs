@@ -1,4 +1,4 @@
-//! The answers to queries: pages that fit a datagram.
+//! Answers queries, in pages that fit a datagram.
 
 use std::ops::Bound;
 
@@ -41,7 +41,7 @@ impl Store {
         };
         let mut empty = None;
         if prefix.is_empty() && after.is_none_or(|after| after < BEHIND_HIDDEN) {
-            // However many keys are hidden, they are passed over at once. Before them is the empty key alone.
+            // Skips all hidden keys at once. Only the empty key sorts before them.
             empty = map.range(from).next().filter(|(key, _)| key.is_empty());
             from = Bound::Included(BEHIND_HIDDEN);
         }
@@ -103,9 +103,9 @@ impl Store {
         (is_covered && !self.renewals.is_ending(lease)).then_some(span)
     }
 
-    /// All changes from this version on are remembered.
+    /// The first version of the complete history.
     fn remembered_from(&self) -> u64 {
-        // After a snapshot was restored nothing has changed yet, and only the node knows where that was.
+        // Right after a restore the history is empty, and only the era knows the index.
         if self.history.from() == 0 { self.now().index.0 + 1 } else { self.history.from() }
     }
 
@@ -141,7 +141,7 @@ impl<T> Default for Page<T> {
 }
 
 impl<T> Page<T> {
-    /// Adds an item with this key and value, unless there is no room for it. There is for the first one.
+    /// Adds an item with this key and value if it fits. The first one always does.
     fn push(&mut self, key: &[u8], value: Option<&Shown<'_>>, item: impl FnOnce() -> T) -> bool {
         let value = if let Some(Shown::Whole(value)) = value { value.len() } else { 0 };
         let bytes = self.bytes + ITEM_BYTES + key.len() + value;
@@ -153,11 +153,11 @@ impl<T> Page<T> {
     }
 }
 
-/// The first key that does not begin with a zero byte, but for the empty one.
+/// The first non-empty key that does not start with a zero byte.
 const BEHIND_HIDDEN: &[u8] = &[1];
 
-/// The most that an item takes beside its key and value: a version, two lengths and two tags.
+/// The maximum overhead of an item: a version, two lengths and two tags.
 const ITEM_BYTES: usize = 10 + 2 + 3 + 2;
 
-/// The most that the items of an answer take.
+/// The maximum total size of an answer's items.
 const PAGE_BYTES: usize = 1000;

@@ -19,12 +19,12 @@ use super::{
     uploads::Upload,
 };
 
-/// What an operation has done, and what there was before.
+/// The effect of an operation, with what is needed to undo it.
 struct Done {
     key: Bytes,
     before: Option<Record>,
     fate: Fate,
-    /// The pieces that it has used up, and their number.
+    /// The upload that it consumed, and its id.
     pieces: Option<(u64, Upload)>,
 }
 
@@ -43,7 +43,7 @@ impl Store {
         was_there
     }
 
-    /// The first condition that does not hold, and the version of its key.
+    /// The first failed condition, and the version of its key.
     pub(super) fn unmet(&self, conditions: List<'_, Condition<'_>>) -> Option<(u8, u64)> {
         (0..).zip(conditions.iter()).find_map(|(number, condition)| {
             let record = self.records.get(condition.key);
@@ -53,14 +53,14 @@ impl Store {
                 Expected::Present => record.is_some(),
                 Expected::Version(expected) => expected != 0 && expected == version,
                 Expected::Value(value) => record.is_some_and(|record| *record.value == *value),
-                // A later version's, which no entry of this level has.
+                // A variant of a later level.
                 _ => false,
             };
             (!holds).then_some((number, version))
         })
     }
 
-    /// Does all operations, or takes back what was done when one is refused.
+    /// Applies all operations, and rolls them back if one is refused.
     pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), Refusal> {
         let mut all = Vec::new();
         for operation in operations.iter() {
@@ -81,7 +81,7 @@ impl Store {
         if span < MIN_LEASE {
             return Err(Refusal::SpanTooShort);
         }
-        // Small members have no room for more leases than keys.
+        // Small stores have memory for no more leases than keys.
         let most = self.capacity.keys.min(MAX_LEASES as u64) + extra;
         if self.records.leases().len() as u64 >= most {
             return Err(Refusal::TooManyLeases);
@@ -98,19 +98,19 @@ impl Store {
         self.renewals.confirm(lease);
     }
 
-    /// Ends a lease since its client has asked for it: its keys are deleted.
+    /// Revokes a lease at a client's request, and deletes its keys.
     pub(super) fn release(&mut self, lease: LeaseId) -> bool {
         self.end_lease(lease, &Fate::Deleted)
     }
 
-    /// Ends leases of which nothing was heard.
+    /// Expires leases that were not renewed.
     pub(super) fn end_leases(&mut self, leases: List<'_, LeaseId>) {
         for lease in leases.iter() {
             self.end_lease(lease, &Fate::Ended);
         }
     }
 
-    /// Ends the keys whose time has come, the earliest first; what is too much for one entry waits for the next.
+    /// Deletes expired keys, earliest first. Any beyond the limit wait for the next entry.
     pub(super) fn end_keys(&mut self, time: u64) {
         for _ in 0..MAX_ENDINGS {
             let first = self.records.first_deadline().filter(|(deadline, _)| *deadline <= time);
@@ -133,12 +133,12 @@ impl Store {
         true
     }
 
-    /// Does one operation, or changes nothing. Gives back what it has changed, if anything.
+    /// Applies one operation atomically, and returns its effect, if any.
     fn operate(&mut self, operation: &Operation<'_>) -> Result<Option<Done>, Refusal> {
         let (key, value, life) = match *operation {
             Operation::Set { key, value, life } => (key, value, life),
             Operation::Delete { key } => return Ok(self.remove(key)),
-            // A later version's, which no entry of this level has.
+            // A variant of a later level.
             _ => return Ok(None),
         };
         let length = match value {
@@ -180,7 +180,7 @@ impl Store {
         if value > limits.value { Err(Refusal::ValueTooLong) } else { Ok(()) }
     }
 
-    /// When a key will end that is set now.
+    /// The expiry of a key that is set now.
     fn end_of(&self, key: &[u8], life: Life) -> Result<End, Refusal> {
         match life {
             Life::Forever => Ok(End::Never),
@@ -192,18 +192,18 @@ impl Store {
                 }
                 Ok(End::With(id))
             }
-            // A later version's, which no entry of this level has.
+            // A variant of a later level.
             _ => Ok(End::Never),
         }
     }
 
-    /// Whether there is room for a key. What takes no more than before is not refused, since the capacity may
-    /// have sunk below what is there.
+    /// Checks the capacity. Only growth is refused, since the capacity may have been lowered below
+    /// the contents.
     fn check_room(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
         let (keys, new) = (self.records.map().len() as u64, record_bytes(key.len(), value));
         let Capacity { keys: most_keys, bytes: most_bytes } = self.capacity;
         if keys < most_keys && self.records.bytes() + new <= most_bytes {
-            // There is, whether the key is there or not: it need not be looked for.
+            // It fits even as a new key, which saves the lookup.
             return Ok(());
         }
         let old = self.records.get(key).map(|record| record_bytes(key.len(), record.value.len()));

@@ -1,4 +1,4 @@
-//! The last changes that this node has applied.
+//! This node's history of recent changes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
@@ -8,29 +8,29 @@ use coracle_machines::store::{Cursor, is_listed};
 use super::{map::Bytes, records::Record, steps::step};
 use crate::numbers::DISTANT;
 
-/// Remembers changes, outside of the replicated state: at most 65,536, and 16 MiB of keys and values.
+/// Up to 65,536 changes and 16 MiB of keys and values, outside the replicated state.
 ///
-/// Each change has a number on this node, which is used once.
+/// Each change has a unique sequence number on this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     changes: VecDeque<Change>,
-    /// The number of the first of them.
+    /// The number of the oldest change.
     first: u64,
-    /// Their keys and numbers.
+    /// An index by key and number.
     by_key: BTreeSet<(Bytes, u64)>,
     bytes: usize,
-    /// All changes from this version on are here; zero while that is not known.
+    /// The history is complete from this version on; zero while that is unknown.
     from: u64,
-    /// From this one on, changes take half of the room.
+    /// The first change of the newer half of the capacity.
     recent: u64,
     recent_bytes: usize,
-    /// The last entry that was applied; zero while that is not known.
+    /// The last applied entry; zero while that is unknown.
     last: u64,
     /// The versions that recoveries have skipped. A cursor in there has seen changes that are lost.
     gaps: Vec<Range<u64>>,
 }
 
-/// A change of a key.
+/// A change to a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) version: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Change {
     pub(crate) to: Fate,
 }
 
-/// What became of a key.
+/// The state of a key after a change.
 #[derive(Clone, Debug)]
 pub(crate) enum Fate {
     Set(Record),
@@ -47,12 +47,12 @@ pub(crate) enum Fate {
 }
 
 impl History {
-    /// The version from which on all changes are here; zero while that is not known.
+    /// The version from which the history is complete; zero while that is unknown.
     pub(crate) const fn from(&self) -> u64 {
         self.from
     }
 
-    /// An entry is applied: if nothing is known yet, what comes is remembered from here on.
+    /// Notes that an entry is applied. The first one starts the history.
     pub(crate) fn begin(&mut self, version: u64) {
         if self.from == 0 {
             self.from = version;
@@ -62,21 +62,21 @@ impl History {
         self.last = version;
     }
 
-    /// The first version after the recovery that has skipped this one, if one has.
+    /// The first version after the recovery that skipped this one, if any did.
     pub(crate) fn after_gap(&self, version: u64) -> Option<u64> {
         self.gaps.iter().find(|gap| gap.contains(&version)).map(|gap| gap.end)
     }
 
-    /// Changes happen that are not told here.
+    /// Records that changes were missed, as when a snapshot is installed.
     pub(crate) fn interrupt(&mut self) {
-        // A number is left out, so that it shows.
+        // Skipping a number makes the gap visible.
         let first = self.end() + 1;
         *self = Self { first, recent: first, ..Self::default() };
     }
 
     pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate) {
         if version < self.from {
-            // One entry has changed more than there is room for.
+            // One entry alone has exceeded the capacity.
             self.first += 1;
             self.recent = self.first;
             return;
@@ -97,7 +97,7 @@ impl History {
         }
     }
 
-    /// Forgets all changes of the first version.
+    /// Drops all changes of the oldest version.
     fn forget_first(&mut self) {
         let Some(version) = self.changes.front().map(|change| change.version) else { return };
         while let Some(change) = self.changes.pop_front_if(|change| change.version == version) {
@@ -111,17 +111,17 @@ impl History {
         }
     }
 
-    /// The number of the first change.
+    /// The number of the oldest change.
     pub(crate) const fn first(&self) -> u64 {
         self.first
     }
 
-    /// Changes from this one on will be here for a while: what comes next takes as much room as they do.
+    /// Changes from this one on stay until another half of the capacity has been written.
     pub(crate) const fn recent(&self) -> u64 {
         self.recent
     }
 
-    /// The number of the next change that will come.
+    /// The number that the next change will get.
     pub(crate) fn end(&self) -> u64 {
         self.first + self.changes.len() as u64
     }
@@ -130,7 +130,7 @@ impl History {
         self.changes.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
     }
 
-    /// The number of the change at a cursor, or of the next one behind it.
+    /// The number of the first change at or after a cursor.
     pub(crate) fn number_at(&self, cursor: Cursor) -> u64 {
         let begin = self.changes.partition_point(|change| change.version < cursor.version);
         let end = self.changes.partition_point(|change| change.version <= cursor.version);
@@ -138,17 +138,17 @@ impl History {
         self.first + begin.saturating_add(skip).min(end) as u64
     }
 
-    /// The place of a change that is here.
+    /// The cursor of a change in the history.
     pub(crate) fn cursor_of(&self, number: u64) -> Option<Cursor> {
         let version = self.get(number)?.version;
         let begin = self.changes.partition_point(|change| change.version < version) as u64;
         Some(Cursor { version, skip: u32::try_from(number - self.first - begin).ok()? })
     }
 
-    /// The changes of a key, or of all that begin with it, from a number on, in order.
+    /// The changes to a key or prefix, from a number on, in order.
     ///
-    /// There are two ways to find them: among all changes from there on, or among all that are known of these
-    /// keys. Both are gone at once, so that the cost is that of the shorter one.
+    /// It scans the later changes and the index by key in lockstep, so the cost is that of the
+    /// shorter search.
     pub(crate) fn matching<'a>(
         &'a self,
         key: &'a [u8],
@@ -189,7 +189,7 @@ impl History {
         passed
     }
 
-    /// What a key was set to at a version; `None` if it was not set then, or that is forgotten.
+    /// The value that a key was given at a version, if that is in the history.
     pub(crate) fn value_at(&self, key: &[u8], version: u64) -> Option<&Record> {
         let behind = self.number_at(Cursor { version, skip: u32::MAX });
         let key = Bytes::from(key);

@@ -5,12 +5,12 @@ use core::fmt;
 use coracle_machines::store::MAX_KEY_BYTES;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A key, owned by the query that asks for it: at most 512 bytes.
+/// An owned key for queries, of at most 512 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Box<[u8]>);
 
 impl Key {
-    /// A key with these bytes; `None` if they are too many.
+    /// Copies a key, or returns `None` if it is too long.
     #[must_use]
     pub fn new(bytes: &[u8]) -> Option<Self> {
         (bytes.len() <= MAX_KEY_BYTES).then(|| Self(Box::from(bytes)))

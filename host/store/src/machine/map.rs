@@ -1,23 +1,23 @@
-//! A sorted map whose copies share what neither of them has changed since.
+//! A sorted map with copy-on-write nodes.
 
 use std::{iter, mem, ops::Bound, slice, sync::Arc};
 
 use super::steps::step;
 
-/// Bytes that several places hold.
+/// Shared, immutable bytes.
 pub(crate) type Bytes = Arc<[u8]>;
 
-/// A map as a tree. A copy costs nothing; the first change after that copies the nodes on its way down.
+/// A B-tree that is cheap to clone. The first change after a clone copies the nodes on its path.
 #[derive(Clone, Debug)]
 pub(crate) struct Map<V> {
     root: Arc<Node<V>>,
     length: usize,
 }
 
-/// A part of a map. All leaves are at the same depth.
+/// A subtree. All leaves are at the same depth.
 #[derive(Clone, Debug)]
 enum Node<V> {
-    /// Sorted. It is empty only where the whole map is.
+    /// Sorted, and empty only in an empty map.
     Leaf(Vec<(Bytes, V)>),
     /// Never empty.
     Inner(Vec<Child<V>>),
@@ -25,7 +25,7 @@ enum Node<V> {
 
 #[derive(Clone, Debug)]
 struct Child<V> {
-    /// Above all keys of the child before, and not above its own. The first child's is not looked at.
+    /// Above all keys of the previous child, and not above its own. Ignored for the first child.
     from: Bytes,
     node: Arc<Node<V>>,
 }
@@ -56,7 +56,7 @@ impl<V: Clone> Map<V> {
         }
     }
 
-    /// Sets a key, and gives the value back that it had.
+    /// Sets a key, and returns its previous value.
     pub(crate) fn insert(&mut self, key: Bytes, value: V) -> Option<V> {
         let (old, upper) = Arc::make_mut(&mut self.root).insert(key, value);
         self.length += usize::from(old.is_none());
@@ -67,7 +67,7 @@ impl<V: Clone> Map<V> {
         old
     }
 
-    /// Removes a key, and gives it back with its value.
+    /// Removes a key, and returns it with its value.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<(Bytes, V)> {
         let removed = Arc::make_mut(&mut self.root).remove(key)?;
         self.length -= 1;
@@ -79,13 +79,13 @@ impl<V: Clone> Map<V> {
         Some(removed)
     }
 
-    /// The keys from here on, in order.
+    /// Iterates in order from a bound.
     pub(crate) fn range<'a>(
         &'a self,
         from: Bound<&[u8]>,
     ) -> impl Iterator<Item = (&'a Bytes, &'a V)> + use<'a, V> {
         let mut node = &*self.root;
-        // On each level, what comes behind the way down.
+        // For each level, the siblings after the path.
         let mut behind = Vec::new();
         let mut entries = loop {
             match node {
@@ -123,7 +123,7 @@ impl<V> Default for Map<V> {
 }
 
 impl<V: Clone> Node<V> {
-    /// Sets a key, and gives the value back that it had; and the upper part, if the node has become too wide.
+    /// Sets a key. Returns its previous value, and the upper part if the node was split.
     fn insert(&mut self, key: Bytes, value: V) -> (Option<V>, Option<Child<V>>) {
         match self {
             Self::Leaf(entries) => {
@@ -186,14 +186,14 @@ impl<V: Clone> Node<V> {
     }
 }
 
-/// Cuts off the upper part of what has become too wide, after something came to this position.
+/// Splits off the upper part of an overfull node, after an insertion at this position.
 fn split<T>(all: &mut Vec<T>, position: usize) -> Option<Vec<T>> {
-    // Keys that come in order leave full nodes behind.
+    // Ascending insertions leave full nodes behind.
     let lower = if position == WIDTH { WIDTH } else { WIDTH / 2 };
     (all.len() > WIDTH).then(|| all.split_off(lower))
 }
 
-/// Makes one child of this one and the next, if they are narrow together.
+/// Merges this child with the next if both are small.
 fn join<V: Clone>(children: &mut Vec<Child<V>>, place: usize) {
     let [lower, upper, ..] = &children[place..] else { return };
     if lower.node.width() + upper.node.width() > NARROW {
@@ -203,7 +203,7 @@ fn join<V: Clone>(children: &mut Vec<Child<V>>, place: usize) {
     match (Arc::make_mut(&mut children[place].node), Arc::unwrap_or_clone(node)) {
         (Node::Leaf(lower), Node::Leaf(upper)) => lower.extend(upper),
         (Node::Inner(lower), Node::Inner(mut upper)) => {
-            // It was not looked at, and is from now on.
+            // It was ignored in a first child, but matters now.
             upper[0].from = from;
             lower.extend(upper);
         }
@@ -211,7 +211,7 @@ fn join<V: Clone>(children: &mut Vec<Child<V>>, place: usize) {
     }
 }
 
-/// The first leaf of what comes behind, on each level.
+/// Descends to the next leaf.
 fn next_leaf<'a, V>(behind: &mut Vec<slice::Iter<'a, Child<V>>>) -> Option<Entries<'a, V>> {
     loop {
         match behind.last_mut()?.next().map(|child| &*child.node) {
@@ -226,7 +226,7 @@ fn next_leaf<'a, V>(behind: &mut Vec<slice::Iter<'a, Child<V>>>) -> Option<Entri
 
 type Entries<'a, V> = slice::Iter<'a, (Bytes, V)>;
 
-/// The child that has the key, or would.
+/// The child that contains the key, or would.
 fn child_of<V>(children: &[Child<V>], key: &[u8]) -> usize {
     let is_before = |child: &Child<V>| {
         step();
@@ -235,7 +235,7 @@ fn child_of<V>(children: &[Child<V>], key: &[u8]) -> usize {
     children[1..].partition_point(is_before)
 }
 
-/// Where a key is in a leaf, or where it would be.
+/// The position of a key in a leaf, or else where it would be inserted.
 fn position<V>(entries: &[(Bytes, V)], key: &[u8]) -> Result<usize, usize> {
     entries.binary_search_by(|(other, _)| {
         step();
@@ -243,7 +243,7 @@ fn position<V>(entries: &[(Bytes, V)], key: &[u8]) -> Result<usize, usize> {
     })
 }
 
-/// Where the keys of a leaf begin that are meant.
+/// The position of a leaf's first key within the bound.
 fn begin<V>(entries: &[(Bytes, V)], from: Bound<&[u8]>) -> usize {
     match from {
         Bound::Unbounded => 0,
@@ -254,10 +254,10 @@ fn begin<V>(entries: &[(Bytes, V)], from: Bound<&[u8]>) -> usize {
     }
 }
 
-/// The most entries of a leaf, and the most children.
+/// The maximum number of entries or children in a node.
 const WIDTH: usize = 64;
 
-/// Two neighbours that have no more than this together become one.
+/// Two siblings are merged if their combined size is at most this.
 const NARROW: usize = WIDTH / 2;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The keys, and by what they end.
+//! The keys, and the indexes for their expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,29 +7,29 @@ use coracle_machines::store::{KEY_OVERHEAD, LeaseId, lease_limit};
 
 use super::map::{Bytes, Map};
 
-/// All keys, in order, with the indexes by which some of them end.
+/// All keys in order, indexed by deadline and by lease.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Records {
     map: Map<Record>,
-    /// Of all keys and values, and four more for each key.
+    /// The bytes of keys and values, plus four per key.
     bytes: u64,
-    /// The keys that end at a time of their own.
+    /// The keys with a TTL, by deadline.
     deadlines: BTreeSet<(u64, Bytes)>,
     leases: BTreeMap<LeaseId, Lease>,
     /// The leases that have a limit, ordered by it.
     limits: BTreeSet<(Time, LeaseId)>,
 }
 
-/// What a key has.
+/// A key's value and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(super) value: Bytes,
-    /// The entry that has set it; zero if that was before level 2.
+    /// The entry that set it; zero if that was before level 2.
     pub(super) version: u64,
     pub(super) end: End,
 }
 
-/// When a key ends by itself.
+/// When a key expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Never,
@@ -39,7 +39,7 @@ pub(crate) enum End {
     With(LeaseId),
 }
 
-/// A lease, as all nodes know it.
+/// The replicated state of a lease.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lease {
     pub(super) terms: Terms,
@@ -72,7 +72,7 @@ impl Records {
         &self.leases
     }
 
-    /// Sets a key, and gives back what it had. Its lease must be there.
+    /// Sets a key, and returns its previous record. Its lease must exist.
     pub(super) fn set(&mut self, key: &Bytes, record: Record) -> Option<Record> {
         let end = record.end;
         self.bytes += record_bytes(key.len(), record.value.len());
@@ -127,7 +127,7 @@ impl Records {
         }
     }
 
-    /// Ends a lease, and deletes its keys: gives them back in order.
+    /// Deletes a lease and its keys, and returns the keys in order.
     pub(super) fn end_lease(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
         self.lift_limit(lease);
         let Lease { keys, .. } = self.leases.remove(&lease)?;
@@ -153,7 +153,7 @@ impl Records {
     }
 }
 
-/// What a key counts against the capacity.
+/// The bytes that a key counts against the capacity.
 pub(super) const fn record_bytes(key: usize, value: usize) -> u64 {
     (KEY_OVERHEAD + key + value) as u64
 }

@@ -1,4 +1,4 @@
-//! What a leader remembers of leases: when it has heard of them. It is in no entry and in no snapshot.
+//! The leader's lease timers, which are neither logged nor snapshotted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,19 +7,19 @@ use coracle_machines::store::{LeaseId, Takeover};
 
 use super::records::Terms;
 
-/// When leases end, if nothing is heard of them any more.
+/// When each lease expires without another renewal.
 ///
-/// Every node keeps it, so that a new leader has it at once; only a leader's is looked at.
+/// Every node keeps this, but only the leader's copy matters.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Renewals {
-    /// When each lease ends.
+    /// The deadline of each lease.
     ends: BTreeMap<LeaseId, u64>,
     by_end: BTreeSet<(u64, LeaseId)>,
-    /// Their end is proposed: until that is decided they are not renewed.
+    /// Leases whose expiry is proposed. They cannot be renewed until that is decided.
     ending: Vec<LeaseId>,
     /// A place in line for a lock is proposed under them, and may not be applied yet.
     protected: BTreeSet<LeaseId>,
-    /// When this node took office. It does not know what was heard before, so all leases count as heard then.
+    /// When this node became leader. All leases count as renewed then.
     office: u64,
     pub(super) takeover: Takeover,
     /// Leases that were renewed, and whose limit has yet to be lifted.
@@ -71,7 +71,7 @@ impl Renewals {
         self.unconfirmed.remove(&lease);
     }
 
-    /// A lease is heard of. An entry may be applied late, by a leader that has taken office since.
+    /// Restarts a lease's timer. A new leader may apply a grant long after its timestamp.
     pub(super) fn hear(&mut self, lease: LeaseId, span: u64, now: u64) {
         let end = now.max(self.office).saturating_add(span);
         if let Some(old) = self.ends.insert(lease, end) {
@@ -80,7 +80,7 @@ impl Renewals {
         self.by_end.insert((end, lease));
     }
 
-    /// A lease has ended.
+    /// Drops a lease that has ended.
     pub(super) fn forget(&mut self, lease: LeaseId) {
         if let Some(end) = self.ends.remove(&lease) {
             self.by_end.remove(&(end, lease));
@@ -90,7 +90,7 @@ impl Renewals {
         self.unconfirmed.remove(&lease);
     }
 
-    /// Keeps clients from releasing a lease, if it exists.
+    /// Prevents clients from revoking a lease, if it exists.
     pub(super) fn protect(&mut self, lease: LeaseId) {
         if self.ends.contains_key(&lease) {
             self.protected.insert(lease);
@@ -105,12 +105,12 @@ impl Renewals {
         self.ending.contains(&lease)
     }
 
-    /// When leases have to be ended; zero if that is proposed already, and is to be asked again.
+    /// When the next lease expires; zero if an expiry has to be proposed again.
     pub(super) fn next(&self) -> Option<u64> {
         if self.ending.is_empty() { self.by_end.first().map(|(end, _)| *end) } else { Some(0) }
     }
 
-    /// The leases to be ended now. From now on they are not renewed.
+    /// The batch of leases to expire now, which can no longer be renewed.
     pub(super) fn end(&mut self, now: u64, is_enough: impl Fn(&[LeaseId]) -> bool) -> &[LeaseId] {
         if self.ending.is_empty() {
             for (_, lease) in self.by_end.iter().take_while(|(end, _)| *end <= now) {

@@ -17,7 +17,7 @@ use super::{
     uploads::{Upload, Uploads},
 };
 
-/// A state that does not change any more, so that another thread can write it.
+/// An immutable copy of the state, which another thread can write.
 pub(super) struct Frozen {
     pub(super) function: Affine<LIMIT_BYTES>,
     /// The first entry of level 2; zero at level 1.
@@ -101,7 +101,7 @@ impl Frozen {
     }
 }
 
-/// Reads a snapshot of either format. Nothing may be left behind it.
+/// Reads a snapshot of any format, and rejects trailing bytes.
 pub(super) fn read<K: Source>(source: &mut K) -> Result<Thawed, BadSnapshot> {
     let [format] = take(source)?;
     let mut function = Affine::new();
@@ -184,7 +184,7 @@ struct Header {
     end: End,
 }
 
-/// Reads a key and its value. The key must be above all before it.
+/// Reads a key and its value. The key must sort after all earlier ones.
 fn read_record<K: Source>(
     source: &mut K,
     records: &mut Records,
@@ -205,7 +205,7 @@ fn read_bytes<K: Source>(source: &mut K, length: usize) -> Result<Bytes, BadSnap
     Ok(bytes)
 }
 
-/// Reads the leases. Each one that a key has must be among them.
+/// Reads the leases, which must include every one that a key refers to.
 fn read_leases<K: Source>(
     source: &mut K,
     records: &mut Records,
@@ -223,7 +223,7 @@ fn read_leases<K: Source>(
         let limit = if has_level_3 { u64::from_le_bytes(take(source)?) } else { 0 };
         records.begin_lease(lease, Terms { span, limit: (limit > 0).then_some(Time(limit)) });
     }
-    // Those of keys alone make it more.
+    // A key with an unlisted lease would have added one.
     check(records.leases().len() == count)?;
     check(records.leases().values().all(|lease| lease.keys.len() <= MAX_LEASE_KEYS))
 }
@@ -260,5 +260,5 @@ fn number<T: TryFrom<usize>>(length: usize) -> Result<T, Full> {
     T::try_from(length).map_err(|_| Full)
 }
 
-/// What stands before each key: lengths, version and life.
+/// The header of each key: lengths, version and lifetime.
 const KEY_HEAD_BYTES: usize = 2 + 4 + 8 + 1 + 8;

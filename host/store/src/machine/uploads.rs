@@ -1,4 +1,4 @@
-//! Values that are handed over in pieces.
+//! Values that are uploaded in pieces.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,11 +8,11 @@ use coracle_machines::{
     store::{MAX_UPLOADS, MAX_VALUE_BYTES, UPLOAD_SPAN},
 };
 
-/// The pieces of values that have not been set yet, by number.
+/// Unfinished or unused uploads, by id.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Uploads(BTreeMap<u64, Upload>);
 
-/// The pieces of a value, one behind the other.
+/// The pieces received so far, concatenated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Upload {
     /// The time of the last piece.
@@ -35,7 +35,7 @@ impl Uploads {
         self.0.remove(&number)
     }
 
-    /// Adds a piece: at this time, by this entry.
+    /// Appends a piece.
     pub(super) fn add(
         &mut self,
         number: u64,
@@ -62,7 +62,7 @@ impl Uploads {
         Ok(())
     }
 
-    /// Forgets what has waited too long.
+    /// Drops uploads that have been idle for too long.
     pub(super) fn advance(&mut self, time: u64) {
         if !self.0.is_empty() {
             self.0.retain(|_, upload| time.saturating_sub(upload.time) < UPLOAD_SPAN);

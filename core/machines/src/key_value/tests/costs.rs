@@ -1,4 +1,4 @@
-//! Long lives of larger stores: they answer as a map does, and no command costs much.
+//! Long runs on larger stores: they behave like a map, and every command is cheap.
 
 use std::{vec, vec::Vec};
 
@@ -44,8 +44,8 @@ fn height(store: &Store, link: Link) -> u8 {
     slot.height
 }
 
-/// Sets and deletes keys at random in a store that is as good as full most of the time, and gives the most
-/// records that one command has moved.
+/// Sets and deletes random keys in a nearly full store, and returns the most records that one
+/// command moved.
 fn live(slots: usize, bytes: usize) -> usize {
     let (mut store, mut model) = (store(bytes, slots), Model::new());
     let mut random = Random(7);

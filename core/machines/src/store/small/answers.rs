@@ -1,4 +1,4 @@
-//! Answers to queries that came with level 2.
+//! Answers to the queries of level 2.
 
 use heapless::Vec;
 
@@ -13,7 +13,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         if record.version == 0 { self.origin } else { record.version }
     }
 
-    /// A piece of the present value, if that is meant.
+    /// Reads a piece of the current value, unless an older version is requested.
     pub(super) fn read(&self, key: &[u8], offset: u32, version: u64) -> Option<Piece<'_>> {
         let (record, value) = self.records.get(key)?;
         let present = self.version(record);
@@ -36,7 +36,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         })
     }
 
-    /// A page of the keys that begin with a prefix.
+    /// Lists a page of the keys with a prefix.
     pub(super) fn list(&self, prefix: &[u8], after: Option<&[u8]>) -> Answer<'_> {
         let after = after.filter(|after| *after >= prefix);
         let behind = self.records.range(after.unwrap_or(prefix), after.is_none());
@@ -56,7 +56,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         Answer::Keys { at: self.moment.index.0, is_last: found.peek().is_none(), keys }
     }
 
-    /// No change is remembered. But it is known when the last one was.
+    /// There is no history, but the version of the last change is known.
     pub(super) fn changes(&self, from: Cursor) -> Answer<'_> {
         if !self.has_versions() {
             return Answer::Forgotten { from: 0 };
@@ -77,7 +77,7 @@ fn shown(value: &[u8]) -> Shown<'_> {
     }
 }
 
-/// What a listed key takes in a datagram, at most.
+/// An upper bound on a listed key's encoded size.
 fn listed_bytes(key: &[u8], value: &Shown<'_>) -> usize {
     let value = match value {
         Shown::Whole(value) => value.len(),
@@ -86,8 +86,8 @@ fn listed_bytes(key: &[u8], value: &Shown<'_>) -> usize {
     key.len().saturating_add(value).saturating_add(LISTED_BYTES)
 }
 
-/// One key fits in any case, and a page fits a datagram.
+/// Any single key fits a page, and a page fits a datagram.
 const PAGE_BYTES: usize = 1000;
 
-/// The lengths of a key and of a value, its version, and what kind of value is shown.
+/// The two lengths, the version and the value's tag.
 const LISTED_BYTES: usize = 18;

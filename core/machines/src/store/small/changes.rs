@@ -1,4 +1,4 @@
-//! What commands do to the keys.
+//! Applies commands to the keys.
 
 use coracle::Time;
 
@@ -27,7 +27,7 @@ struct Tally {
 }
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
-    /// Sets a key for ever.
+    /// Sets a key that never expires.
     pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), Obstacle> {
         let operation =
             Operation::Set { key, value: Value::Whole(value), life: store::Life::Forever };
@@ -48,7 +48,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         was_there
     }
 
-    /// The first condition that does not hold, and the version of its key.
+    /// The first failed condition, and the version of its key.
     pub(super) fn unmet(&self, conditions: List<'_, Condition<'_>>) -> Option<(u8, u64)> {
         (0..=u8::MAX).zip(conditions.iter()).find_map(|(number, Condition { key, is })| {
             let found = self.records.get(key);
@@ -63,7 +63,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         })
     }
 
-    /// Does all operations, or none: they are counted first, each after those before it.
+    /// Applies all operations or none, by checking them all first.
     pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), Obstacle> {
         let mut tally = self.tally();
         for (number, operation) in operations.iter().enumerate() {
@@ -119,7 +119,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         Ok(())
     }
 
-    /// Refuses what may be set nowhere, however much room there is.
+    /// Refuses what is invalid at any capacity.
     fn check(&self, key: &[u8], value: &Value<'_>, life: store::Life) -> Result<(), Refusal> {
         let (longest_key, longest_value) = self.longest();
         if key.len() > longest_key {
@@ -129,14 +129,14 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             return Err(Refusal::ValueTooLong);
         }
         match (value, life) {
-            // There are none: a node that has to take some stops.
+            // No upload exists, since receiving a piece stops this node.
             (Value::Pieces { .. }, _) => Err(Refusal::MissingPieces),
             (_, store::Life::Lease(lease)) if !self.has_lease(lease) => Err(Refusal::NoSuchLease),
             _ => Ok(()),
         }
     }
 
-    /// The longest key and the longest value, which have grown with level 2.
+    /// The maximum lengths of a key and a value, which grow at level 2.
     pub(super) const fn longest(&self) -> (usize, usize) {
         if self.has_versions() {
             (store::MAX_KEY_BYTES, store::MAX_VALUE_BYTES)
@@ -145,7 +145,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         }
     }
 
-    /// Does an operation that was counted.
+    /// Applies an operation that has been checked.
     fn carry_out(&mut self, operation: &Operation<'_>) {
         let index = self.moment.index.0;
         match operation {
@@ -161,7 +161,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         }
     }
 
-    /// Ends keys whose time has come, the earliest first.
+    /// Deletes expired keys, earliest first.
     pub(super) fn end_keys(&mut self) {
         let now = self.moment.time.0;
         for _ in 0..MAX_ENDINGS {

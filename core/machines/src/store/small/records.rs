@@ -1,4 +1,4 @@
-//! Keys and values in one array, and beside it what else is known of each key.
+//! A table of keys and values in one array, with their metadata in another.
 
 use core::{cell::Cell, ops::Range};
 
@@ -10,14 +10,14 @@ use crate::store::{Capacity, KEY_OVERHEAD};
 
 /// Keys with their values, sorted by key.
 pub(super) struct Records<const BYTES: usize, const KEYS: usize> {
-    /// Each key and its value, one behind the other, in the order of the keys and without gaps.
+    /// Each key followed by its value, in key order and without gaps.
     arena: [u8; BYTES],
     records: Vec<Record, KEYS>,
-    /// No key ends by its own time before this one: most entries need not look for one.
+    /// A lower bound on all deadlines, which spares most entries a search.
     quiet_until: u64,
 }
 
-/// What is known of a key.
+/// The metadata of a key.
 #[derive(Clone, Copy)]
 pub(super) struct Record {
     /// Zero if it was set before level 2.
@@ -26,17 +26,17 @@ pub(super) struct Record {
     place: Place,
 }
 
-/// How long a key stays.
+/// The lifetime of a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Life {
     Forever,
     /// Until this time, in milliseconds.
     Until(u64),
-    /// As long as the lease with this id.
+    /// Until the lease with this id ends.
     Lease(u64),
 }
 
-/// Where a key and its value stand in the arena.
+/// The position of a key and its value in the arena.
 #[derive(Clone, Copy)]
 struct Place {
     start: usize,
@@ -44,11 +44,11 @@ struct Place {
     value: usize,
 }
 
-/// How much there is.
+/// A number of keys and their bytes.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     pub(super) keys: usize,
-    /// As a capacity counts them.
+    /// Including the overhead that a capacity counts.
     pub(super) bytes: usize,
 }
 
@@ -72,7 +72,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         Some((record, self.parts(record).1))
     }
 
-    /// All keys behind `from`, which may be one of them, or from it on if `is_included`.
+    /// The keys after `from` in order, starting with `from` itself if `is_included`.
     pub(super) fn range<'a>(
         &'a self,
         from: &[u8],
@@ -88,7 +88,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         })
     }
 
-    /// When the first key ends that has a time of its own, if that has come.
+    /// The earliest deadline, if it has passed.
     pub(super) fn first_ended(&mut self, now: u64) -> Option<u64> {
         if self.quiet_until > now {
             return None;
@@ -98,12 +98,12 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         first.filter(|first| *first <= now)
     }
 
-    /// When the first key ends that has a time of its own.
+    /// The earliest deadline.
     pub(super) fn first_deadline(&self) -> Option<u64> {
         self.records.iter().filter_map(|record| record.life.deadline()).min()
     }
 
-    /// Sets a key, for which there must be room.
+    /// Sets a key. The caller has checked that it fits.
     pub(super) fn set(&mut self, key: &[u8], value: &[u8], version: u64, life: Life) {
         self.expect(life);
         let found = self.find(key).ok().and_then(|position| self.records.get_mut(position));
@@ -135,7 +135,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         copy(value_room, value);
     }
 
-    /// Deletes a key, and says whether there was one.
+    /// Deletes a key, and returns whether it existed.
     pub(super) fn delete(&mut self, key: &[u8]) -> bool {
         self.find(key).is_ok_and(|position| self.delete_at(position))
     }
@@ -171,7 +171,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         self.records.last().map(|last| self.parts(last).0)
     }
 
-    /// A key with this life is set.
+    /// Lowers `quiet_until` to a new key's deadline.
     fn expect(&mut self, life: Life) {
         self.quiet_until =
             life.deadline().map_or(self.quiet_until, |end| end.min(self.quiet_until));
@@ -192,7 +192,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         true
     }
 
-    /// Where a key stands among the records, or where it would.
+    /// The position of a key, or else where it would be inserted.
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
         self.records.binary_search_by(|record| self.parts(record).0.cmp(key))
     }
@@ -203,7 +203,7 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
         body.split_at_checked(record.place.key).unwrap_or_default()
     }
 
-    /// Where the arena's unused part begins.
+    /// The start of the arena's unused part.
     fn end(&self) -> usize {
         self.records.last().map_or(0, |last| last.place.end())
     }
@@ -252,7 +252,7 @@ impl Place {
     }
 }
 
-/// Moves a part of the arena to another place; the two may overlap.
+/// Moves a range of the arena; source and destination may overlap.
 fn shift(arena: &mut [u8], part: Range<usize>, to: usize) {
     let behind = to.saturating_add(part.len());
     let is_up = to > part.start;
@@ -266,7 +266,7 @@ fn shift(arena: &mut [u8], part: Range<usize>, to: usize) {
     }
 }
 
-/// Unlike `copy_from_slice` it has no panic, even unoptimised.
+/// Unlike `copy_from_slice`, this cannot panic, even unoptimised.
 fn copy(into: &mut [u8], from: &[u8]) {
     into.iter_mut().zip(from).for_each(|(to, from)| *to = *from);
 }

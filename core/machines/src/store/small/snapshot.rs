@@ -1,4 +1,5 @@
-//! Snapshots: at level 1 those of a [`Machine`](crate::Machine), and from level 2 on with all that came with it.
+//! Snapshots, in the same formats as the host's store. Level 1 is that of
+//! [`Machine`](crate::Machine).
 
 use coracle::{BadSnapshot, Full, Sink, Source, Time};
 
@@ -51,7 +52,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         Ok(())
     }
 
-    /// Reads a snapshot into an empty store. Nothing may be left in the source behind it.
+    /// Reads a snapshot into an empty store, and rejects trailing bytes.
     pub(super) fn read_all<S: Source>(&mut self, source: &mut S) -> Result<(), BadSnapshot> {
         let [level] = read(source)?;
         if !matches!(level, LEVEL_1 | LEVEL_2 | LEVEL_3) {
@@ -126,7 +127,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         self.records.read(source, header)
     }
 
-    /// By id.
+    /// Leases must be sorted by id.
     fn read_leases<S: Source>(&mut self, source: &mut S) -> Result<(), BadSnapshot> {
         for _ in 0..u32::from_le_bytes(read(source)?) {
             let (id, span) = (LeaseId(read_number(source)?), read_number(source)?);
@@ -163,7 +164,7 @@ const LEVEL_1: u8 = 1;
 const LEVEL_2: u8 = 2;
 const LEVEL_3: u8 = 3;
 
-/// How long a key lives.
+/// The tags of a key's lifetime.
 const FOREVER: u8 = 0;
 const DEADLINE: u8 = 1;
 const LEASE: u8 = 2;
