@@ -323,7 +323,7 @@ pub(crate) fn read_bytes<T>(
 }
 
 fn no_epoch() -> StoreError {
-    Failure::Refused("the cluster has not named its epoch".to_owned()).into()
+    Failure::Refused("the cluster did not report its epoch".to_owned()).into()
 }
 
 /// Opens another session with these servers.
@@ -331,7 +331,7 @@ fn another(
     session: &Session,
     servers: &[coracle::Server<std::net::SocketAddr>],
 ) -> Result<Session, StoreError> {
-    let failure = |error| Failure::Refused(format!("no socket for another session: {error}"));
+    let failure = |error| Failure::Refused(format!("cannot open another socket: {error}"));
     session.with_servers(servers).map_err(failure).map_err(StoreError::from)
 }
 

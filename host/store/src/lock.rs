@@ -102,7 +102,8 @@ impl Client {
     pub fn stand_in_line(&mut self, name: &str, wish: &Wish) -> Result<Place, StoreError> {
         let (driver, watcher) = self.lock_driver(name, wish)?;
         let shared = Arc::clone(&driver.shared);
-        let failure = |error| Failure::Refused(format!("no thread for the lock: {error}"));
+        let failure =
+            |error| Failure::Refused(format!("cannot start a thread for the lock: {error}"));
         let builder = |part: &str| thread::Builder::new().name(format!("{part} {name}"));
         if let Some(watcher) = watcher {
             // It exits on its own soon after the driver.

@@ -89,12 +89,12 @@ impl fmt::Display for StoreError {
             ),
             Self::Forgotten { from } => write!(
                 f,
-                "changes are remembered from version {from} on, and not those before: list the keys, and \
-                 watch from the version of the list"
+                "the history of changes starts at version {from}: list the keys, and watch from the \
+                 version of the list"
             ),
             Self::FormedAnew => f.write_str(
                 "the cluster was formed anew and has lost some or all of its data: versions and leases from \
-                 before mean nothing to it; read again what you need",
+                 before are void; read the keys again",
             ),
             Self::OtherEpoch => f.write_str(
                 "the version is from another epoch: the cluster has been formed anew or recovered since; read \
@@ -121,25 +121,29 @@ impl From<Failure> for StoreError {
 /// Describes a refusal and its remedy.
 fn reason(refusal: Refusal) -> String {
     match refusal {
-        Refusal::TooLarge => "the integer would be past its limit".to_owned(),
+        Refusal::TooLarge => "the integer would exceed its limit".to_owned(),
         Refusal::KeyTooLong => format!("a key has more than {MAX_KEY_BYTES} bytes"),
         Refusal::ValueTooLong => format!("a value has more than {MAX_VALUE_BYTES} bytes"),
         Refusal::TooManyKeys => {
-            "the store has as many keys as it may have: delete some, or allow it more".to_owned()
+            "the store has reached its key limit: delete keys, or raise --store-keys".to_owned()
         }
         Refusal::OutOfSpace => {
-            "the store has as many bytes as it may have: delete keys, or allow it more".to_owned()
+            "the store has reached its byte limit: delete keys, or raise --store-bytes".to_owned()
         }
-        Refusal::NoSuchLease => "there is no such lease, or it has ended: begin another".to_owned(),
-        Refusal::SpanTooShort => format!("a lease has to last {MIN_LEASE} ms at least"),
+        Refusal::NoSuchLease => {
+            "there is no such lease, or it has expired: grant a new one".to_owned()
+        }
+        Refusal::SpanTooShort => format!("a lease must last at least {MIN_LEASE} ms"),
         Refusal::TooManyLeases => {
-            format!("there are {MAX_LEASES} leases, and there may not be more: release some")
+            format!(
+                "there are too many leases (at most {MAX_LEASES}, or --store-keys): revoke some"
+            )
         }
         Refusal::TooManyLeaseKeys => {
-            format!("the lease has {MAX_LEASE_KEYS} keys, and may not have more: begin another")
+            format!("the lease has reached its limit of {MAX_LEASE_KEYS} keys: use another lease")
         }
         Refusal::MissingPieces => {
-            "the cluster has forgotten pieces of a long value: begin the change anew".to_owned()
+            "the upload of a long value has expired: send the change again".to_owned()
         }
         other => format!("{other:?}"),
     }

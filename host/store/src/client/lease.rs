@@ -65,7 +65,7 @@ impl Client {
     /// If the cluster refuses or does not answer.
     pub fn hold(&mut self, span: Duration) -> Result<Lease, StoreError> {
         let id = self.lease(span)?;
-        let ended = || Failure::Refused("the lease ended before it was renewed".to_owned());
+        let ended = || Failure::Refused("the lease expired before its first renewal".to_owned());
         Ok(self.keep(id)?.ok_or_else(ended)?)
     }
 
@@ -76,7 +76,8 @@ impl Client {
     pub fn keep(&mut self, id: LeaseId) -> Result<Option<Lease>, StoreError> {
         let Some(keeper) = self.lease_keeper(id)? else { return Ok(None) };
         let shared = Arc::clone(&keeper.shared);
-        let failure = |error| Failure::Refused(format!("no thread for the lease: {error}"));
+        let failure =
+            |error| Failure::Refused(format!("cannot start a thread for the lease: {error}"));
         let thread = thread::Builder::new()
             .name(format!("lease {}", id.0))
             .spawn(move || keeper.run())
