@@ -74,7 +74,7 @@ pub struct Client {
     /// The epoch that is known to be at level 2.
     has_versions: Option<Epoch>,
     /// Whether the last command was the caller's own, rather than a preparatory one.
-    is_asked_for: bool,
+    is_callers_command: bool,
     /// Called with the bytes of a long value transferred so far, and its total.
     progress: Progress,
 }
@@ -103,7 +103,12 @@ impl Client {
     /// Creates a client that uses this session.
     #[must_use]
     pub fn new(session: Session) -> Self {
-        Self { session, has_versions: None, is_asked_for: false, progress: Box::new(|_, _| {}) }
+        Self {
+            session,
+            has_versions: None,
+            is_callers_command: false,
+            progress: Box::new(|_, _| {}),
+        }
     }
 
     /// The underlying session, for timeouts, other commands and queries, and the last node to
@@ -164,7 +169,7 @@ impl Client {
     /// # Errors
     /// As for [`change`](Self::change).
     pub fn retry(&mut self) -> Result<Applied, StoreError> {
-        if !self.is_asked_for {
+        if !self.is_callers_command {
             return Err(Failure::Refused("there is no change to retry".to_owned()).into());
         }
         applied(self.session.retry()?)
@@ -176,7 +181,7 @@ impl Client {
     /// Unlike [`Session::token`], it never refers to a mere piece of a value.
     #[must_use]
     pub fn token(&self) -> Option<String> {
-        self.session.token().filter(|_| self.is_asked_for)
+        self.session.token().filter(|_| self.is_callers_command)
     }
 
     /// Raises the cluster to level 2 if necessary, so that keys have versions. Operations that need
@@ -190,7 +195,7 @@ impl Client {
         }
         if !self.probe()? {
             let nothing = Command::Change { conditions: List::EMPTY, operations: List::EMPTY };
-            self.step(&encode(&nothing))?;
+            self.run_preparatory(&encode(&nothing))?;
         }
         self.has_versions = self.epoch();
         Ok(())
@@ -229,23 +234,23 @@ impl Client {
         let all = prepared.uploads.iter().map(|upload| upload.value.len()).sum();
         let mut done = 0;
         for upload in &prepared.uploads {
-            self.hand_over(upload, &mut done, all)?;
+            self.upload(upload, &mut done, all)?;
         }
-        self.is_asked_for = true;
+        self.is_callers_command = true;
         if !prepared.is_new {
             return applied(self.session.change(&prepared.command)?);
         }
         self.command(&prepared.command, epoch)
     }
 
-    fn hand_over(
+    fn upload(
         &mut self,
         upload: &Upload<'_>,
         done: &mut usize,
         all: usize,
     ) -> Result<(), StoreError> {
         for piece in upload.pieces() {
-            self.step(&encode(&piece))?;
+            self.run_preparatory(&encode(&piece))?;
             let Command::Piece { bytes, .. } = piece else { continue };
             *done += bytes.len();
             (self.progress)(*done, all);
@@ -255,15 +260,15 @@ impl Client {
 
     /// Runs a preparatory command. It has no visible effect, so an unknown outcome counts as a
     /// refusal.
-    fn step(&mut self, command: &[u8]) -> Result<(), StoreError> {
-        self.is_asked_for = false;
+    fn run_preparatory(&mut self, command: &[u8]) -> Result<(), StoreError> {
+        self.is_callers_command = false;
         let response = self.session.try_change(command).map_err(Failure::unnoticed)?;
         applied(response.ok_or(StoreError::OldMember)?).map(drop)
     }
 
     /// Commits a command of level 2, and only in `epoch` if one is given.
     fn command(&mut self, command: &[u8], epoch: Option<Epoch>) -> Result<Applied, StoreError> {
-        self.is_asked_for = true;
+        self.is_callers_command = true;
         let Some(epoch) = epoch else {
             return applied(self.session.try_change(command)?.ok_or(StoreError::OldMember)?);
         };

@@ -24,6 +24,16 @@ pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store};
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 
+/// The expected state of a key in a [`Change`]: a clearer name for [`Is`].
+pub type Precondition = Is;
+/// One step of a [`Change`]: a clearer name for [`Do`].
+pub type Mutation = Do;
+/// The kind of an [`Event`]: a clearer name for [`What`].
+pub type EventKind = What;
+/// A lease that is renewed until it is dropped: a name for [`Lease`] that does not clash with
+/// [`coracle::Lease`], which is for reads.
+pub type LeaseGuard = Lease;
+
 /// Generates the same cases in every run, so that failures are reproducible.
 #[cfg(test)]
 fn seeded(cases: u32) -> proptest::prelude::ProptestConfig {

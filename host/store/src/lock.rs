@@ -41,6 +41,15 @@ pub use watcher::Watcher;
 use state::State;
 use watcher::PACE;
 
+/// The status of a [`Place`] or a [`Contender`]: a clearer name for [`Stand`].
+pub type LockStatus = Stand;
+/// Why a lock was lost: a clearer name for [`Why`].
+pub type LossReason = Why;
+/// Options for acquiring a lock: a clearer name for [`Wish`].
+pub type LockOptions = Wish;
+/// One place in a [`Line`]: a clearer name for [`Standing`].
+pub type QueueEntry = Standing;
+
 /// Options for acquiring a lock; also available as [`LockOptions`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wish {

@@ -313,7 +313,7 @@ impl StateMachine for Store {
         if !self.has_versions() {
             return None;
         }
-        if self.capacity != self.wanted || self.has_level_3 && self.renewals.has_news() {
+        if self.capacity != self.wanted || self.has_level_3 && self.renewals.has_unlogged() {
             return Some(Time(0));
         }
         let deadline = self.records.first_deadline().map(|(time, _)| *time);
@@ -337,7 +337,7 @@ impl StateMachine for Store {
             self.renewals.takeover.propose(now);
             return Some(Command::Doubt);
         }
-        if self.has_level_3 && self.renewals.has_news() {
+        if self.has_level_3 && self.renewals.has_unlogged() {
             let unconfirmed = self.renewals.unconfirmed().take(MAX_OPERATIONS);
             return Some(Command::Confirm { leases: List::write(unconfirmed, &mut self.errand)? });
         }

@@ -92,7 +92,7 @@ impl Questions<Store> for Watches {
         } else if !self.waiting.is_empty() {
             for number in self.next..history.end() {
                 let Some(change) = history.get(number) else { break };
-                let found = self.meant(&change.key).flatten();
+                let found = self.matching(&change.key).flatten();
                 let is_new = |question: &&u64| {
                     let watch = &self.waiting[*question];
                     watch.kept <= number && watch.version <= change.version
@@ -117,7 +117,7 @@ impl Questions<Store> for Watches {
 
 impl Watches {
     /// The queries that match a key.
-    fn meant<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a BTreeSet<u64>> {
+    fn matching<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a BTreeSet<u64>> {
         self.keys.get(key).into_iter().chain(self.steps(key).flatten())
     }
 

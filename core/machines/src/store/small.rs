@@ -21,7 +21,7 @@ use crate::{
 };
 
 use keys::Keys;
-use leases::{ENDED_AT_ONCE, Leases, VARINT_BYTES};
+use leases::{LEASES_PER_ERRAND, Leases, VARINT_BYTES};
 use records::Record;
 
 /// The coordination store for microcontrollers, in fixed arrays.
@@ -79,12 +79,12 @@ pub struct SmallStore<const BYTES: usize, const KEYS: usize, K = Key, const INIT
     /// The last entry that may have changed a key; zero until level 2 or a snapshot makes it known.
     changed: u64,
     /// The buffer for the lease list in the leader's own commands.
-    errand: [u8; ENDED_AT_ONCE * VARINT_BYTES],
+    errand: [u8; LEASES_PER_ERRAND * VARINT_BYTES],
     keys: PhantomData<fn() -> K>,
 }
 
 /// Why a command does not take effect here.
-enum Obstacle {
+enum ApplyError {
     /// All nodes refuse it.
     Refused(Refusal),
     /// Other nodes apply it, but this one lacks the memory.
@@ -109,7 +109,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             origin: 0,
             moment: BEGINNING,
             changed: 0,
-            errand: [0; ENDED_AT_ONCE * VARINT_BYTES],
+            errand: [0; LEASES_PER_ERRAND * VARINT_BYTES],
             keys: PhantomData,
         }
     }
@@ -169,7 +169,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         self.changed = 0;
     }
 
-    fn execute(&mut self, command: Command<'_>) -> Result<Response, Obstacle> {
+    fn execute(&mut self, command: Command<'_>) -> Result<Response, ApplyError> {
         match command {
             Command::Add(operand) => self.function.add(operand)?,
             Command::Sub(operand) => self.function.sub(operand)?,
@@ -191,7 +191,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             Command::Confirm { leases } => leases.iter().for_each(|lease| self.confirm(lease)),
             Command::Release(lease) => return Ok(Response::Deleted(self.end_lease(lease))),
             // Only a host accepts this as the leader.
-            Command::Piece { .. } => return Err(Obstacle::NoRoom),
+            Command::Piece { .. } => return Err(ApplyError::NoRoom),
             Command::End { leases } => {
                 for lease in leases.iter() {
                     self.end_lease(lease);
@@ -217,11 +217,11 @@ where
         Self: 'a;
 
     fn apply(&mut self, command: Command<'_>) -> Response {
-        let done = if self.has_stopped() { Err(Obstacle::NoRoom) } else { self.execute(command) };
+        let done = if self.has_stopped() { Err(ApplyError::NoRoom) } else { self.execute(command) };
         match done {
             Ok(response) => response,
-            Err(Obstacle::Refused(refusal)) => Response::Refused(refusal),
-            Err(Obstacle::NoRoom) => {
+            Err(ApplyError::Refused(refusal)) => Response::Refused(refusal),
+            Err(ApplyError::NoRoom) => {
                 self.stop();
                 Response::Refused(Refusal::OutOfSpace)
             }
@@ -308,7 +308,7 @@ where
     }
 
     fn lead(&mut self, now: Time) {
-        self.hear_all(now);
+        self.restart_timers(now);
     }
 
     fn is_renewal(query: &Query<K>) -> bool {
@@ -317,7 +317,7 @@ where
 
     fn renew(&mut self, query: &Query<K>, now: Time) -> bool {
         let Query::Renew(lease) = query else { return true };
-        self.hear(*lease, now)
+        self.record_renewal(*lease, now)
     }
 
     fn next_errand(&self) -> Option<Time> {
@@ -351,17 +351,17 @@ where
         if self.needs_confirmation() {
             return Some(Command::Confirm { leases: self.unconfirmed()? });
         }
-        Some(Command::End { leases: self.take_silent(now)? })
+        Some(Command::End { leases: self.take_expired(now)? })
     }
 }
 
-impl From<Refusal> for Obstacle {
+impl From<Refusal> for ApplyError {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<TooLarge> for Obstacle {
+impl From<TooLarge> for ApplyError {
     fn from(TooLarge: TooLarge) -> Self {
         Self::Refused(Refusal::TooLarge)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use coracle_machines::store::{Answer, Cursor, Query, Shown};
 
-use super::watch::{Told, changes};
+use super::watch::{Fetched, changes};
 use super::{Client, Event, StoreError, What, value};
 
 /// A consistent snapshot of some keys and their values.
@@ -53,7 +53,7 @@ impl Listing {
     /// The cursor of the first change after this listing, for [`Client::watch`].
     #[must_use]
     pub const fn next(&self) -> Cursor {
-        behind(self.at)
+        cursor_after(self.at)
     }
 }
 
@@ -122,7 +122,7 @@ impl Client {
         let mut page = Page { items: Vec::new(), is_last: false };
         let mut after = after.map(<[u8]>::to_vec);
         while page.items.len() < most && !page.is_last {
-            let (more, _) = self.some_keys(prefix.as_ref(), after.as_deref())?;
+            let (more, _) = self.fetch_page(prefix.as_ref(), after.as_deref())?;
             after = more.items.last().map(|item| item.key.clone()).or(after);
             page.items.extend(more.items);
             page.is_last = more.is_last;
@@ -159,8 +159,9 @@ impl Client {
         prefix: &[u8],
         progress: &mut impl FnMut(usize),
     ) -> Result<Keys, StoreError> {
-        let (mut page, first) = self.some_keys(prefix, None)?;
-        let mut keys = Keys { items: BTreeMap::new(), next: behind(first), is_consistent: true };
+        let (mut page, first) = self.fetch_page(prefix, None)?;
+        let mut keys =
+            Keys { items: BTreeMap::new(), next: cursor_after(first), is_consistent: true };
         loop {
             let after = page.items.last().map(|item| item.key.clone());
             for item in page.items {
@@ -171,7 +172,7 @@ impl Client {
                 return Ok(keys);
             }
             let at;
-            (page, at) = self.some_keys(prefix, after.as_deref())?;
+            (page, at) = self.fetch_page(prefix, after.as_deref())?;
             keys.is_consistent &= at == first;
         }
     }
@@ -179,9 +180,9 @@ impl Client {
     /// Replays the changes since the first page. Returns false if they have left the history.
     fn catch_up(&mut self, prefix: &[u8], keys: &mut Keys) -> Result<bool, StoreError> {
         loop {
-            match changes(&mut self.session, prefix, true, at_once(keys.next))? {
-                Told::Forgotten(_) => return Ok(false),
-                Told::Changes { next, has_more, events } => {
+            match changes(&mut self.session, prefix, true, without_waiting(keys.next))? {
+                Fetched::Forgotten(_) => return Ok(false),
+                Fetched::Changes { next, has_more, events } => {
                     events.into_iter().for_each(|event| keys.change(event));
                     keys.next = next;
                     if !has_more {
@@ -204,7 +205,7 @@ impl Client {
     }
 
     /// Fetches one answer's keys, and the version they reflect.
-    fn some_keys(
+    fn fetch_page(
         &mut self,
         prefix: &[u8],
         after: Option<&[u8]>,
@@ -254,13 +255,13 @@ impl Keys {
 }
 
 /// The first change after this version.
-const fn behind(version: u64) -> Cursor {
+const fn cursor_after(version: u64) -> Cursor {
     Cursor { version: version.saturating_add(1), skip: 0 }
 }
 
 /// An equivalent cursor, at the end of the previous version. Servers answer it at once instead of
 /// waiting for a change.
-const fn at_once(from: Cursor) -> Cursor {
+const fn without_waiting(from: Cursor) -> Cursor {
     match from {
         Cursor { version, skip: 0 } if version > 0 => {
             Cursor { version: version - 1, skip: u32::MAX }

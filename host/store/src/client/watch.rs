@@ -63,14 +63,14 @@ pub struct Watch {
     /// The cursors at the start and the end of the buffered changes.
     asked: Cursor,
     next: Cursor,
-    at_hand: VecDeque<Event>,
-    unheard: Unheard,
+    buffered: VecDeque<Event>,
+    silence: Silence,
     ended: Option<StoreError>,
 }
 
 /// How long requests have gone unanswered.
 #[derive(Debug, Default)]
-struct Unheard {
+struct Silence {
     /// Since the last switch of servers.
     here: Duration,
     /// Since the last error returned to the caller.
@@ -141,8 +141,8 @@ impl Client {
             is_prefix,
             asked: from,
             next: from,
-            at_hand: VecDeque::new(),
-            unheard: Unheard::default(),
+            buffered: VecDeque::new(),
+            silence: Silence::default(),
             ended: None,
         })
     }
@@ -175,7 +175,7 @@ impl Watch {
         let started = self.session.now();
         loop {
             self.complete_next()?;
-            if let Some(event) = self.at_hand.pop_front() {
+            if let Some(event) = self.buffered.pop_front() {
                 return Ok(Some(event));
             }
             if let Some(error) = &self.ended {
@@ -188,7 +188,7 @@ impl Watch {
             let asked = self.session.now();
             self.ask(left.min(PATIENCE))?;
             // A server with too many waiting queries answers at once.
-            if self.at_hand.is_empty() {
+            if self.buffered.is_empty() {
                 self.session.sleep(PAUSE.saturating_sub(self.since(asked)).min(left));
             }
         }
@@ -198,7 +198,7 @@ impl Watch {
     /// transaction it points to its start, so some changes are repeated.
     #[must_use]
     pub fn next_cursor(&self) -> Cursor {
-        match self.at_hand.front() {
+        match self.buffered.front() {
             None => self.next,
             Some(event) => self.asked.max(Cursor { version: event.version, skip: 0 }),
         }
@@ -209,8 +209,8 @@ impl Watch {
         let asked = self.session.now();
         self.session.limit(longest);
         match changes(&mut self.session, &self.key, self.is_prefix, self.next) {
-            Ok(Told::Changes { next, events, .. }) => self.take(next, events),
-            Ok(Told::Forgotten(from)) => return self.ask_others(from),
+            Ok(Fetched::Changes { next, events, .. }) => self.take(next, events),
+            Ok(Fetched::Forgotten(from)) => return self.ask_others(from),
             Err(StoreError::Failure(failure)) => {
                 return self.on_silence(failure, self.since(asked));
             }
@@ -224,24 +224,24 @@ impl Watch {
     }
 
     fn take(&mut self, next: Cursor, events: Vec<Event>) {
-        self.unheard = Unheard::default();
+        self.silence = Silence::default();
         self.asked = self.next;
         self.next = next;
-        self.at_hand.extend(events);
+        self.buffered.extend(events);
     }
 
     /// Switches servers if the current one stays silent for longer than it may hold a query.
     fn on_silence(&mut self, failure: Failure, waited: Duration) -> Result<(), StoreError> {
-        self.unheard.here += waited;
-        self.unheard.anywhere += waited;
-        if self.unheard.here >= PATIENCE {
-            self.unheard.here = Duration::ZERO;
+        self.silence.here += waited;
+        self.silence.anywhere += waited;
+        if self.silence.here >= PATIENCE {
+            self.silence.here = Duration::ZERO;
             let mut servers = self.session.servers().to_vec();
             servers.rotate_left(1);
             self.turn_to(&servers)?;
         }
-        if self.unheard.anywhere >= SILENCE {
-            self.unheard.anywhere = Duration::ZERO;
+        if self.silence.anywhere >= SILENCE {
+            self.silence.anywhere = Duration::ZERO;
             return Err(failure.into());
         }
         Ok(())
@@ -258,12 +258,12 @@ impl Watch {
             alone.limit(PATIENCE);
             alone.limit_refusals(REFUSED);
             match changes(&mut alone, &self.key, self.is_prefix, self.next) {
-                Ok(Told::Changes { next, events, .. }) => {
+                Ok(Fetched::Changes { next, events, .. }) => {
                     self.turn_to(&order)?;
                     self.take(next, events);
                     return Ok(());
                 }
-                Ok(Told::Forgotten(other)) => from = from.min(other),
+                Ok(Fetched::Forgotten(other)) => from = from.min(other),
                 // This server may be gone for good.
                 Err(StoreError::Failure(_)) => {}
                 Err(error) => return Err(self.end(error)),
@@ -290,7 +290,7 @@ impl Watch {
     /// Fetches the next change's value if it is long. On failure the change stays buffered.
     fn complete_next(&mut self) -> Result<(), StoreError> {
         let Some(Event { version, key, what: What::Set(content @ Content::Long(_)) }) =
-            self.at_hand.front_mut()
+            self.buffered.front_mut()
         else {
             return Ok(());
         };
@@ -301,7 +301,7 @@ impl Watch {
             Err(error @ StoreError::Failure(_)) => return Err(error),
             Err(error) => {
                 self.next = self.next_cursor();
-                self.at_hand.clear();
+                self.buffered.clear();
                 return Err(self.end(error));
             }
         }
@@ -313,7 +313,7 @@ impl Iterator for Watch {
     type Item = Result<Event, StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.ended.is_some() && self.at_hand.is_empty() {
+        if self.ended.is_some() && self.buffered.is_empty() {
             return None;
         }
         self.next_within(Duration::MAX).transpose()
@@ -322,7 +322,7 @@ impl Iterator for Watch {
 
 /// A server's answer to a query for changes.
 #[derive(Debug)]
-pub(crate) enum Told {
+pub(crate) enum Fetched {
     Changes {
         next: Cursor,
         has_more: bool,
@@ -338,9 +338,9 @@ pub(crate) fn changes(
     key: &[u8],
     is_prefix: bool,
     from: Cursor,
-) -> Result<Told, StoreError> {
+) -> Result<Fetched, StoreError> {
     ask(session, &Query::Changes { key, is_prefix, from }, |answer| match answer {
-        Answer::Forgotten { from } => Some(Told::Forgotten(from)),
+        Answer::Forgotten { from } => Some(Fetched::Forgotten(from)),
         Answer::Changes { next, has_more, changes } => {
             let events = changes.iter().map(|changed| {
                 let what = match changed.to {
@@ -351,7 +351,7 @@ pub(crate) fn changes(
                 };
                 Some(Event { version: changed.version, key: changed.key.to_vec(), what })
             });
-            Some(Told::Changes { next, has_more, events: events.collect::<Option<_>>()? })
+            Some(Fetched::Changes { next, has_more, events: events.collect::<Option<_>>()? })
         }
         _ => None,
     })

@@ -155,12 +155,12 @@ impl InLine {
             return Ok((Topic::Renewal, Ask::Query(Query::Renew(self.lease))));
         }
         let pause = self.ask_at.min(self.renew_at).saturating_sub(now);
-        let read = |key: &[u8]| Query::Read { key: known(key), offset: 0, version: 0 };
+        let read = |key: &[u8]| Query::Read { key: query_key(key), offset: 0, version: 0 };
         let ask = match &self.goal {
             Goal::Hold(_) => return Err(self.renew_at.saturating_sub(now)),
             _ if !pause.is_zero() => return Err(pause),
             Goal::Count(count) => {
-                Ask::Query(Query::List { prefix: known(line), after: count.after.clone() })
+                Ask::Query(Query::List { prefix: query_key(line), after: count.after.clone() })
             }
             Goal::Follow(key, _) => Ask::Query(read(key)),
             Goal::Enter => Ask::Query(read(MARKER)),
@@ -356,7 +356,7 @@ impl Count {
                 }
             }
         }
-        self.after = page.last().map(|listed| known(listed.key));
+        self.after = page.last().map(|listed| query_key(listed.key));
     }
 }
 
@@ -384,7 +384,7 @@ fn change(condition: Condition<'_>, operation: Operation<'_>) -> Vec<u8> {
 }
 
 /// Converts a key for a query. Lock keys and listed keys always fit.
-fn known(key: &[u8]) -> Key {
+fn query_key(key: &[u8]) -> Key {
     Key::new(key).unwrap_or_default()
 }
 

@@ -8,7 +8,7 @@ use coracle_machines::store::Cursor;
 use coracle_server::Session;
 
 use super::state::State;
-use crate::client::watch::{Told, changes};
+use crate::client::watch::{Fetched, changes};
 use crate::shared::Shared;
 
 /// Wakes a [`Driver`](super::Driver) as soon as the place before its own is gone.
@@ -47,14 +47,14 @@ impl Watcher {
         }
         self.ask_at = now.saturating_add(PACE);
         match changes(&mut self.session, &before.0, false, self.from) {
-            Ok(Told::Changes { next, events, .. }) => {
+            Ok(Fetched::Changes { next, events, .. }) => {
                 self.from = next;
                 if !events.is_empty() {
                     self.ask_at = now;
                     self.shared.change(|state| state.is_woken = true);
                 }
             }
-            Ok(Told::Forgotten(version)) => self.from = Cursor { version, skip: 0 },
+            Ok(Fetched::Forgotten(version)) => self.from = Cursor { version, skip: 0 },
             Err(_) => {}
         }
         self.watched = Some(before);

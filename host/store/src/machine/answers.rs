@@ -40,10 +40,10 @@ impl Store {
             _ => Bound::Included(prefix),
         };
         let mut empty = None;
-        if prefix.is_empty() && after.is_none_or(|after| after < BEHIND_HIDDEN) {
+        if prefix.is_empty() && after.is_none_or(|after| after < AFTER_HIDDEN) {
             // Skips all hidden keys at once. Only the empty key sorts before them.
             empty = map.range(from).next().filter(|(key, _)| key.is_empty());
-            from = Bound::Included(BEHIND_HIDDEN);
+            from = Bound::Included(AFTER_HIDDEN);
         }
         let mut page = Page::default();
         let mut is_last = true;
@@ -154,7 +154,7 @@ impl<T> Page<T> {
 }
 
 /// The first non-empty key that does not start with a zero byte.
-const BEHIND_HIDDEN: &[u8] = &[1];
+const AFTER_HIDDEN: &[u8] = &[1];
 
 /// The maximum overhead of an item: a version, two lengths and two tags.
 const ITEM_BYTES: usize = 10 + 2 + 3 + 2;

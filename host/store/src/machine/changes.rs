@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The effect of an operation, with what is needed to undo it.
-struct Done {
+struct Effect {
     key: Bytes,
     before: Option<Record>,
     fate: Fate,
@@ -67,7 +67,7 @@ impl Store {
             match self.operate(&operation) {
                 Ok(done) => all.extend(done),
                 Err(refusal) => {
-                    all.into_iter().rev().for_each(|done| self.take_back(done));
+                    all.into_iter().rev().for_each(|done| self.undo(done));
                     return Err(refusal);
                 }
             }
@@ -88,7 +88,7 @@ impl Store {
         }
         let lease = LeaseId(self.moment.index.0);
         self.records.begin_lease(lease, Terms { span, limit: None });
-        self.renewals.hear(lease, span, self.moment.time.0);
+        self.renewals.restart_timer(lease, span, self.moment.time.0);
         Ok(())
     }
 
@@ -134,7 +134,7 @@ impl Store {
     }
 
     /// Applies one operation atomically, and returns its effect, if any.
-    fn operate(&mut self, operation: &Operation<'_>) -> Result<Option<Done>, Refusal> {
+    fn operate(&mut self, operation: &Operation<'_>) -> Result<Option<Effect>, Refusal> {
         let (key, value, life) = match *operation {
             Operation::Set { key, value, life } => (key, value, life),
             Operation::Delete { key } => return Ok(self.remove(key)),
@@ -164,12 +164,12 @@ impl Store {
         let version = if self.has_versions() { self.moment.index.0 } else { 0 };
         let (key, record) = (Arc::from(key), Record { value, version, end });
         let before = self.records.set(&key, record.clone());
-        Ok(Some(Done { key, before, fate: Fate::Set(record), pieces }))
+        Ok(Some(Effect { key, before, fate: Fate::Set(record), pieces }))
     }
 
-    fn remove(&mut self, key: &[u8]) -> Option<Done> {
+    fn remove(&mut self, key: &[u8]) -> Option<Effect> {
         let (key, before) = self.records.delete(key)?;
-        Some(Done { key, before: Some(before), fate: Fate::Deleted, pieces: None })
+        Some(Effect { key, before: Some(before), fate: Fate::Deleted, pieces: None })
     }
 
     fn check_lengths(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
@@ -238,7 +238,7 @@ impl Store {
         self.capacity.check_lock(all, locks)
     }
 
-    fn take_back(&mut self, done: Done) {
+    fn undo(&mut self, done: Effect) {
         match done.before {
             Some(before) => {
                 self.records.set(&done.key, before);
@@ -252,7 +252,7 @@ impl Store {
         }
     }
 
-    fn remember(&mut self, all: impl IntoIterator<Item = Done>) {
+    fn remember(&mut self, all: impl IntoIterator<Item = Effect>) {
         if self.has_versions() {
             for done in all {
                 self.history.push(self.moment.index.0, done.key, done.fate);

@@ -51,7 +51,7 @@ impl Renewals {
 
     /// Records a renewal. Returns false if it cannot be answered until its confirmation is applied.
     pub(super) fn renew(&mut self, lease: LeaseId, terms: Terms, now: Time) -> bool {
-        self.hear(lease, terms.span, now.0);
+        self.restart_timer(lease, terms.span, now.0);
         if self.takeover.needs_confirmation(terms.limit) {
             self.unconfirmed.insert(lease);
         }
@@ -59,7 +59,7 @@ impl Renewals {
     }
 
     /// Whether a doubt or a confirmation has to be logged.
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_unlogged(&self) -> bool {
         self.takeover.is_pending() || !self.unconfirmed.is_empty()
     }
 
@@ -72,7 +72,7 @@ impl Renewals {
     }
 
     /// Restarts a lease's timer. A new leader may apply a grant long after its timestamp.
-    pub(super) fn hear(&mut self, lease: LeaseId, span: u64, now: u64) {
+    pub(super) fn restart_timer(&mut self, lease: LeaseId, span: u64, now: u64) {
         let end = now.max(self.office).saturating_add(span);
         if let Some(old) = self.ends.insert(lease, end) {
             self.by_end.remove(&(old, lease));

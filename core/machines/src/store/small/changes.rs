@@ -3,7 +3,7 @@
 use coracle::Time;
 
 use super::{
-    Obstacle, SmallStore,
+    ApplyError, SmallStore,
     keys::{RESERVE, record_size},
     records::{Life, Size},
     wide,
@@ -28,15 +28,15 @@ struct Tally {
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
     /// Sets a key that never expires.
-    pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), Obstacle> {
+    pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), ApplyError> {
         let operation =
             Operation::Set { key, value: Value::Whole(value), life: store::Life::Forever };
         let mut tally = self.tally();
         self.count(&mut tally, &operation, self.size_of(key))?;
         if !tally.fits {
-            return Err(Obstacle::NoRoom);
+            return Err(ApplyError::NoRoom);
         }
-        self.carry_out(&operation);
+        self.perform(&operation);
         Ok(())
     }
 
@@ -64,7 +64,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     }
 
     /// Applies all operations or none, by checking them all first.
-    pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), Obstacle> {
+    pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), ApplyError> {
         let mut tally = self.tally();
         for (number, operation) in operations.iter().enumerate() {
             let earlier = operations.iter().take(number);
@@ -73,9 +73,9 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             self.count(&mut tally, &operation, old)?;
         }
         if !tally.fits {
-            return Err(Obstacle::NoRoom);
+            return Err(ApplyError::NoRoom);
         }
-        operations.iter().for_each(|operation| self.carry_out(&operation));
+        operations.iter().for_each(|operation| self.perform(&operation));
         Ok(())
     }
 
@@ -146,7 +146,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     }
 
     /// Applies an operation that has been checked.
-    fn carry_out(&mut self, operation: &Operation<'_>) {
+    fn perform(&mut self, operation: &Operation<'_>) {
         let index = self.moment.index.0;
         match operation {
             Operation::Set { key, value: Value::Whole(value), life } => {

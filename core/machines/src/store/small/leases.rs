@@ -3,7 +3,7 @@
 use coracle::Time;
 use heapless::Vec;
 
-use super::{Obstacle, SmallStore, records::Life, wide};
+use super::{ApplyError, SmallStore, records::Life, wide};
 use crate::{
     machine::Refusal,
     store::{
@@ -91,7 +91,7 @@ impl<const COUNT: usize> Leases<COUNT> {
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
     /// Grants a lease, allowing `extra` more than the capacity does.
-    pub(super) fn begin_lease(&mut self, span: u64, extra: u64) -> Result<(), Obstacle> {
+    pub(super) fn begin_lease(&mut self, span: u64, extra: u64) -> Result<(), ApplyError> {
         if span < MIN_LEASE {
             return Err(Refusal::SpanTooShort.into());
         }
@@ -100,7 +100,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             return Err(Refusal::TooManyLeases.into());
         }
         let lease = Lease::new(LeaseId(self.moment.index.0), span, None, self.moment.time);
-        if self.leases.push(lease) { Ok(()) } else { Err(Obstacle::NoRoom) }
+        if self.leases.push(lease) { Ok(()) } else { Err(ApplyError::NoRoom) }
     }
 
     /// Deletes a lease and its keys, and returns whether it existed.
@@ -155,7 +155,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     }
 
     /// Records a renewal. Returns false if it cannot be answered yet.
-    pub(super) fn hear(&mut self, lease: LeaseId, now: Time) -> bool {
+    pub(super) fn record_renewal(&mut self, lease: LeaseId, now: Time) -> bool {
         let Some(lease) = self.leases.get_mut(lease) else { return true };
         if lease.is_ending {
             return false;
@@ -166,7 +166,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     }
 
     /// Restarts all timers, up to their limits: a new leader does not know of earlier renewals.
-    pub(super) fn hear_all(&mut self, now: Time) {
+    pub(super) fn restart_timers(&mut self, now: Time) {
         let needs_doubt = self.leases.iter().any(|lease| lease.limit.is_none());
         let is_resumed = self.takeover.begin(self.era.leading_term(), needs_doubt);
         for lease in self.leases.iter_mut() {
@@ -188,7 +188,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     /// The next batch of leases to confirm.
     pub(super) fn unconfirmed(&mut self) -> Option<List<'_, LeaseId>> {
         let leases = self.leases.iter().filter(|lease| lease.is_unconfirmed);
-        List::write(leases.take(ENDED_AT_ONCE).map(|lease| lease.id), &mut self.errand)
+        List::write(leases.take(LEASES_PER_ERRAND).map(|lease| lease.id), &mut self.errand)
     }
 
     /// When the first lease or key expires. An expiry stays due until it is applied, because the
@@ -200,10 +200,10 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
 
     /// The next batch of expired leases, which can no longer be renewed. It stays the same until it
     /// is applied.
-    pub(super) fn take_silent(&mut self, now: Time) -> Option<List<'_, LeaseId>> {
+    pub(super) fn take_expired(&mut self, now: Time) -> Option<List<'_, LeaseId>> {
         if !self.leases.iter().any(|lease| lease.is_ending) {
             let silent = self.leases.iter_mut().filter(|lease| lease.ends <= now);
-            silent.take(ENDED_AT_ONCE).for_each(|lease| lease.is_ending = true);
+            silent.take(LEASES_PER_ERRAND).for_each(|lease| lease.is_ending = true);
         }
         let ending = self.leases.iter().filter(|lease| lease.is_ending);
         List::write(ending.map(|lease| lease.id), &mut self.errand)
@@ -211,7 +211,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
 }
 
 /// The most leases in one of the leader's own commands.
-pub(super) const ENDED_AT_ONCE: usize = 8;
+pub(super) const LEASES_PER_ERRAND: usize = 8;
 
 /// The longest integer in postcard, in bytes.
 pub(super) const VARINT_BYTES: usize = 10;

@@ -14,7 +14,7 @@ fn whole(value: &str) -> Content {
 fn what_has_changed_since_the_first_page_makes_a_list_consistent() {
     let page = [("a", 3, "old"), ("b", 4, "gone since"), ("d", 12, "seen in a later page")];
     let items = page.map(|(key, version, value)| (key.into(), (version, whole(value))));
-    let mut keys = Keys { items: items.into(), next: behind(10), is_consistent: false };
+    let mut keys = Keys { items: items.into(), next: cursor_after(10), is_consistent: false };
     for event in [
         event(11, "a", What::Set(whole("new"))),
         event(11, "d", What::Set(whole("first"))),
@@ -25,10 +25,10 @@ fn what_has_changed_since_the_first_page_makes_a_list_consistent() {
     ] {
         keys.change(event);
     }
-    keys.next = behind(15);
+    keys.next = cursor_after(15);
     let listing = keys.listing();
     assert_eq!(listing.at, 15);
-    assert_eq!(listing.next(), behind(15));
+    assert_eq!(listing.next(), cursor_after(15));
     let items = listing.items.iter();
     let items: Vec<_> = items.map(|item| (&item.key[..], item.version, &item.value)).collect();
     assert_eq!(
