@@ -79,3 +79,29 @@ impl Takeover {
         limit.is_none_or(|limit| now.plus(span) <= limit)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proposed_doubt_limits_renewals_before_it_is_applied() {
+        let mut takeover = Takeover::new();
+        takeover.begin(Term(2), true);
+        assert!(takeover.needs_confirmation(None) && takeover.accepts(None, 4000, Time(9000)));
+        takeover.propose(Time(10_000));
+        let accepts = |now| takeover.accepts(None, 4000, Time(now));
+        let covers = |now| takeover.covers(None, 4000, Time(now));
+        assert_eq!([accepts(11_000), accepts(11_001)], [true, false]);
+        assert_eq!([covers(12_000), covers(12_001)], [true, false]);
+        takeover.finish();
+        assert!(!takeover.needs_confirmation(None) && takeover.accepts(None, 4000, Time(99_000)));
+    }
+
+    #[test]
+    fn only_a_second_start_in_the_same_term_is_a_resumption() {
+        let mut takeover = Takeover::new();
+        let resumed = [0, 2, 2, 3].map(|term| takeover.begin(Term(term), false));
+        assert_eq!(resumed, [false, false, true, false]);
+    }
+}
