@@ -87,7 +87,8 @@ where
 {
     let Some(entry) = apply.entry() else { return Ok(None) };
     let id = entry.id;
-    let data = advance(machine, &entry, apply.clock()).ok_or(CannotApply::Level)?;
+    let (clock, leading_term) = apply.clock();
+    let data = advance(machine, &entry, clock, leading_term).ok_or(CannotApply::Level)?;
     let mut asked_by = None;
     let effect = match Content::read(data) {
         Some(Content::Plain(command)) => {

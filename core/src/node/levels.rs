@@ -45,7 +45,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// The cluster time, if this node may stamp entries: it leads, and has applied everything from
     /// earlier terms.
     fn cluster_time(&self) -> Option<Time> {
-        self.raft.settled_reign()?;
+        self.raft.settled_term()?;
         self.machine.era().map(|era| era.now(self.raft.now()))
     }
 
@@ -199,22 +199,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     fn run_next_errand(&mut self) -> Option<EntryId> {
-        let reign = self.raft.settled_reign();
+        let leading_term = self.raft.settled_term();
         let now = self.cluster_time().unwrap_or_default();
         let era = self.machine.era_mut()?;
-        if era.office != reign.unwrap_or_default() {
+        if era.office != leading_term.unwrap_or_default() {
             // An expiry may already be proposed, and must be remembered until it is decided.
             if era.errand.is_some_and(|entry| self.raft.is_awaited(entry)) {
                 return None;
             }
-            era.office = reign.unwrap_or_default();
+            era.office = leading_term.unwrap_or_default();
             era.office_since = now;
             era.errand = None;
-            if reign.is_some() {
+            if leading_term.is_some() {
                 self.machine.lead(now);
             }
         }
-        reign?;
+        leading_term?;
         let era = self.machine.era()?;
         let is_awaited = era.errand.is_some_and(|entry| self.raft.is_awaited(entry));
         if is_awaited || self.raft.now() < era.retry_at {
@@ -331,7 +331,8 @@ fn stamped(
 pub(super) fn advance<'e, F: StateMachine>(
     machine: &mut F,
     entry: &Entry<'e>,
-    (clock, reign): (Ticks, Option<Term>),
+    clock: Ticks,
+    leading_term: Option<Term>,
 ) -> Option<&'e [u8]> {
     let Some(era) = machine.era_mut() else { return (entry.level == 1).then_some(entry.data) };
     if entry.level == 1 && era.moment.level == 1 {
@@ -344,7 +345,7 @@ pub(super) fn advance<'e, F: StateMachine>(
         if entry.level > 1 { varint::read_u64(entry.data)? } else { (0, entry.data) };
     let moment = era.reach(entry.id.index, entry.level, Time(time));
     // A leader's own entries do not reset its clock, which would stop it under steady load.
-    if reign != Some(entry.id.term) {
+    if leading_term != Some(entry.id.term) {
         era.count_from(clock);
     }
     machine.advance(moment);

@@ -39,7 +39,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The current term, if this node leads it, may propose, and has applied all entries of earlier
     /// terms.
-    pub(crate) fn settled_reign(&self) -> Option<Term> {
+    pub(crate) fn settled_term(&self) -> Option<Term> {
         match &self.role {
             Role::Leader(leader) if self.applied >= leader.first && leader.transfer.is_none() => {
                 Some(self.hard.term)

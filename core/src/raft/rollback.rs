@@ -46,7 +46,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_poisoned() || self.is_witness_at(peer) {
             return None;
         }
-        if self.settled_reign().is_some()
+        if self.settled_term().is_some()
             && self.log.leaves_reserve()
             && self.log.append(self.hard.term, EntryKind::Noop, &[]).is_ok()
         {
