@@ -281,7 +281,7 @@ fn by_name<S: Serializer>(counters: &Counters, serializer: S) -> Result<S::Ok, S
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use coracle::{EntryId, Incarnation, Index, MemberId, NodeId, RoleName, Term, Ticks};
 
     use super::*;
