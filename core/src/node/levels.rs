@@ -300,9 +300,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// The cluster's level and, on the leader, a member that blocks the requested one.
     pub(super) fn upgrade(&self) -> Option<Upgrade> {
         let era = self.machine.era()?;
-        let (_, lacking) =
-            self.raft.others_but(|member| era.has_learned(member, era.awaited_level));
-        let is_asked = era.moment.level < era.awaited_level;
+        let level = era.awaited_level;
+        let (_, lacking) = self.raft.others_but(|member| {
+            era.has_learned(member, level) || self.raft.is_down_with_level(member, level)
+        });
+        let is_asked = era.moment.level < level;
         let epoch = self.raft.hard_state().epoch;
         Some(Upgrade {
             level: era.moment.level,
