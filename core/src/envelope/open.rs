@@ -66,6 +66,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
     fn open_sealed(&mut self, from: A, datagram: &mut [u8]) -> Result<Opened<A>, Refused> {
         let front = Front::read(datagram).ok_or(Refused::Malformed)?;
         let secret = self.keys.find(front.key).ok_or(Refused::OtherKey(front.key.name))?;
+        self.check_scope(front.key.scope)?;
         let place = self.find(front.sender, front.key.scope).ok_or(Refused::Unknown)?;
         let process = self.process(place).ok_or(Refused::Unknown)?;
         if self.is_over(TRUST, process.proved) {
@@ -93,6 +94,13 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
             }
         };
         may.then_some(Opened::Datagram(text)).ok_or(Refused::NotAllowed)
+    }
+
+    /// Servers answer in the scope of the request. An operator must not accept the clients' scope,
+    /// in which any client could forge a server's answers.
+    fn check_scope(&self, scope: Scope) -> Result<(), Refused> {
+        let is_weaker = self.id.is_none() && self.own_key().is_some_and(|own| scope > own.scope);
+        if is_weaker { Err(Refused::NotAllowed) } else { Ok(()) }
     }
 
     /// Answers without keeping state, since an eavesdropper can replay a greeting.
@@ -126,6 +134,7 @@ impl<A: Copy + Ord, const MEMBERS: usize, const CLIENTS: usize> Envelope<A, MEMB
         if !is_expected {
             return Err(Refused::NotAllowed);
         }
+        self.check_scope(key.scope)?;
         let secret = self.keys.find(key).ok_or(Refused::OtherKey(key.name))?;
         let subkey = Subkey::new(key, secret, &answer.salt);
         let line = Line { subkey: &subkey, to: &self.salt };

@@ -214,6 +214,25 @@ fn a_key_allows_what_its_holder_may_do() {
 }
 
 #[test]
+fn an_operator_accepts_no_answer_that_a_client_could_have_sealed() {
+    let (operator, client) = (SECRET.operator().unwrap(), SECRET.client().unwrap());
+    for (key, is_accepted) in [(SECRET, false), (operator, false), (client, true)] {
+        let mut node = Process::new(1, 1, &[SECRET]);
+        let mut asker = Process::new(101, 1, &[client]);
+        meet(&mut asker, &mut node, 101);
+        // Both are sealed in the clients' scope.
+        let sealed = answer(&mut node, 101);
+        tick(std::slice::from_mut(&mut asker), 3);
+        let greeting = asker.send(1, b"").remove(0);
+        let challenge = node.receive(&greeting).unwrap().1.unwrap();
+        asker.envelope.replace_keys(&[key]).unwrap();
+        assert_eq!(understands(&mut asker, &sealed), is_accepted, "{key:?}");
+        let refusal = (!is_accepted).then_some(Refused::NotAllowed);
+        assert_eq!(asker.receive(&challenge).err(), refusal, "{key:?}");
+    }
+}
+
+#[test]
 fn nobody_without_the_key_gets_an_answer() {
     let other = Key::Member([8; 32]);
     assert_ne!(other.name(), SECRET.name());
