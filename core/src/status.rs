@@ -207,6 +207,11 @@ pub struct StaleCredentials {
     pub tokens: bool,
     /// The TLS certificate of its HTTP API.
     pub certificate: bool,
+    /// When the certificate in use expires, in seconds since 1970. On the wire this follows
+    /// [`Health::rolled_back`].
+    #[cfg(feature = "alloc")]
+    #[serde(skip)]
+    pub certificate_expires: Option<u64>,
 }
 
 impl Status {
@@ -231,6 +236,10 @@ impl Status {
         let (alarms, _later) = next(more);
         (health.other_cluster, health.rolled_back) = alarms.unwrap_or_default();
         (health.stale, health.date) = host.unwrap_or_default();
+        #[cfg(feature = "alloc")]
+        {
+            health.stale.certificate_expires = next(_later).0.filter(|seconds| *seconds > 0);
+        }
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }
 }

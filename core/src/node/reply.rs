@@ -83,7 +83,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let crowding = Trailing(status.crowding.filter(|_| *with_health));
                 let host = Trailing(health.0.map(|health| (health.stale, health.date)));
                 let alarms = Trailing(health.0.map(|it| (it.other_cluster, it.rolled_back)));
+                #[cfg(feature = "alloc")]
+                let expires = health.0.and_then(|it| it.stale.certificate_expires);
                 let payload = (&status, health, upgrade, witness, crowding, host, alarms);
+                #[cfg(feature = "alloc")]
+                let payload = (payload, Trailing(expires));
                 return self.write_payload(asker, STATUS, &[], &payload, buffer);
             }
             Work::Members => return self.write_members(asker, buffer),

@@ -4,7 +4,7 @@ use std::fs::{self, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::SystemTime;
 
 use coracle::StaleCredentials;
@@ -18,6 +18,7 @@ pub struct Staleness(Arc<Flags>);
 struct Flags {
     tokens: AtomicBool,
     certificate: AtomicBool,
+    certificate_expires: AtomicU64,
 }
 
 impl Staleness {
@@ -31,12 +32,19 @@ impl Staleness {
         self.0.certificate.store(is_stale, Ordering::Relaxed);
     }
 
+    /// Sets when the TLS certificate in use expires, in seconds since 1970.
+    pub fn set_certificate_expiry(&self, seconds: u64) {
+        self.0.certificate_expires.store(seconds, Ordering::Relaxed);
+    }
+
     /// The flags that were set last.
     #[must_use]
     pub fn credentials(&self) -> StaleCredentials {
         let mut stale = StaleCredentials::default();
         stale.tokens = self.0.tokens.load(Ordering::Relaxed);
         stale.certificate = self.0.certificate.load(Ordering::Relaxed);
+        let expires = self.0.certificate_expires.load(Ordering::Relaxed);
+        stale.certificate_expires = (expires > 0).then_some(expires);
         stale
     }
 }
