@@ -2,6 +2,8 @@
 
 use chacha20::{R20, hchacha};
 use heapless::Vec;
+#[cfg(feature = "zeroize")]
+use zeroize::Zeroize;
 
 /// A secret with its permissions, or the absence of encryption.
 ///
@@ -117,6 +119,19 @@ impl Key {
     }
 }
 
+/// A key is `Copy`, so its owner wipes it: wrap it in `Zeroizing`.
+#[cfg(feature = "zeroize")]
+impl Zeroize for Key {
+    fn zeroize(&mut self) {
+        match self {
+            Self::Plain => {}
+            Self::Member(secret) | Self::Operator(secret) | Self::Client(secret) => {
+                secret.zeroize()
+            }
+        }
+    }
+}
+
 /// Hides the secret.
 impl core::fmt::Debug for Key {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
@@ -203,6 +218,15 @@ impl Secret {
             operator: sealing(key.operator()),
             client: sealing(key.client()),
         })
+    }
+}
+
+#[cfg(feature = "zeroize")]
+impl Drop for Secret {
+    fn drop(&mut self) {
+        [&mut self.member, &mut self.operator, &mut self.client]
+            .into_iter()
+            .for_each(Zeroize::zeroize);
     }
 }
 

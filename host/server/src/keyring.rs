@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use coracle::Key;
 use log::{info, warn};
+use zeroize::Zeroizing;
 
 use crate::reload::FileWatch;
 
@@ -21,13 +22,16 @@ use crate::reload::FileWatch;
 #[derive(Clone, Debug)]
 pub struct Keyring(Arc<Shared>);
 
+/// Keys that are wiped when dropped.
+type Secrets = Zeroizing<Vec<Key>>;
+
 #[derive(Debug)]
 struct Shared {
     /// Where they are from.
     file: Option<(PathBuf, Mutex<FileWatch>)>,
     /// Whether the file has changed and cannot be loaded.
     is_stale: AtomicBool,
-    keys: Mutex<Vec<Key>>,
+    keys: Mutex<Secrets>,
     /// How often they were replaced.
     version: AtomicU32,
     /// Whether a thread looks for changes of the file.
@@ -38,10 +42,11 @@ impl Keyring {
     /// These keys, which stay.
     #[must_use]
     pub fn new(keys: &[Key]) -> Self {
-        Self::with(None, keys.to_vec())
+        Self::with(None, keys.to_vec().into())
     }
 
-    /// The keys in this file. A member reloads it when it changes, and retries every second while that fails.
+    /// The keys in this file. Members and sessions reload it when it changes, and retry every
+    /// second while that fails.
     ///
     /// # Errors
     /// When it cannot be read, holds something else, or everybody on this machine may read it.
@@ -52,15 +57,19 @@ impl Keyring {
         Ok(Self::with(Some((path, Mutex::new(watch))), keys))
     }
 
-    fn with(file: Option<(PathBuf, Mutex<FileWatch>)>, keys: Vec<Key>) -> Self {
+    fn with(file: Option<(PathBuf, Mutex<FileWatch>)>, keys: Secrets) -> Self {
         let (version, is_watched) = (AtomicU32::new(0), AtomicBool::new(false));
         let is_stale = AtomicBool::new(false);
         Self(Arc::new(Shared { file, is_stale, keys: Mutex::new(keys), version, is_watched }))
     }
 
-    /// The keys of now.
+    /// Copies the current keys. The keyring wipes its own, but not these.
     #[must_use]
     pub fn keys(&self) -> Vec<Key> {
+        self.secrets().to_vec()
+    }
+
+    pub(crate) fn secrets(&self) -> Secrets {
         self.0.keys.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -70,7 +79,7 @@ impl Keyring {
     /// If the keys cannot be used together. The old ones stay in use.
     pub fn replace(&self, keys: &[Key]) -> io::Result<()> {
         Key::check_all(keys, false).map_err(|error| Error::new(ErrorKind::InvalidInput, error))?;
-        self.0.set(keys.to_vec());
+        self.0.set(keys.to_vec().into());
         Ok(())
     }
 
@@ -83,6 +92,13 @@ impl Keyring {
         self.0.is_stale.load(Ordering::Relaxed)
     }
 
+    /// Reloads a client's file if it has changed, unless a member's thread does that.
+    pub(crate) fn reload(&self) {
+        if !self.0.is_watched.load(Ordering::Acquire) {
+            self.0.update(false);
+        }
+    }
+
     /// Has a thread look for changes of a member's file, for as long as somebody uses the keys.
     pub(crate) fn watch(&self) -> io::Result<()> {
         if self.0.file.is_none() || self.0.is_watched.swap(true, Ordering::AcqRel) {
@@ -93,7 +109,7 @@ impl Keyring {
             loop {
                 thread::sleep(INTERVAL);
                 let Some(shared) = shared.upgrade() else { return };
-                shared.update();
+                shared.update(true);
             }
         };
         thread::Builder::new().name("keys".to_owned()).spawn(watch).map(drop)
@@ -101,16 +117,16 @@ impl Keyring {
 }
 
 impl Shared {
-    fn set(&self, keys: Vec<Key>) {
+    fn set(&self, keys: Secrets) {
         *self.keys.lock().unwrap_or_else(PoisonError::into_inner) = keys;
         self.version.fetch_add(1, Ordering::Release);
     }
 
     /// Reads the file again if it has changed. A bad one leaves the keys as they are.
-    fn update(&self) {
+    fn update(&self, is_member: bool) {
         let Some((path, watch)) = &self.file else { return };
         let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(result) = watch.reload(|_| read(path, true)) else { return };
+        let Some(result) = watch.reload(|_| read(path, is_member)) else { return };
         let is_stale = result.is_err();
         match result {
             Ok(keys) => {
@@ -124,10 +140,10 @@ impl Shared {
     }
 }
 
-fn read(path: &Path, is_member: bool) -> io::Result<Vec<Key>> {
+fn read(path: &Path, is_member: bool) -> io::Result<Secrets> {
     let named = |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
     check_is_private(path).map_err(named)?;
-    let bytes = fs::read(path).map_err(named)?;
+    let bytes = Zeroizing::new(fs::read(path).map_err(named)?);
     let keys = parse(&bytes).and_then(|keys| {
         Key::check_all(&keys, is_member).map_err(|error| error.to_string())?;
         Ok(keys)
@@ -152,12 +168,13 @@ fn check_is_private(_: &Path) -> io::Result<()> {
 }
 
 /// The keys of a file with these bytes. Blank lines and those with a # at the beginning say nothing.
-fn parse(bytes: &[u8]) -> Result<Vec<Key>, String> {
+fn parse(bytes: &[u8]) -> Result<Secrets, String> {
     if bytes.contains(&0) {
         return Err("it is not UTF-8 text; save it in that encoding".to_owned());
     }
     let text = std::str::from_utf8(bytes).map_err(|_| "it is not UTF-8 text".to_owned())?;
-    let mut keys = Vec::new();
+    // Growing would leave copies behind.
+    let mut keys = Zeroizing::new(Vec::with_capacity(text.lines().count()));
     for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
         let line = line.trim();
         if !line.is_empty() && !line.starts_with('#') {
@@ -217,7 +234,7 @@ mod tests {
         let secret = [15; 32];
         assert_eq!(
             parse(text.as_bytes()),
-            Ok(vec![Key::Member(secret), Key::Client(secret), Key::Plain])
+            Ok(vec![Key::Member(secret), Key::Client(secret), Key::Plain].into())
         );
     }
 
@@ -256,20 +273,20 @@ mod tests {
             ["client", "member"].map(|kind| format!("{kind} {}\n", "01".repeat(32)));
         for bad in ["nothing of use\n", "", "# nothing\n", &client, &member.repeat(2)] {
             fs::write(&path, bad).unwrap();
-            keyring.0.update();
+            keyring.0.update(true);
             assert_eq!((keyring.keys(), keyring.version()), (vec![Key::Plain], 0), "{bad}");
         }
         fs::write(&path, format!("member {}\nplain", "01".repeat(32))).unwrap();
-        keyring.0.update();
+        keyring.0.update(true);
         assert_eq!(keyring.keys(), [Key::Member([1; 32]), Key::Plain]);
         assert_eq!(keyring.version(), 1);
 
         fs::write(&path, format!("member {}", "02".repeat(32))).unwrap();
         set(0o644);
-        keyring.0.update();
+        keyring.0.update(true);
         assert!(keyring.is_stale() && keyring.version() == 1);
         set(0o600);
-        keyring.0.update();
+        keyring.0.update(true);
         assert_eq!((keyring.keys(), keyring.is_stale()), (vec![Key::Member([2; 32])], false));
     }
 }

@@ -86,7 +86,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         salt: [u8; 16],
     ) -> io::Result<Self> {
         let (version, beat) = (keyring.version(), heartbeat.max(SHORTEST_BEAT));
-        let envelope = Envelope::new(&keyring.keys(), salt, id, beat);
+        let envelope = Envelope::new(&keyring.secrets(), salt, id, beat);
         let envelope = Box::new(envelope.map_err(|error| io::Error::other(error.to_string()))?);
         let keyring = keyring.clone();
         let (outgoing, waiting) = (Vec::new(), Vec::new());
@@ -112,7 +112,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         let version = self.keyring.version();
         if version != self.version {
             self.version = version;
-            if let Err(error) = self.envelope.replace_keys(&self.keyring.keys()) {
+            if let Err(error) = self.envelope.replace_keys(&self.keyring.secrets()) {
                 warn!("the keys stay as they were: {error}");
             }
         }
