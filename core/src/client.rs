@@ -6,6 +6,7 @@ mod event;
 mod operation;
 mod options;
 mod request;
+mod servers;
 mod ticket;
 mod typed;
 

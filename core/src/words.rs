@@ -64,6 +64,7 @@ words! {
         Self::Servers => "two servers have the same address or the same id",
         Self::Retry => "the shortest retry timeout is zero, or above the longest",
         Self::DatagramTooSmall { minimum } => ("datagrams must have at least {minimum} bytes"),
+        Self::Busy => "a request to one server is under way",
     }
     StartError {
         Self::Busy => "another operation is under way",

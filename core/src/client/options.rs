@@ -55,6 +55,8 @@ pub enum ClientSetupError {
         /// The minimum size, in bytes.
         minimum: usize,
     },
+    /// The servers cannot be replaced during a request to one of them in particular.
+    Busy,
 }
 
 /// Why an operation was not started. Nothing was sent.

@@ -16,16 +16,19 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The same for what never has an effect, so that its outcome cannot be unknown.
+    /// Restates the failure for a request that never has an effect.
     pub(crate) fn without_effect(self) -> Self {
         Self::Refused(self.why())
     }
 
-    /// The same of a command that nobody notices by itself: whatever became of it, nothing has happened.
+    /// Restates the failure for a command that has no visible effect by itself, so that nothing has
+    /// happened whatever became of it.
     #[must_use]
     pub fn unnoticed(self) -> Self {
-        // What follows is about the command's own effect.
-        Self::Refused(self.why().split("; ").next().unwrap_or_default().to_owned())
+        // The public variants hold only text, so the effect must be recognised in it.
+        let why = self.why();
+        let reason = Effect::ALL.iter().find_map(|effect| why.strip_suffix(effect.suffix()));
+        Self::Refused(reason.unwrap_or(&why).to_owned())
     }
 
     /// The exit status of a command that failed: 1, or 3 if its outcome is unknown.
@@ -57,6 +60,58 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// What may have become of a request whose outcome is unknown.
+#[derive(Clone, Copy, Debug)]
+pub enum Effect {
+    MayHave,
+    MayStill,
+    MayBeRetried,
+    /// Every copy that was answered was refused as busy.
+    TurnedAway,
+    /// An operator's request, which no session deduplicates.
+    MayBeDone,
+    MayBeFounded,
+    Repeated,
+}
+
+impl Effect {
+    const ALL: [Self; 7] = [
+        Self::MayHave,
+        Self::MayStill,
+        Self::MayBeRetried,
+        Self::TurnedAway,
+        Self::MayBeDone,
+        Self::MayBeFounded,
+        Self::Repeated,
+    ];
+
+    /// The failure with this reason and this effect.
+    pub fn after(self, reason: impl fmt::Display) -> Failure {
+        Failure::Unknown(format!("{reason}{}", self.suffix()))
+    }
+
+    const fn suffix(self) -> &'static str {
+        match self {
+            Self::MayHave => "; the command may have taken effect",
+            Self::MayStill => "; it may still take effect",
+            Self::MayBeRetried => {
+                "; it may still take effect; retrying in the same session is safe"
+            }
+            Self::TurnedAway => {
+                "; it has not taken effect, unless a delayed copy of the request still arrives; \
+                 retrying in the same session is safe"
+            }
+            Self::MayBeDone => "; it may have been done, or may still be",
+            Self::MayBeFounded => {
+                "; it may have been done, or may still be: the epoch of the node tells"
+            }
+            Self::Repeated => {
+                "; the request was sent more than once, and an earlier copy may have done it"
+            }
+        }
+    }
+}
+
 /// What a command's end says: the entry that it is in, and the response.
 pub fn applied<R: DeserializeOwned>(outcome: Outcome<'_>) -> Result<(EntryId, R), Failure> {
     match outcome {
@@ -72,10 +127,9 @@ pub fn applied<R: DeserializeOwned>(outcome: Outcome<'_>) -> Result<(EntryId, R)
 pub fn ended(outcome: &Outcome<'_>) -> Failure {
     match outcome {
         Outcome::Refused { refusal, fate } => by_fate(*fate, refused(*refusal)),
-        Outcome::SessionExpired => Failure::Unknown(
-            "the cluster no longer knows this session; the command may have taken effect"
-                .to_owned(),
-        ),
+        Outcome::SessionExpired => {
+            Effect::MayHave.after("the cluster no longer knows this session")
+        }
         Outcome::EpochEnded => Failure::Unknown(format!(
             "{FORMED_ANEW}: the command can no longer take effect, but may have done so before"
         )),
@@ -91,12 +145,10 @@ pub fn ended(outcome: &Outcome<'_>) -> Failure {
 }
 
 /// The failure of an operation that was given up.
-pub fn by_fate(fate: Fate, why: String) -> Failure {
+pub fn by_fate(fate: Fate, why: impl fmt::Display) -> Failure {
     match fate {
-        Fate::NothingHappened => Failure::Refused(why),
-        Fate::Unknown => Failure::Unknown(format!(
-            "{why}; it may still take effect; retrying in the same session is safe"
-        )),
+        Fate::NothingHappened => Failure::Refused(why.to_string()),
+        Fate::Unknown => Effect::MayBeRetried.after(why),
     }
 }
 

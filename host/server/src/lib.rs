@@ -134,7 +134,7 @@ pub use sealing::{Addressee, ClientSealing, Sealing, Transmit};
 pub use seen::Seen;
 pub use server::Server;
 pub use session::{
-    InEpoch, MemberList, Session, Transport, decode_token, found_error, system_clock,
+    Cause, InEpoch, MemberList, Session, Transport, decode_token, found_error, system_clock,
 };
 #[doc(hidden)] // For the clients of `coracle bench`.
 pub use socket::Socket;

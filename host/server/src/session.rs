@@ -1,8 +1,12 @@
 //! A blocking client: the core's client on a [`Transport`].
 
 mod admin;
+mod cause;
 mod epochs;
+mod following;
+mod inquiry;
 mod link;
+mod operation;
 mod reading;
 mod refusals;
 mod survey;
@@ -15,24 +19,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::message::{self, Message};
-use coracle::{
-    ClientCounters, ClientEvent, EntryId, Epoch, Fate, NodeId, Outcome, PeerStatus, Server, Status,
-    Term, Ticket, Ticks, wire,
-};
-use log::debug;
+use coracle::{EntryId, Epoch, NodeId, Outcome, PeerStatus, Server, Status, Term, Ticket, Ticks};
 use rand_core::Rng;
 use serde::de::DeserializeOwned;
 
-use crate::failure::{Failure, applied, by_fate, ended, is_not_understood, not_started};
+use crate::failure::{Failure, applied, ended, is_not_understood, not_started};
 use crate::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES};
 use crate::platform::HostClient;
-use crate::seal::FastChecksum;
-use link::{Link, PACE, Received};
+use cause::Timeout;
+use following::Following;
+use inquiry::Inquiry;
+use link::{Link, PACE};
 use udp::Udp;
 
 pub use admin::{MemberList, change_error, found_error};
+pub use cause::Cause;
 pub use epochs::InEpoch;
 pub(crate) use survey::Question;
 pub use token::decode as decode_token;
@@ -40,28 +42,35 @@ pub use transport::Transport;
 pub use udp::system_clock;
 pub use witnesses::check_knows_witnesses;
 
-/// A session with a cluster: one operation after the other, each within a bounded time.
+/// A blocking client of a cluster. It runs one operation at a time, each within a time limit.
+///
+/// A session can run for as long as its cluster. It reloads its [key file](Keyring::open) when that
+/// changes, and adds the current members to its servers once one of those has been removed or is a
+/// witness. When an operation times out, [`cause`](Self::cause) says why.
 pub struct Session {
     client: Box<HostClient>,
     /// Asks the queries, if they have a pace of their own.
     reader: Option<Box<HostClient>>,
+    /// How long a server may hold a query.
+    held: Duration,
     link: Link,
     /// The time that the client knows of.
     clock: Ticks,
     outgoing: Box<[u8]>,
-    limits: Limits,
+    pub(crate) limits: Limits,
     /// The node that answered last.
     answered_by: Option<NodeId>,
+    /// Where the last useful datagram came from.
+    answered_at: Option<SocketAddr>,
     /// Where the last request went, and the servers that refused one since the last wait.
     asks: Option<SocketAddr>,
     refusing: Vec<SocketAddr>,
     /// Since when all servers refuse, and how long that may last before an operation is given up.
     refused_since: Option<Duration>,
     refusal_limit: Duration,
-    /// Whether any server said anything about the last operation.
-    has_heard: bool,
-    /// Whether the last node that did not lead knew no leader either.
-    is_leaderless: bool,
+    /// Why the last operation timed out, if it did.
+    timeout: Option<Timeout>,
+    following: Following,
     /// How many requests the last operation has sent, and to how many of them the answer was that a
     /// node is busy or has no room.
     asked: (u32, u32),
@@ -79,10 +88,10 @@ pub struct Session {
 
 /// How long operations may take.
 #[derive(Clone, Copy, Debug)]
-struct Limits {
+pub(crate) struct Limits {
     read: Duration,
-    write: Duration,
-    status: Duration,
+    pub write: Duration,
+    pub status: Duration,
 }
 
 impl Session {
@@ -107,6 +116,8 @@ impl Session {
         Ok(Self {
             client: link.client(servers, PACE)?,
             reader: None,
+            held: Duration::ZERO,
+            following: Following::new(servers, link.transport.now()),
             link,
             clock: Ticks(0),
             outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into(),
@@ -116,8 +127,8 @@ impl Session {
             refusing: Vec::with_capacity(servers.len()),
             refused_since: None,
             refusal_limit: Duration::MAX,
-            has_heard: false,
-            is_leaderless: false,
+            answered_at: None,
+            timeout: None,
             asked: (0, 0),
             inherited: None,
             heard_in: Epoch(0),
@@ -153,7 +164,8 @@ impl Session {
         let inherited = ticket.or_else(|| self.inherited.clone());
         let world = self.world;
         let (limits, refusal_limit) = (self.limits, self.refusal_limit);
-        let new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
+        let mut new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
+        self.pass_members_to(&mut new.following);
         Ok(Self { limits, refusal_limit, inherited, world, ..new })
     }
 
@@ -271,6 +283,11 @@ impl Session {
         self.answered_by
     }
 
+    /// The reason that the last operation timed out, if it did.
+    pub fn cause(&self) -> Option<&Cause> {
+        self.timeout.as_ref().map(|timeout| &timeout.cause)
+    }
+
     /// Whether a node was busy or had no room when the last operation asked it.
     pub const fn was_busy(&self) -> bool {
         self.asked.1 > 0
@@ -289,7 +306,7 @@ impl Session {
     /// The same, and its term.
     fn reign(&mut self) -> Option<(NodeId, Term)> {
         let servers = self.client.servers();
-        let answered = servers.iter().position(|server| server.id == self.answered_by);
+        let answered = self.place_answered();
         let places = (0..servers.len()).filter(|place| Some(*place) != answered);
         let places: Vec<usize> = answered.into_iter().chain(places).collect();
         let limits = self.limits;
@@ -324,14 +341,13 @@ impl Session {
     /// # Errors
     /// When it does not answer.
     pub fn peers(&mut self) -> Result<Vec<PeerStatus>, Failure> {
-        let servers = self.client.servers();
-        let place = servers.iter().position(|server| server.id == self.answered_by);
+        let place = self.place_answered();
         let mut known = Vec::with_capacity(MAX_NODES);
         // Each page has one at least, so there is an end even if nodes come and go.
         for _ in 0..MAX_NODES {
             let first = u8::try_from(known.len()).unwrap_or(u8::MAX);
             self.client.peers(place, first).map_err(not_started)?;
-            let total = self.finish(self.limits.status, |outcome| match outcome {
+            let total = self.finish_directly(self.limits.status, |outcome| match outcome {
                 Outcome::Peers { total, peers, .. } => {
                     known.extend(peers.iter());
                     Ok(total)
@@ -347,169 +363,29 @@ impl Session {
 
     fn status_of(&mut self, place: Option<usize>) -> Result<Status, Failure> {
         self.client.status(place).map_err(not_started)?;
-        self.finish(self.limits.status, |outcome| match outcome {
-            Outcome::Status(status) => Ok(status),
-            other => Err(ended(&other)),
-        })
+        self.finish_directly(self.limits.status, status_in)
     }
 
-    /// Drives the operation under way to its end, or gives it up.
-    fn finish<T>(
+    /// The place of the node that answered last.
+    pub(crate) fn place_answered(&self) -> Option<usize> {
+        self.client.servers().iter().position(|server| server.id == self.answered_by)
+    }
+
+    /// Drives a request to one node, which neither surveys the cluster nor changes the servers.
+    fn finish_directly<T>(
         &mut self,
         limit: Duration,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let deadline = self.now().saturating_add(limit);
-        self.has_heard = false;
-        self.is_leaderless = false;
-        self.refused_since = None;
-        let ClientCounters { sent, busy, .. } = *self.client.counters();
-        loop {
-            self.pass_time();
-            if self.is_in_another_epoch() {
-                let why = "the session belongs to another epoch".to_owned();
-                return Err(by_fate(self.client.cancel(), why));
-            }
-            match self.client.poll(&mut self.outgoing) {
-                Some(ClientEvent::Send { to, datagram }) => {
-                    self.asks = Some(to);
-                    self.link.send(to, datagram);
-                }
-                Some(ClientEvent::Finished { from, epoch, outcome }) => {
-                    self.answered_by = Some(from);
-                    self.heard_in = epoch;
-                    if matches!(outcome, Outcome::Applied { .. } | Outcome::Answered { .. }) {
-                        self.epoch = Some(epoch);
-                    }
-                    return take(outcome);
-                }
-                None => {
-                    let left = deadline.saturating_sub(self.now());
-                    if left.is_zero() || self.is_refused() {
-                        let now = self.client.counters();
-                        self.asked = (now.sent.saturating_sub(sent), now.busy.saturating_sub(busy));
-                        let why = self.silence(limit);
-                        return Err(match self.client.cancel() {
-                            Fate::Unknown if self.is_turned_away() => Failure::Unknown(format!(
-                                "{why}; it has not taken effect, unless a delayed copy of the request \
-                                 still arrives; retrying in the same session is safe"
-                            )),
-                            fate => by_fate(fate, why),
-                        });
-                    }
-                    self.has_heard |= self.receive(left);
-                }
-            }
-        }
-    }
-
-    /// Whether no server has had anything listening for too long.
-    fn is_refused(&self) -> bool {
-        self.refused_since
-            .is_some_and(|since| self.now().saturating_sub(since) >= self.refusal_limit)
-    }
-
-    /// Whether each request of the last operation was answered, and with that there is no room for
-    /// it.
-    const fn is_turned_away(&self) -> bool {
-        let (sent, busy) = self.asked;
-        busy > 0 && busy >= sent
-    }
-
-    fn pass_time(&mut self) {
-        let now = self.link.ticks();
-        self.client.tick(now.since(self.clock));
-        self.clock = now;
-    }
-
-    /// Why an operation was given up, in words.
-    fn silence(&self, limit: Duration) -> String {
-        let limit = if self.is_refused() { self.refusal_limit } else { limit };
-        let seconds = limit.as_secs_f32();
-        let busy = "the cluster is busy or out of room";
-        match self.asked {
-            (_, 0) => {}
-            (1, _) => return format!("{busy}: it accepted nothing within {seconds} s"),
-            (sent, _) if self.is_turned_away() => {
-                return format!("{busy}: it refused all {sent} requests within {seconds} s");
-            }
-            (sent, count) => {
-                return format!("{busy}: it refused {count} of {sent} requests within {seconds} s");
-            }
-        }
-        if self.is_leaderless {
-            return format!(
-                "no answer within {seconds} s: nodes can be reached, but none of them leads"
-            );
-        }
-        if self.has_heard {
-            return format!("no answer within {seconds} s");
-        }
-        let servers = self.client.servers().iter().map(|server| server.address.to_string());
-        let servers: Vec<String> = servers.collect();
-        format!("no server answered within {seconds} s ({})", servers.join(", "))
-    }
-
-    /// Waits for a datagram until the client's next deadline, or for `longest`. Returns whether a
-    /// useful one arrived.
-    fn receive(&mut self, longest: Duration) -> bool {
-        if self.passes_over() {
-            return false;
-        }
-        let next = self.client.next_timeout().map(|ticks| Duration::from_micros(ticks.0));
-        match self.link.receive(next.map_or(longest, |next| next.min(longest))) {
-            Received::Datagram(from, datagram) => {
-                self.refused_since = None;
-                let redirects = self.client.counters().redirects;
-                let taken = self.client.receive(from, datagram);
-                if self.client.counters().redirects != redirects {
-                    self.is_leaderless = names_no_leader(datagram);
-                }
-                if let Err(error) = taken {
-                    debug!("a datagram from {from} is of no use: {error:?}");
-                }
-                return taken.is_ok();
-            }
-            Received::Other => self.refused_since = None,
-            Received::Timeout => {
-                // Each server gets another chance.
-                if self.refusing.len() < self.client.servers().len() {
-                    self.refused_since = None;
-                }
-                self.refusing.clear();
-            }
-            Received::Error => {}
-        }
-        false
-    }
-
-    /// Whether the server that was asked refuses, and the client has turned to the next one at once. When
-    /// all refuse it waits, as for an answer, before it asks them again.
-    fn passes_over(&mut self) -> bool {
-        let mut turns = false;
-        while let Some(server) = self.link.transport.next_refusal() {
-            if self.refusing.contains(&server) {
-                continue;
-            }
-            self.refusing.push(server);
-            turns |= self.asks == Some(server);
-        }
-        if self.refusing.len() >= self.client.servers().len() {
-            self.refused_since = self.refused_since.or(Some(self.now()));
-            return false;
-        }
-        if turns && let Some(wait) = self.client.next_timeout() {
-            self.client.tick(wait);
-        }
-        turns
+        self.drive(limit, Inquiry::never(), take)
     }
 }
 
-/// Whether this is the answer of a node that neither leads nor knows the leader.
-fn names_no_leader(datagram: &[u8]) -> bool {
-    let no_leader = message::Answer::NotLeader(None);
-    let decoded = wire::decode(datagram, &FastChecksum);
-    matches!(decoded, Ok((_, Message::Reply(reply))) if reply.answer == no_leader)
+fn status_in(outcome: Outcome<'_>) -> Result<Status, Failure> {
+    match outcome {
+        Outcome::Status(status) => Ok(status),
+        other => Err(ended(&other)),
+    }
 }
 
 const READ_LIMIT: Duration = Duration::from_secs(3);

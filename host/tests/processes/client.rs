@@ -179,7 +179,9 @@ fn a_server_that_does_not_answer_has_all_the_time_and_so_has_one_that_is_yet_to_
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let server = silent.local_addr().unwrap().to_string();
     let ended = run(&["client", "--servers", &server, "get"]);
-    let why = format!("no server answered within 3 s ({server})");
+    let why = format!(
+        "no server answered within 3 s ({server}): if the nodes are running, they may need a key (--key-file)"
+    );
     assert_eq!(ended.errors, format!("refused: {why}; nothing happened\n"));
     drop(silent);
     let mut client = Process::start(&["client", "--servers", &server, "--timeout", "30s", "get"]);
@@ -239,7 +241,7 @@ fn where_nodes_answer_and_none_leads_an_operation_says_so() {
     assert!(eventually(|| status(port).is_some_and(|it| it["leader"].is_null())));
     let server = format!("127.0.0.1:{port}");
     let asking = ["client", "--servers", &server, "--timeout", "700ms"];
-    let why = "no answer within 0.7 s: nodes can be reached, but none of them leads";
+    let why = "no answer within 0.7 s: nodes can be reached, but none of them leads (no majority, with 2 of 3 voters missing)";
     let ended = run(&[&asking[..], &["get"]].concat());
     assert_eq!(ended.errors, format!("refused: {why}; nothing happened\n"));
 }

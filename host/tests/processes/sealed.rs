@@ -149,6 +149,13 @@ fn a_key_is_replaced_while_commands_go_on() {
     let client = all.write("client", &old);
     all.start([Some(&file); 3]);
     assert!(eventually(|| all.client(&client, &["set", "k", "0"]).code == Some(0)));
+    let servers = all.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let set = all.client(&client, &["set", "--if-absent", "w", "before"]).output;
+    let version = set.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
+    let words =
+        ["client", "--servers", &servers, "--key-file", &client, "watch", "--from", version, "w"];
+    let mut watcher = Process::start(&words);
+    assert!(watcher.line().contains("w = before"));
     let steps = [format!("{old}{new}"), format!("{new}{old}"), new.clone()];
     for (step, keys) in steps.iter().enumerate() {
         all.write("nodes", keys);
@@ -162,6 +169,8 @@ fn a_key_is_replaced_while_commands_go_on() {
         }
     }
     assert_eq!(all.client(&client, &["get"]).output, "24\n");
+    assert_eq!(all.client(&client, &["set", "w", "after"]).code, Some(0));
+    assert!(watcher.line().contains("w = after"), "a running client reloads its key");
     let late = all.write("late", &old);
     assert_ne!(all.client(&late, &["get"]).code, Some(0), "the old key is of no use any more");
 }

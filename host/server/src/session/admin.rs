@@ -11,6 +11,7 @@ use coracle::{
 
 use super::{Failure, STATUS_LIMIT, Session, ended, not_started};
 use crate::address::place;
+use crate::failure::Effect;
 use crate::keyring::Keyring;
 
 /// The members as one node knows them.
@@ -195,7 +196,7 @@ impl Session {
             }
         };
         if !list.members.is_empty() {
-            return Ok(list);
+            return Ok(self.noted(list));
         }
         let mut places = 0..self.client.servers().len();
         let named = places.find_map(|place| {
@@ -212,9 +213,18 @@ impl Session {
     /// # Errors
     /// When it does not answer.
     pub fn members_at(&mut self, place: usize) -> Result<MemberList, Failure> {
-        self.client.admin(Some(place), Admin::Members).map_err(not_started)?;
-        match self.finish(self.limits.status, settled)? {
-            Ok(Done::Members(list)) => Ok(list),
+        self.members_of(Some(place), self.limits.status)
+    }
+
+    /// Like [`members_at`](Self::members_at), but asks any server if `place` is `None`.
+    pub(crate) fn members_of(
+        &mut self,
+        place: Option<usize>,
+        limit: Duration,
+    ) -> Result<MemberList, Failure> {
+        self.client.admin(place, Admin::Members).map_err(not_started)?;
+        match self.finish_directly(limit, settled)? {
+            Ok(Done::Members(list)) => Ok(self.noted(list)),
             Ok(Done::Changed(_) | Done::Transferring(_) | Done::Founded(..)) | Err(_) => {
                 Err(beside_the_point())
             }
@@ -238,13 +248,11 @@ impl Session {
             let term = self.status(0)?.term;
             self.client.admin_in_term(Some(0), wish, term).map_err(not_started)?;
             self.limits.write = deadline.saturating_sub(self.now());
-            let answer = self.finish(self.limits.write, settled);
+            let answer = self.finish_directly(self.limits.write, settled);
             self.limits = limits;
-            if let Err(Failure::Unknown(_)) = &answer {
-                let why = self.silence(limits.write);
-                return Err(Failure::Unknown(format!(
-                    "{why}; it may have been done, or may still be: the epoch of the node tells"
-                )));
+            if let (Err(Failure::Unknown(_)), Some(timeout)) = (&answer, &mut self.timeout) {
+                timeout.limit = limits.write;
+                return Err(Effect::MayBeFounded.after(timeout));
             }
             match answer? {
                 Ok(Done::Founded(epoch, last)) => return Ok((epoch, last)),
@@ -280,9 +288,17 @@ impl Session {
         }
     }
 
+    /// Remembers a list that has just arrived.
+    fn noted(&self, list: MemberList) -> MemberList {
+        self.answered_at
+            .into_iter()
+            .for_each(|from| self.following.learn(from, self.heard_in, &list));
+        list
+    }
+
     /// Nodes do not answer what a key does not allow.
     fn check_key(&self, admin: Admin) -> Result<(), Failure> {
-        let keys = self.link.keys().map(Keyring::keys);
+        let keys = self.link.keys().map(Keyring::secrets);
         let first = keys.and_then(|keys| keys.first().copied());
         if matches!(first, Some(Key::Client(_))) && admin != Admin::Members {
             return Err(Failure::Refused(
@@ -300,20 +316,15 @@ impl Session {
     fn admin_in_term(&mut self, admin: Admin, term: Term) -> Result<Done, Failure> {
         self.check_key(admin)?;
         let unanswered = self.client.counters().timeouts;
-        let limit = self.limits.write;
         self.client.admin_in_term(None, admin, term).map_err(not_started)?;
-        let answer = match self.finish(limit, settled) {
-            Ok(answer) => answer,
-            Err(Failure::Unknown(_)) => {
-                let why = self.silence(limit);
-                return Err(match admin {
-                    Admin::Members => Failure::Refused(why),
-                    Admin::Change(_) | Admin::Transfer(_) | Admin::FoundAlone(_) => {
-                        Failure::Unknown(format!("{why}; it may have been done, or may still be"))
-                    }
-                });
+        let answer = match (self.finish(self.limits.write, settled), &self.timeout) {
+            (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
+                return Err(Failure::Refused(timeout.to_string()));
             }
-            Err(failure) => return Err(failure),
+            (Err(Failure::Unknown(_)), Some(timeout)) => {
+                return Err(Effect::MayBeDone.after(timeout));
+            }
+            (answer, _) => answer?,
         };
         let was_repeated = self.client.counters().timeouts != unanswered;
         answer.map_err(|refused| match (&refused, admin) {
@@ -339,9 +350,7 @@ impl Refused {
             Self::Founding(error) => (found_error(*error), false),
         };
         if repeated.is_some() && may_be_own_doing {
-            return Failure::Unknown(format!(
-                "{why}; the request was sent more than once, and an earlier copy may have done it"
-            ));
+            return Effect::Repeated.after(why);
         }
         Failure::Refused(why)
     }

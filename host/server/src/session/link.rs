@@ -22,6 +22,8 @@ pub struct Link {
     pub random: ChaCha8Rng,
     sealing: Option<(ClientSealing, Keyring)>,
     started: Duration,
+    /// When to check the key file next.
+    reload_at: Duration,
     incoming: Box<[u8]>,
 }
 
@@ -29,7 +31,7 @@ pub struct Link {
 pub enum Received<'a> {
     Datagram(SocketAddr, &'a [u8]),
     /// Part of a handshake, or a datagram that cannot be opened.
-    Other,
+    Other(SocketAddr),
     Timeout,
     /// The wait ended early, usually for a refusal.
     Error,
@@ -45,7 +47,14 @@ impl Link {
         });
         let incoming = vec![0; usize::from(DATAGRAM_BYTES) + ENVELOPE_BYTES].into();
         let started = transport.now();
-        Ok(Self { transport, random, sealing: sealing.transpose()?, started, incoming })
+        Ok(Self {
+            transport,
+            random,
+            sealing: sealing.transpose()?,
+            started,
+            reload_at: started,
+            incoming,
+        })
     }
 
     /// Opens another link with the same keys.
@@ -75,10 +84,19 @@ impl Link {
         if self.sealing.is_none() {
             return self.transport.send(to, datagram);
         }
+        self.reload_keys();
         let (now, to) = (self.ticks(), Addressee { id: None, at: to.into() });
         let transmit = &mut |to: Endpoint, bytes: &[u8]| self.transport.send(to.remote, bytes);
         if let Some((sealing, _)) = &mut self.sealing {
             sealing.send(to, datagram, now, transmit);
+        }
+    }
+
+    fn reload_keys(&mut self) {
+        let now = self.transport.now();
+        if now >= self.reload_at {
+            self.reload_at = now + RELOAD_INTERVAL;
+            self.keys().into_iter().for_each(Keyring::reload);
         }
     }
 
@@ -87,7 +105,8 @@ impl Link {
         match received {
             Ok((length, from)) => {
                 let datagram = self.unseal(length, from).and_then(|it| self.incoming.get(..it));
-                datagram.map_or(Received::Other, |datagram| Received::Datagram(from, datagram))
+                datagram
+                    .map_or(Received::Other(from), |datagram| Received::Datagram(from, datagram))
             }
             Err(error) if is_timeout(&error) => Received::Timeout,
             Err(error) => {
@@ -117,5 +136,6 @@ fn is_timeout(error: &io::Error) -> bool {
 
 /// The usual delays before a request is sent again.
 pub const PACE: (Ticks, Ticks) = (Ticks(20_000), Ticks(200_000));
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// A socket takes zero to mean no timeout.
 const SHORTEST_WAIT: Duration = Duration::from_micros(1);

@@ -7,6 +7,7 @@ use log::warn;
 use serde::Serialize;
 
 use super::Session;
+use super::inquiry::Inquiry;
 use super::link::ticks;
 use crate::failure::{FORMED_ANEW, Failure, ended, is_not_understood, not_started, not_understood};
 use crate::limits::DATAGRAM_BYTES;
@@ -51,7 +52,11 @@ impl Session {
         let shortest = ticks(shortest).max(Ticks(1));
         let longest = ticks(longest).max(shortest);
         match self.link.client(self.client.servers(), (shortest, longest)) {
-            Ok(reader) => self.reader = Some(reader),
+            // Members hold a query for about two repetitions.
+            Ok(reader) => {
+                (self.reader, self.held) =
+                    (Some(reader), Duration::from_micros(longest.0).saturating_mul(2))
+            }
             Err(error) => warn!("queries keep their pace: {error}"),
         }
     }
@@ -70,7 +75,8 @@ impl Session {
     ) -> Result<Option<T>, Failure> {
         loop {
             self.client.query(query).map_err(not_started)?;
-            let answer = self.finish(self.limits.read, |outcome| answered(outcome, &take));
+            let inquiry = Inquiry::new(self.now(), self.limits.read, self.held);
+            let answer = self.drive(self.limits.read, inquiry, |outcome| answered(outcome, &take));
             let answer = match answer.map_err(Failure::without_effect)? {
                 Answered::With(answer) => answer,
                 Answered::NotUnderstood => return Ok(None),

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::message::Admin;
-use coracle::{ClientEvent, NodeId, Outcome, Status};
+use coracle::{ClientEvent, Epoch, NodeId, Outcome, Status};
 use log::warn;
 
 use super::admin::member_list;
@@ -20,11 +20,17 @@ pub enum Question {
     Members,
 }
 
+/// A witness knows no members, but passes a repeated request on to the leader.
+pub const MEMBERS: &[Question] = &[Question::Members, Question::Members];
+pub const BOTH: &[Question] = &[Question::Status, Question::Members, Question::Members];
+
 /// The answers from one address.
 #[derive(Clone, Debug)]
 pub struct Answers {
     pub address: SocketAddr,
+    /// The sender of the last answer, and its epoch.
     pub id: Option<NodeId>,
+    pub epoch: Epoch,
     pub status: Option<Status>,
     pub list: Option<MemberList>,
 }
@@ -61,21 +67,7 @@ impl Session {
     ) -> Vec<Answers> {
         let link = self.link.another().inspect_err(|error| warn!("cannot ask the nodes: {error}"));
         let Ok(mut link) = link else { return Vec::new() };
-        let deadline = link.transport.now().saturating_add(limit);
-        let mut survey = Survey::new(&mut link, addresses, questions);
-        loop {
-            survey.poll(&mut link);
-            while let Some(address) = link.transport.next_refusal() {
-                survey.give_up(address);
-            }
-            let left = deadline.saturating_sub(link.transport.now());
-            let Some(wait) = survey.next_timeout().filter(|_| !left.is_zero()) else {
-                return survey.answers().cloned().collect();
-            };
-            if let Received::Datagram(from, datagram) = link.receive(wait.min(left)) {
-                survey.receive(from, datagram);
-            }
-        }
+        Survey::new(&mut link, addresses, questions).run(&mut link, limit)
     }
 }
 
@@ -83,18 +75,50 @@ impl Survey {
     pub fn new(
         link: &mut Link,
         addresses: impl IntoIterator<Item = SocketAddr>,
-        open: &'static [Question],
+        questions: &'static [Question],
     ) -> Self {
-        let mut addresses: Vec<_> = addresses.into_iter().collect();
-        addresses.sort_unstable();
-        addresses.dedup();
-        let probe = |address| {
+        let mut survey = Self::default();
+        survey.add(link, addresses, questions);
+        survey
+    }
+
+    /// Starts to ask at those addresses that are new.
+    pub fn add(
+        &mut self,
+        link: &mut Link,
+        addresses: impl IntoIterator<Item = SocketAddr>,
+        open: &'static [Question],
+    ) {
+        for address in addresses {
             // One server and the usual pace are always valid.
-            let client = link.client(&[server(address)], PACE).ok()?;
-            let answers = Answers { address, id: None, status: None, list: None };
-            Some(Probe { client, open, answers })
-        };
-        Self(addresses.into_iter().filter_map(probe).collect())
+            if self.0.iter().all(|probe| probe.answers.address != address)
+                && let Ok(client) = link.client(&[server(address)], PACE)
+            {
+                let answers =
+                    Answers { address, id: None, epoch: Epoch(0), status: None, list: None };
+                let mut probe = Probe { client, open, answers };
+                probe.poll(link);
+                self.0.push(probe);
+            }
+        }
+    }
+
+    /// Blocks until all have answered or refused, or for `limit`.
+    pub fn run(mut self, link: &mut Link, limit: Duration) -> Vec<Answers> {
+        let deadline = link.transport.now().saturating_add(limit);
+        loop {
+            while let Some(address) = link.transport.next_refusal() {
+                self.give_up(address);
+            }
+            let left = deadline.saturating_sub(link.transport.now());
+            let Some(wait) = self.next_timeout().filter(|_| !left.is_zero()) else {
+                return self.answers().cloned().collect();
+            };
+            if let Received::Datagram(from, datagram) = link.receive(wait.min(left)) {
+                self.receive(from, datagram);
+            }
+            self.poll(link);
+        }
     }
 
     /// Sends the requests that are due, and records the answers received.
@@ -121,8 +145,12 @@ impl Survey {
         }
     }
 
+    pub fn statuses(&self) -> Vec<(SocketAddr, Status)> {
+        self.answers().filter_map(|answers| Some((answers.address, answers.status?))).collect()
+    }
+
     /// The answers so far, from the addresses that have given any.
-    pub fn answers(&self) -> impl Iterator<Item = &Answers> + Clone {
+    pub fn answers(&self) -> impl Iterator<Item = &Answers> {
         self.0.iter().map(|probe| &probe.answers).filter(|answers| answers.id.is_some())
     }
 }
@@ -139,11 +167,14 @@ impl Probe {
             };
             match started.ok().and_then(|()| self.client.poll(&mut buffer)) {
                 Some(ClientEvent::Send { to, datagram }) => link.send(to, datagram),
-                Some(ClientEvent::Finished { from, outcome, .. }) => {
-                    (self.open, self.answers.id) = (rest, Some(from));
+                Some(ClientEvent::Finished { from, epoch, outcome }) => {
+                    (self.open, self.answers.id, self.answers.epoch) = (rest, Some(from), epoch);
                     match outcome {
                         Outcome::Status(status) => self.answers.status = Some(status),
                         other => self.answers.list = member_list(&other),
+                    }
+                    if self.answers.list.as_ref().is_some_and(|list| !list.members.is_empty()) {
+                        self.open = &[];
                     }
                 }
                 None => return,

@@ -4,7 +4,9 @@ mod world;
 
 use std::time::Duration;
 
-use world::World;
+use coracle::{Condition, EntryId, Index, NodeId, RoleName, Term, Ticks};
+use coracle_server::{Cause, Failure, Session};
+use world::{State, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,4 +36,126 @@ fn all_members_are_asked_at_once_from_one_socket() {
     let ids: Vec<_> = statuses.iter().map(|status| status.member.id.0).collect();
     assert_eq!((ids, session.now()), (vec![1, 3, 5], SECOND));
     assert_eq!(world.state().sockets, 2, "the session's own, and one for all members");
+}
+
+fn read(session: &mut Session) -> Result<(), Failure> {
+    session.query(&0_u8, |_| Some(()))
+}
+
+fn ports(session: &Session) -> Vec<u16> {
+    session.servers().iter().map(|server| server.address.port()).collect()
+}
+
+#[test]
+fn a_session_follows_members_that_are_replaced_one_by_one() {
+    let world = World::of(&[1, 2, 3]);
+    let mut session = world.session(&[1, 2, 3]);
+    let mut idle = session.with_servers(session.servers()).unwrap();
+    // The leader goes last, so that no request fails before all three have gone.
+    for members in [[1, 2, 4], [1, 5, 4], [6, 5, 4], [6, 7, 4], [6, 7, 8], [9, 7, 8]] {
+        world.state().form(&members);
+        session.sleep(SECOND);
+        assert_eq!(session.change::<u8>([5]).unwrap().1, 5, "{members:?}");
+    }
+    assert_eq!(ports(&session), [1, 2, 3, 7, 8, 9], "former members are dropped unless given");
+    read(&mut idle).unwrap();
+}
+
+#[test]
+fn a_session_stays_with_its_server_while_that_is_a_member() {
+    let world = World::of(&[1, 2, 3]);
+    let mut session = world.session(&[1]);
+    session.sleep(SECOND);
+    read(&mut session).unwrap();
+    world.state().form(&[2, 1, 3]);
+    world.state().nodes.remove(&1);
+    read(&mut session).unwrap_err();
+    assert_eq!((session.cause(), ports(&session)), (Some(&Cause::Unreachable), vec![1]));
+    world.state().form(&[2, 3, 4]);
+    read(&mut session).unwrap();
+    assert_eq!(session.cause(), None);
+}
+
+#[test]
+fn a_session_does_not_follow_into_another_cluster() {
+    let world = World::of(&[1, 2, 3]);
+    let mut session = world.session(&[1]);
+    session.sleep(SECOND);
+    read(&mut session).unwrap();
+    world.state().form(&[2, 7, 8]);
+    world.state().nodes.values_mut().for_each(|node| node.epoch.0 += 1);
+    session.change::<u8>([5]).unwrap_err();
+    assert_eq!(ports(&session), [1]);
+}
+
+#[test]
+fn an_idle_cluster_is_not_asked_for_its_members_again() {
+    let world = World::of(&[1, 2, 3]);
+    let mut session = world.session(&[1, 2, 3]);
+    for _ in 0..10 {
+        session.sleep(SECOND);
+        read(&mut session).unwrap();
+    }
+    assert_eq!(world.state().sent.len(), 10 + 1);
+}
+
+/// The cause and the text of a read that fails after `fault`.
+fn failure_after(fault: impl FnOnce(&mut State)) -> (Cause, String) {
+    let world = World::of(&[1, 2, 3]);
+    fault(&mut world.state());
+    let mut session = world.session(&[1]);
+    let why = read(&mut session).unwrap_err().why();
+    assert_eq!(session.now(), 3 * SECOND, "finding the cause takes no extra time");
+    (session.cause().unwrap().clone(), why)
+}
+
+fn without_leader(state: &mut State, condition: Condition) {
+    for node in state.nodes.values_mut() {
+        (node.role, node.leader, node.condition) = (RoleName::Follower, None, condition);
+    }
+}
+
+#[test]
+fn a_leader_that_has_just_lost_its_majority_is_not_called_silent() {
+    let (cause, why) = failure_after(|state| {
+        state.is_stuck = true;
+        state.nodes.retain(|id, _| *id == 1);
+    });
+    assert_eq!(cause, Cause::NoMajority { silent: vec![NodeId(2), NodeId(3)], voters: 3 });
+    assert_eq!(why, "no answer within 3 s (no majority, with 2 of 3 voters missing)");
+}
+
+#[test]
+fn a_timeout_names_its_cause() {
+    let cause = |fault: fn(&mut State)| failure_after(fault).0;
+    assert_eq!(cause(|state| state.nodes.clear()), Cause::Unreachable);
+    assert_eq!(cause(|state| state.is_stuck = true), Cause::Unanswered);
+    assert_eq!(cause(|state| without_leader(state, Condition::Ready)), Cause::NoLeader);
+    assert_eq!(cause(|state| without_leader(state, Condition::Halted)), Cause::Halted);
+    let blank = |state: &mut State| {
+        state.members.clear();
+        without_leader(state, Condition::Blank);
+    };
+    assert_eq!(cause(blank), Cause::NotFormed);
+    let hung = |state: &mut State| {
+        state.is_stuck = true;
+        let health = state.nodes.get_mut(&2).unwrap().health.as_mut().unwrap();
+        health.unwritten_for = Ticks(2_000_000);
+    };
+    assert_eq!(cause(hung), Cause::Disk { node: NodeId(2), is_full: false });
+    let behind = |state: &mut State| {
+        without_leader(state, Condition::Ready);
+        state.nodes.remove(&2);
+        let witness = state.nodes.get_mut(&3).unwrap();
+        witness.witness.as_mut().unwrap().is_witness = true;
+        witness.last = EntryId { term: Term(2), index: Index(9) };
+    };
+    assert_eq!(cause(behind), Cause::OutOfDate { waits_for: vec![NodeId(2)] });
+}
+
+#[test]
+fn a_reason_keeps_its_semicolons_when_the_effect_is_dropped() {
+    let reason = "the disk is full; free some space";
+    let failure = Failure::Unknown(format!("{reason}; it may still take effect"));
+    assert_eq!(failure.unnoticed(), Failure::Refused(reason.to_owned()));
 }

@@ -145,9 +145,9 @@ impl Driver {
         is_answered
     }
 
-    /// Fetches any node's status, and the members' date if the contender needs it.
+    /// Fetches a server's status, and the members' date if the contender needs it.
     fn status(&mut self, limit: Duration) -> Result<Reply<'static>, Failure> {
-        let status = self.session.status_of_any()?;
+        let status = self.session.status_of_any_server()?;
         let needs_date = self.contender.needs_date(&status);
         let date = if needs_date { self.members_date(&status, limit)? } else { Duration::ZERO };
         Ok(Reply::Status(status, date))

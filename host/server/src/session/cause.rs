@@ -1,0 +1,184 @@
+//! The reason that an operation timed out.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::{Condition, Member, NodeId, Part, RoleName, Status};
+
+use crate::address::place;
+use crate::report::warnings;
+
+/// The reason that an operation timed out, judged from the nodes' statuses during the wait.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// None of the session's servers answered.
+    Unreachable,
+    /// The nodes that answer belong to no cluster yet.
+    NotFormed,
+    /// Too many members have lost their data to elect a leader.
+    Halted,
+    /// Too few voters answer this client.
+    NoMajority {
+        /// The voters that do not answer.
+        silent: Vec<NodeId>,
+        /// The number of all voters.
+        voters: usize,
+    },
+    /// A witness has seen newer entries than any server that answers holds.
+    OutOfDate {
+        /// The silent servers, one of which holds them.
+        waits_for: Vec<NodeId>,
+    },
+    /// A disk is full, slow or hung.
+    Disk {
+        /// Its node: the leader, if that is affected.
+        node: NodeId,
+        /// Whether it is full.
+        is_full: bool,
+    },
+    /// Fewer servers are up than `--copies` requires.
+    TooFewCopies,
+    /// Nodes answer, but none leads. They may not reach each other, or be electing.
+    NoLeader,
+    /// The leader's log or request table is full.
+    Busy,
+    /// Nodes answer and report no problem.
+    Unanswered,
+}
+
+impl Cause {
+    /// Finds the reason that a cluster has no leader or commits nothing, given its members and the
+    /// statuses of all that answered.
+    #[must_use]
+    pub fn of(members: &[Member], statuses: &[Status]) -> Option<Self> {
+        let is = |status: &Status, all: &[Condition]| all.contains(&status.condition);
+        let is_led = statuses.iter().any(|status| status.leader.is_some());
+        if statuses.is_empty() {
+            return None;
+        }
+        if !is_led && statuses.iter().any(|it| is(it, &[Condition::Halted, Condition::Hopeless])) {
+            return Some(Self::Halted);
+        }
+        if members.is_empty() && statuses.iter().all(|it| is(it, &[Condition::Blank])) {
+            return Some(Self::NotFormed);
+        }
+        // A member without an address could not be asked, and may be running.
+        let is_silent = |member: &&Member| {
+            (place(&member.address).is_some() || !member.member.has_incarnation())
+                && statuses.iter().all(|status| status.member != member.member)
+        };
+        for half in [Part::is_in_new_half, Part::is_in_old_half] {
+            let voters = members.iter().filter(|member| half(member.part));
+            let silent: Vec<_> = voters.clone().filter(is_silent).map(|it| it.member.id).collect();
+            let voters = voters.count();
+            if !silent.is_empty() && 2 * silent.len() >= voters {
+                return Some(Self::NoMajority { silent, voters });
+            }
+        }
+        let newest = |is_witness| {
+            let is_meant = |it: &&Status| it.witness.is_some_and(|it| it.is_witness) == is_witness;
+            statuses.iter().filter(is_meant).map(|status| status.last).max()
+        };
+        let servers = members.iter().filter(|member| !member.is_witness());
+        let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
+        if !is_led && !waits_for.is_empty() && newest(true) > newest(false) {
+            return Some(Self::OutOfDate { waits_for });
+        }
+        Self::of_nodes(statuses).or((!is_led).then_some(Self::NoLeader))
+    }
+
+    /// The problem that a node reports of itself, the leader's first.
+    pub(super) fn of_nodes(statuses: &[Status]) -> Option<Self> {
+        let cause = |status: &Status| {
+            let node = status.member.id;
+            warnings::of(status).iter().find_map(|warning| match warning.kind {
+                "too_few_copies" => Some(Self::TooFewCopies),
+                "disk_full" => Some(Self::Disk { node, is_full: true }),
+                "disk_slow" | "disk_hangs" => Some(Self::Disk { node, is_full: false }),
+                _ => None,
+            })
+        };
+        let leaders = statuses.iter().filter(|status| status.role == RoleName::Leader);
+        leaders.chain(statuses).find_map(cause)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable => f.write_str("no server answers"),
+            Self::NotFormed => f.write_str("the cluster has not formed yet"),
+            Self::Halted => f.write_str("too many members have lost their data"),
+            Self::NoMajority { silent, voters } => {
+                write!(f, "no majority, with {} of {voters} voters missing", silent.len())
+            }
+            Self::OutOfDate { waits_for } => {
+                let ids: Vec<_> = waits_for.iter().map(ToString::to_string).collect();
+                write!(
+                    f,
+                    "the running servers are out of date, and wait for node {}",
+                    ids.join(" or ")
+                )
+            }
+            Self::Disk { node, is_full: true } => write!(f, "the disk of node {node} is full"),
+            Self::Disk { node, .. } => write!(f, "the disk of node {node} is slow or hangs"),
+            Self::TooFewCopies => f.write_str("fewer servers are up than --copies requires"),
+            Self::NoLeader => f.write_str("nodes can be reached, but none of them leads"),
+            Self::Busy => f.write_str("the cluster is busy or out of room"),
+            Self::Unanswered => f.write_str("the nodes report no problem"),
+        }
+    }
+}
+
+/// An operation that timed out.
+#[derive(Clone, Debug)]
+pub struct Timeout {
+    pub cause: Cause,
+    pub limit: Duration,
+    /// The number of requests sent, and of those that were answered as busy.
+    pub sent: u32,
+    pub busy: u32,
+    pub is_leaderless: bool,
+    pub servers: Vec<SocketAddr>,
+    /// Whether a request got neither an answer nor a refusal, as one with the wrong key does.
+    pub is_ignored: bool,
+    pub has_key: bool,
+}
+
+impl Timeout {
+    /// Whether every request was answered as busy.
+    pub const fn is_turned_away(&self) -> bool {
+        self.busy > 0 && self.busy >= self.sent
+    }
+}
+
+impl fmt::Display for Timeout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cause, sent, busy, .. } = self;
+        let within = format_args!("within {} s", self.limit.as_secs_f32());
+        if *cause == Cause::Unreachable {
+            let servers: Vec<_> = self.servers.iter().map(ToString::to_string).collect();
+            let hint = match (self.is_ignored, self.has_key) {
+                (false, _) => "",
+                (true, false) => ": if the nodes are running, they may need a key (--key-file)",
+                (true, true) => ": if the nodes are running, they may use another key",
+            };
+            return write!(f, "no server answered {within} ({}){hint}", servers.join(", "));
+        }
+        match (sent, busy) {
+            (_, 0) if self.is_leaderless => write!(f, "no answer {within}: {}", Cause::NoLeader),
+            (_, 0) => write!(f, "no answer {within}"),
+            (1, _) => write!(f, "{}: it accepted nothing {within}", Cause::Busy),
+            _ if busy >= sent => {
+                write!(f, "{}: it refused all {sent} requests {within}", Cause::Busy)
+            }
+            _ => write!(f, "{}: it refused {busy} of {sent} requests {within}", Cause::Busy),
+        }?;
+        match cause {
+            Cause::NoLeader | Cause::Busy | Cause::Unanswered => Ok(()),
+            cause => write!(f, " ({cause})"),
+        }
+    }
+}

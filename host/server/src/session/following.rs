@@ -1,0 +1,168 @@
+//! Follows a cluster whose members are replaced.
+//!
+//! A session keeps track of the members, but uses only the servers it was given for as long as all
+//! of them are members with data. So a session with one node stays with that node when it is down
+//! or cut off, and moves on once it has been removed.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use coracle::{Epoch, Index, RoleName, Server, Status};
+use log::{debug, warn};
+
+use super::survey::{Answers, MEMBERS, Survey};
+use super::{Failure, MemberList, STATUS_LIMIT, Session, not_started, status_in};
+use crate::address::{place, server};
+use crate::limits::MAX_NODES;
+
+#[derive(Clone)]
+pub struct Following {
+    /// The servers that the user named. They keep their places.
+    given: Vec<SocketAddr>,
+    /// Shared with related sessions, so that an idle one benefits from the others.
+    known: Arc<Mutex<Option<Arc<Known>>>>,
+    /// The time and the log index of the last refresh.
+    refreshed: (Duration, Index),
+}
+
+/// The latest member list.
+pub struct Known {
+    pub epoch: Epoch,
+    pub list: MemberList,
+    /// The members' addresses that make sense on this machine, and whether each is a witness's.
+    pub addresses: Vec<(SocketAddr, bool)>,
+}
+
+impl Following {
+    pub fn new(servers: &[Server<SocketAddr>], now: Duration) -> Self {
+        let given = servers.iter().map(|server| server.address).collect();
+        Self { given, known: Arc::default(), refreshed: (now, Index::ZERO) }
+    }
+
+    pub fn known(&self) -> Option<Arc<Known>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Records a newer list. Only a given server may introduce another epoch, since the address of
+    /// a former member may belong to another cluster by now.
+    pub fn learn(&self, from: SocketAddr, epoch: Epoch, list: &MemberList) {
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_newer = known.as_ref().is_none_or(|known| match known.epoch == epoch {
+            true => list.version > known.list.version || !known.list.is_committed,
+            false => self.given.contains(&from),
+        });
+        // Any list is better than none: a follower may not know yet that the first is committed.
+        if is_newer && (list.is_committed || known.is_none()) && !list.members.is_empty() {
+            let all =
+                list.members.iter().filter_map(|it| Some((place(&it.address)?, it.is_witness())));
+            let addresses = all.filter(|(at, _)| from.ip().is_loopback() || !at.ip().is_loopback());
+            *known =
+                Some(Arc::new(Known { epoch, list: list.clone(), addresses: addresses.collect() }));
+        }
+    }
+
+    pub fn learn_from<'a>(&self, all: impl Iterator<Item = &'a Answers>) {
+        for answers in all {
+            answers.list.iter().for_each(|list| self.learn(answers.address, answers.epoch, list));
+        }
+    }
+}
+
+impl Session {
+    /// Like [`status_of_any`](Self::status_of_any), but never returns the status of a witness. A
+    /// session that knows only a witness learns the servers from it.
+    ///
+    /// # Errors
+    /// If no server answers.
+    pub fn status_of_any_server(&mut self) -> Result<Status, Failure> {
+        let deadline = self.now().saturating_add(self.limits.status);
+        loop {
+            self.client.status(None).map_err(not_started)?;
+            let status = self.finish(deadline.saturating_sub(self.now()), status_in)?;
+            if !status.witness.is_some_and(|it| it.is_witness) {
+                return Ok(status);
+            }
+            self.ask_for_members(deadline);
+            self.follow(&[]);
+            let servers = self.servers().to_vec();
+            let mut after = servers.iter().skip_while(|it| Some(it.address) != self.answered_at);
+            let next = after.nth(1).or(servers.first()).map(|server| server.address);
+            self.use_servers(&servers, next);
+            self.sleep(PAUSE.min(deadline.saturating_sub(self.now())));
+            if self.now() >= deadline {
+                return Err(Failure::Refused("only a witness answers, and no server".to_owned()));
+            }
+        }
+    }
+
+    /// Hands what this session knows to one that shares a server with it.
+    pub(super) fn pass_members_to(&self, new: &mut Following) {
+        let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);
+        if new.given.iter().any(is_ours) {
+            new.given.retain(|at| self.following.given.contains(at) || !is_ours(at));
+            (new.known, new.refreshed) =
+                (Arc::clone(&self.following.known), self.following.refreshed);
+        }
+    }
+
+    /// Refreshes the members after an answer as of `index`. They only change with the log, so an
+    /// idle cluster is not asked.
+    pub(super) fn refresh_members(&mut self, index: Index, deadline: Duration) {
+        let (now, (at, before)) = (self.now(), self.following.refreshed);
+        if index != before && now.saturating_sub(at) >= INTERVAL {
+            let is_known = self.ask_for_members(deadline);
+            self.following.refreshed = (now, if is_known { index } else { before });
+        }
+    }
+
+    /// Asks the server that answered last, and returns whether it gave a committed list.
+    fn ask_for_members(&mut self, deadline: Duration) -> bool {
+        let limit = deadline.saturating_sub(self.now()).min(STATUS_LIMIT);
+        let all = Survey::new(&mut self.link, self.answered_at, MEMBERS).run(&mut self.link, limit);
+        self.following.learn_from(all.iter());
+        all.iter().flat_map(|answers| &answers.list).any(|list| list.is_committed)
+    }
+
+    /// Adds the members to the servers if one of those has left or is a witness, and turns to one
+    /// that has answered.
+    pub(super) fn follow(&mut self, statuses: &[(SocketAddr, Status)]) {
+        let Some(known) = self.following.known() else { return };
+        let is_listed = |at: SocketAddr| known.addresses.contains(&(at, false));
+        // A member may be reachable at another address than the listed one.
+        let alive = statuses.iter().filter(|(_, status)| {
+            status.epoch == known.epoch
+                && known.list.find(status.member).is_some_and(|it| !it.is_witness())
+        });
+        let is_member = |at| is_listed(at) || alive.clone().any(|(address, _)| *address == at);
+        let mut servers = self.servers().to_vec();
+        if servers.iter().all(|server| is_member(server.address)) {
+            return;
+        }
+        servers.retain(|it| self.following.given.contains(&it.address) || is_listed(it.address));
+        for (address, _) in known.addresses.iter().filter(|(_, is_witness)| !is_witness) {
+            if servers.len() < MAX_NODES && servers.iter().all(|it| it.address != *address) {
+                debug!("the member at {address} is added to the servers");
+                servers.push(server(*address));
+            }
+        }
+        let best = alive.max_by_key(|(_, status)| (status.term, status.role == RoleName::Leader));
+        self.use_servers(&servers, best.map(|(address, _)| *address));
+    }
+
+    fn use_servers(&mut self, servers: &[Server<SocketAddr>], next: Option<SocketAddr>) {
+        for client in std::iter::once(&mut self.client).chain(&mut self.reader) {
+            if let Err(error) = client.replace_servers(servers, next) {
+                warn!("the servers stay as they were: {error}");
+            }
+        }
+        self.refusing.clear();
+        if next.is_some() {
+            self.refused_since = None;
+        }
+    }
+}
+
+/// The shortest time between two refreshes.
+const INTERVAL: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(10);

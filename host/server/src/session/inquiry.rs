@@ -1,0 +1,94 @@
+//! Surveys the cluster while an operation is stalled, to find its members and the cause. The
+//! operation continues meanwhile, and keeps its deadline.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::Status;
+
+use super::Session;
+use super::survey::{BOTH, Survey};
+
+pub struct Inquiry {
+    /// The start of the next round, and of the last one before the deadline.
+    due: Duration,
+    last_due: Duration,
+    /// The start of the next round if all servers refuse.
+    due_if_refused: Duration,
+    /// The end of the current round, and the time at which the session acts on it.
+    ends: Duration,
+    settles: Duration,
+    pub survey: Survey,
+    /// The statuses of the previous round.
+    pub earlier: Vec<(SocketAddr, Status)>,
+}
+
+impl Inquiry {
+    /// Plans rounds for an operation that starts `now`. Servers may hold its request for `held`.
+    pub fn new(now: Duration, limit: Duration, held: Duration) -> Self {
+        let last_due = now.saturating_add(limit - (limit / 3).min(2 * STALL));
+        let due_if_refused = now.saturating_add(STALL).min(last_due);
+        let due = due_if_refused.saturating_add(held);
+        Self { due, last_due, due_if_refused, ..Self::never() }
+    }
+
+    /// No rounds, for a request to one particular node.
+    pub fn never() -> Self {
+        Self {
+            due: NEVER,
+            last_due: NEVER,
+            due_if_refused: NEVER,
+            ends: Duration::ZERO,
+            settles: NEVER,
+            survey: Survey::default(),
+            earlier: Vec::new(),
+        }
+    }
+
+    /// The time until the next call of [`Session::inquire`].
+    pub fn next_timeout(&self, now: Duration) -> Duration {
+        let round = self.due.min(self.settles).saturating_sub(now);
+        self.survey.next_timeout().filter(|_| now < self.ends).map_or(round, |it| it.min(round))
+    }
+}
+
+impl Session {
+    pub(super) fn inquire(&mut self, inquiry: &mut Inquiry, now: Duration) {
+        if self.refused_since.is_some() {
+            inquiry.due = inquiry.due.min(inquiry.due_if_refused);
+        }
+        if now >= inquiry.due {
+            let last_due = if now < inquiry.last_due { inquiry.last_due } else { NEVER };
+            (inquiry.due, inquiry.due_if_refused) = ((now + PERIOD).min(last_due), NEVER);
+            (inquiry.ends, inquiry.settles) = (now + ROUND, inquiry.settles.min(now + STALL));
+            inquiry.earlier = inquiry.survey.statuses();
+            let servers = self.client.servers().iter().map(|server| server.address);
+            inquiry.survey = Survey::new(&mut self.link, servers, BOTH);
+        }
+        if now < inquiry.ends {
+            inquiry.survey.poll(&mut self.link);
+            self.following.learn_from(inquiry.survey.answers());
+            if let Some(known) = self.following.known() {
+                let members = known.addresses.iter().map(|(address, _)| *address);
+                inquiry.survey.add(&mut self.link, members, BOTH);
+            }
+        }
+        if now >= inquiry.settles {
+            self.settle(inquiry);
+        }
+    }
+
+    /// Acts on the current round, once.
+    pub(super) fn settle(&mut self, inquiry: &mut Inquiry) {
+        if std::mem::replace(&mut inquiry.settles, NEVER) != NEVER {
+            self.follow(&inquiry.survey.statuses());
+        }
+    }
+}
+
+/// An operation that takes longer counts as stalled. Nodes get as long to answer a round.
+const STALL: Duration = Duration::from_millis(250);
+/// The duration of a round, and the time from one to the next.
+const ROUND: Duration = Duration::from_secs(1);
+const PERIOD: Duration = Duration::from_secs(3);
+const NEVER: Duration = Duration::MAX;

@@ -1,0 +1,218 @@
+//! Drives one operation to its outcome or its deadline.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::message::{self, Message};
+use coracle::{ClientCounters, ClientEvent, Fate, Outcome, wire};
+use log::debug;
+
+use super::Session;
+use super::cause::{Cause, Timeout};
+use super::inquiry::Inquiry;
+use super::link::Received;
+use crate::failure::{Effect, Failure, by_fate};
+use crate::seal::FastChecksum;
+
+/// The progress of the operation under way.
+struct Operation {
+    inquiry: Inquiry,
+    /// The client's counters at the start.
+    counters: ClientCounters,
+    /// Whether any server answered.
+    has_heard: bool,
+    /// Whether the last node that did not lead knew no leader either.
+    is_leaderless: bool,
+    /// The addresses at which nothing listened.
+    refused: Vec<SocketAddr>,
+}
+
+impl Session {
+    /// Drives an operation that any server can answer.
+    pub(super) fn finish<T>(
+        &mut self,
+        limit: Duration,
+        take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        self.drive(limit, Inquiry::new(self.now(), limit, Duration::ZERO), take)
+    }
+
+    /// Drives an operation until it ends or `limit` has passed.
+    pub(super) fn drive<T>(
+        &mut self,
+        limit: Duration,
+        inquiry: Inquiry,
+        take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let deadline = self.now().saturating_add(limit);
+        (self.refused_since, self.timeout) = (None, None);
+        let counters = *self.client.counters();
+        let mut operation = Operation {
+            inquiry,
+            counters,
+            has_heard: false,
+            is_leaderless: false,
+            refused: Vec::new(),
+        };
+        loop {
+            let now = self.pass_time();
+            if self.is_in_another_epoch() {
+                return Err(by_fate(self.client.cancel(), "the session belongs to another epoch"));
+            }
+            self.inquire(&mut operation.inquiry, now);
+            let is_refused = self.is_refused(now);
+            match self.client.poll(&mut self.outgoing) {
+                Some(ClientEvent::Send { to, datagram }) => {
+                    self.asks = Some(to);
+                    self.link.send(to, datagram);
+                }
+                Some(ClientEvent::Finished { from, epoch, outcome }) => {
+                    (self.answered_by, self.heard_in) = (Some(from), epoch);
+                    let index = match outcome {
+                        Outcome::Applied { entry, .. } => entry.index,
+                        Outcome::Answered { index, .. } => index,
+                        _ => return take(outcome),
+                    };
+                    let result = take(outcome);
+                    self.epoch = Some(epoch);
+                    self.refresh_members(index, deadline);
+                    return result;
+                }
+                None if is_refused => {
+                    return Err(self.give_up(operation, self.refusal_limit));
+                }
+                None if now >= deadline => return Err(self.give_up(operation, limit)),
+                None => {
+                    let longest = (deadline - now).min(operation.inquiry.next_timeout(now));
+                    self.receive(&mut operation, longest);
+                }
+            }
+        }
+    }
+
+    /// Whether nothing has listened at any server for too long.
+    fn is_refused(&self, now: Duration) -> bool {
+        self.refused_since.is_some_and(|since| now.saturating_sub(since) >= self.refusal_limit)
+    }
+
+    fn pass_time(&mut self) -> Duration {
+        let ticks = self.link.ticks();
+        self.client.tick(ticks.since(self.clock));
+        self.clock = ticks;
+        self.now()
+    }
+
+    fn give_up(&mut self, mut operation: Operation, limit: Duration) -> Failure {
+        let fate = self.client.cancel();
+        let now = self.client.counters();
+        let sent = now.sent.saturating_sub(operation.counters.sent);
+        let busy = now.busy.saturating_sub(operation.counters.busy);
+        let cause = self.diagnose(&operation, busy > 0);
+        let timeout = Timeout {
+            is_leaderless: operation.is_leaderless || cause == Cause::NoLeader,
+            is_ignored: self.asks.is_some_and(|last| !operation.refused.contains(&last)),
+            has_key: self.link.keys().is_some(),
+            servers: self.servers().iter().map(|server| server.address).collect(),
+            cause,
+            limit,
+            sent,
+            busy,
+        };
+        self.settle(&mut operation.inquiry);
+        self.asked = (sent, busy);
+        let timeout = self.timeout.insert(timeout);
+        match fate {
+            Fate::Unknown if timeout.is_turned_away() => Effect::TurnedAway.after(timeout),
+            fate => by_fate(fate, timeout),
+        }
+    }
+
+    fn diagnose(&self, operation: &Operation, is_busy: bool) -> Cause {
+        let mut all = operation.inquiry.survey.statuses();
+        // One lost answer must not make a node count as missing.
+        for (address, status) in &operation.inquiry.earlier {
+            if all.iter().all(|(at, _)| at != address) && !operation.refused.contains(address) {
+                all.push((*address, *status));
+            }
+        }
+        let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);
+        if !operation.has_heard && !all.iter().any(|(at, _)| is_ours(at)) {
+            return Cause::Unreachable;
+        }
+        let statuses: Vec<_> = all.into_iter().map(|(_, status)| status).collect();
+        if is_busy {
+            return Cause::of_nodes(&statuses).unwrap_or(Cause::Busy);
+        }
+        let known = self.following.known();
+        let otherwise = if operation.is_leaderless { Cause::NoLeader } else { Cause::Unanswered };
+        Cause::of(known.as_ref().map_or(&[], |known| &known.list.members), &statuses)
+            .unwrap_or(otherwise)
+    }
+
+    /// Waits for a datagram until the client's next deadline, or for `longest`.
+    fn receive(&mut self, operation: &mut Operation, longest: Duration) {
+        if self.passes_over(operation) {
+            return;
+        }
+        let next =
+            self.client.next_timeout().map_or(Duration::MAX, |it| Duration::from_micros(it.0));
+        let from = match self.link.receive(next.min(longest)) {
+            Received::Datagram(from, datagram) => {
+                let redirects = self.client.counters().redirects;
+                match self.client.receive(from, datagram) {
+                    Ok(()) => (operation.has_heard, self.answered_at) = (true, Some(from)),
+                    Err(_) if operation.inquiry.survey.receive(from, datagram) => {}
+                    Err(error) => debug!("a datagram from {from} is of no use: {error:?}"),
+                }
+                if self.client.counters().redirects != redirects {
+                    operation.is_leaderless = names_no_leader(datagram);
+                }
+                from
+            }
+            Received::Other(from) => from,
+            Received::Timeout if next <= longest => {
+                // Each server gets another chance.
+                if self.refusing.len() < self.client.servers().len() {
+                    self.refused_since = None;
+                }
+                return self.refusing.clear();
+            }
+            Received::Timeout | Received::Error => return,
+        };
+        if self.servers().iter().any(|server| server.address == from) {
+            self.refused_since = None;
+        }
+    }
+
+    /// Turns to the next server at once if the one asked has refused, and returns whether it did.
+    /// When all refuse, the client waits as for an answer.
+    fn passes_over(&mut self, operation: &mut Operation) -> bool {
+        let mut turns = false;
+        while let Some(address) = self.link.transport.next_refusal() {
+            operation.inquiry.survey.give_up(address);
+            if !operation.refused.contains(&address) {
+                operation.refused.push(address);
+            }
+            let is_server = self.servers().iter().any(|server| server.address == address);
+            if is_server && !self.refusing.contains(&address) {
+                self.refusing.push(address);
+                turns |= self.asks == Some(address);
+            }
+        }
+        if self.refusing.len() >= self.client.servers().len() {
+            self.refused_since = self.refused_since.or(Some(self.now()));
+            return false;
+        }
+        if turns && let Some(wait) = self.client.next_timeout() {
+            self.client.tick(wait);
+        }
+        turns
+    }
+}
+
+/// Whether this is the answer of a node that neither leads nor knows the leader.
+fn names_no_leader(datagram: &[u8]) -> bool {
+    let no_leader = message::Answer::NotLeader(None);
+    let decoded = wire::decode(datagram, &FastChecksum);
+    matches!(decoded, Ok((_, Message::Reply(reply))) if reply.answer == no_leader)
+}
