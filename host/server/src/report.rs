@@ -9,7 +9,9 @@ pub(crate) mod warnings;
 use std::fmt;
 use std::time::Duration;
 
-use coracle::{Counters, Epoch, Gauge, Limits, NodeId, PeerStatus, ProgressStatus, Status};
+use coracle::{
+    Condition, Counters, Epoch, Gauge, Limits, NodeId, PeerStatus, ProgressStatus, Status,
+};
 use serde::{Serialize, Serializer};
 
 use crate::address::place;
@@ -70,10 +72,23 @@ impl Session {
     pub fn report(&mut self) -> Result<Report, Failure> {
         let status = self.status_of_any()?;
         let mut report = Report::new(status, self.peers()?);
-        if status.members > 0 {
-            let list = self.members()?;
+        let place = self.place_answered();
+        let list = if status.members > 0 {
+            Some(self.members_of(place, self.limits.write)?)
+        } else if status.leader.is_some() && status.witness.is_some_and(|it| it.is_witness) {
+            // It passes a repeated request on to its leader. Its report does not depend on that.
+            let mut lists = (0..2).map_while(|_| self.members_of(place, self.limits.status).ok());
+            lists.find(|list| !list.members.is_empty())
+        } else {
+            None
+        };
+        if let Some(list) = list {
             let witnesses = list.members.iter().filter(|member| member.is_witness());
             report.witnesses = witnesses.map(|member| member.member.id).collect();
+            if status.members == 0 {
+                report.status.members = u8::try_from(list.members.len()).unwrap_or(u8::MAX);
+                report.status.limits.members.used = report.status.members.into();
+            }
         }
         Ok(report)
     }
@@ -171,7 +186,10 @@ struct Part {
 struct Peer {
     id: u32,
     incarnation: Option<String>,
+    /// Whether it has ever answered in this epoch.
     answered: bool,
+    /// `now`, `earlier` or `never`. Only a leader keeps hearing all members.
+    heard: &'static str,
     /// Whether it votes without data, as the members that the node knows say.
     witness: bool,
     progress: Option<Progress>,
@@ -195,7 +213,10 @@ impl Form {
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
             role: status.role.to_string(),
             is_first_candidate: is_first_candidate(status),
-            condition: status.condition.to_string(),
+            condition: match (status.condition, status.leader) {
+                (Condition::Ready, None) => "no leader".to_owned(),
+                (condition, _) => condition.to_string(),
+            },
             term: status.term.0,
             leader: status.leader.map(|id| id.0),
             commit: status.commit.0,
@@ -226,7 +247,7 @@ impl Form {
             }),
             copies: status.witness.map(Copies::from),
             warnings: warnings::of(status),
-            peers: peers.iter().map(|peer| Peer::new(peer, witnesses)).collect(),
+            peers: peers.iter().map(|peer| Peer::new(peer, status, witnesses)).collect(),
             counters: status.counters,
         }
     }
@@ -256,7 +277,7 @@ impl Fill {
 }
 
 impl Peer {
-    fn new(peer: &PeerStatus, witnesses: &[NodeId]) -> Self {
+    fn new(peer: &PeerStatus, status: &Status, witnesses: &[NodeId]) -> Self {
         let incarnation = peer.member.incarnation;
         let progress = |progress: ProgressStatus| Progress {
             matched: progress.matched.0,
@@ -270,6 +291,13 @@ impl Peer {
             id: peer.member.id.0,
             incarnation: (incarnation.0 != 0).then(|| incarnation.to_string()),
             answered: peer.has_answered,
+            heard: match peer.progress {
+                _ if !peer.has_answered => "never",
+                Some(progress) if progress.silent_for.0 < SILENT => "now",
+                None if status.leader == Some(peer.member.id) => "now",
+                None if status.condition == Condition::Blank => "now",
+                Some(_) | None => "earlier",
+            },
             witness: witnesses.contains(&peer.member.id),
             progress: peer.progress.map(progress),
         }
@@ -279,6 +307,9 @@ impl Peer {
 fn by_name<S: Serializer>(counters: &Counters, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(counters.iter())
 }
+
+/// A follower counts as silent after this many microseconds: more than a heartbeat of any profile.
+const SILENT: u64 = 4_000_000;
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -295,7 +326,7 @@ pub(crate) mod tests {
             member: member(1, Incarnation(0xabc)),
             epoch: Epoch(0xdef),
             role: RoleName::Leader,
-            condition: coracle::Condition::Ready,
+            condition: Condition::Ready,
             term: Term(2),
             leader: Some(NodeId(1)),
             commit: Index(7),
@@ -405,6 +436,20 @@ pub(crate) mod tests {
         );
         assert_eq!(json["warnings"][0]["kind"], "disk_hangs");
         assert_eq!(json["warnings"][0]["for"], 12_000_000);
+    }
+
+    #[test]
+    fn a_node_without_a_leader_is_not_ready_and_hears_nobody() {
+        let mut report = report();
+        (report.status.role, report.status.leader) = (RoleName::Follower, Some(NodeId(2)));
+        report.peers[0].progress = None;
+        let shown = |report: &Report| {
+            let json = serde_json::to_value(report).unwrap();
+            [&json["condition"], &json["peers"][0]["heard"]].map(ToString::to_string).join(" ")
+        };
+        assert_eq!(shown(&report), r#""ready" "now""#);
+        report.status.leader = None;
+        assert_eq!(shown(&report), r#""no leader" "earlier""#);
     }
 
     #[test]

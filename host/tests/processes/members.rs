@@ -223,7 +223,10 @@ fn a_node_of_a_file_joins_the_members_that_it_is_told_of() {
         learner.kill();
     }
     let listed = ask(&trio, &["member", "list"]).output;
-    assert!(listed.contains(&format!("\n4 learner 127.0.0.1:{port}\n")), "{listed}");
+    assert!(
+        listed.contains(&format!("\n4 learner 127.0.0.1:{port}, does not answer\n")),
+        "{listed}"
+    );
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl Lasting {
             list = self.done(&["member", "list"]);
             list.lines().next().is_some_and(|it| it.ends_with(", committed"))
         }));
-        list.lines().skip(1).map(|row| row.rsplit_once(' ').unwrap().0.to_owned()).collect()
+        list.lines().skip(1).map(|row| row.split_once(" 127.").unwrap().0.to_owned()).collect()
     }
 }
 

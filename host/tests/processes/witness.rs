@@ -236,6 +236,28 @@ fn hold_takes_a_lock_with_one_of_two_copies() {
 }
 
 #[test]
+fn hold_that_knows_only_the_witness_gets_its_lock_in_a_new_cluster() {
+    let team = Team::new("hold-witness", true).start(&[]);
+    let (witness, folder) = (team.address(WITNESS), team.folder.path());
+    let words =
+        ["hold", "--servers", &witness, "--directory", folder, "--ttl", "3s", "--wait", "25s"];
+    let ended = run(&[&words[..], &["a", "--", "true"]].concat());
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[test]
+fn a_witness_reports_the_members_and_does_not_claim_to_hear_a_dead_server() {
+    let mut team = Team::new("report", true).start(&[]);
+    let dead = team.leader_with(2);
+    team.nodes[dead].kill();
+    let is_true = |status: Value| {
+        let heard = |place: usize| &status["peers"][place]["heard"];
+        status["members"] == 3 && heard(dead) == "earlier" && heard(1 - dead) == "now"
+    };
+    assert!(eventually(|| is_true(team.status_of(WITNESS))), "{}", team.status_of(WITNESS));
+}
+
+#[test]
 fn a_witness_and_a_server_do_not_take_each_others_directories() {
     let mut team = Team::new("directories", true).start(&[]);
     team.nodes.iter_mut().for_each(Process::kill);

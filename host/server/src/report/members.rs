@@ -23,13 +23,15 @@ pub struct Listing {
     pub is_current: bool,
     /// What they say of themselves.
     told: Told,
+    /// Whether they were asked.
+    is_asked: bool,
 }
 
 impl Listing {
     /// Of the list alone.
     #[must_use]
     pub const fn new(list: MemberList) -> Self {
-        Self { list, is_current: false, told: Told::new() }
+        Self { list, is_current: false, told: Told::new(), is_asked: false }
     }
 }
 
@@ -49,7 +51,7 @@ impl Session {
         let mut listing = Listing::new(self.members()?);
         let mut from = self.answered_by();
         for _ in 0..MOST_LISTS {
-            listing.told = storing::ask(self, &listing.list, limit);
+            (listing.told, listing.is_asked) = (storing::ask(self, &listing.list, limit), true);
             let Some((_, leader, follower)) = listing.leader() else { break };
             // A leader that is not on the list is on that of its follower.
             let knows = if listing.names(leader) { leader } else { follower };
@@ -94,6 +96,8 @@ struct MemberForm {
     stored: Option<bool>,
     /// With which key it seals what it sends, if it says so; 0 for none.
     key: Option<u8>,
+    /// Whether it answered just now. `None` if it was not asked.
+    answers: Option<bool>,
 }
 
 impl Listing {
@@ -133,6 +137,9 @@ impl Listing {
             witness: member.is_witness(),
             stored: told.map(|health| health.is_durable),
             key: told.map(|health| health.key),
+            answers: (self.is_asked && place(&member.address).is_some()).then(|| {
+                self.told.get(&member.member.id).is_some_and(|it| it.member == member.member)
+            }),
         }
     }
 }
@@ -155,7 +162,9 @@ impl fmt::Display for Listing {
         let mut told = self.told.values().filter_map(|status| status.health);
         let is_durable = told.clone().any(|health| health.is_durable);
         let is_sealed = told.any(|health| health.key != 0);
-        for MemberForm { id, incarnation, part, address, witness, stored, key, .. } in members {
+        for MemberForm { id, incarnation, part, address, witness, stored, key, answers, .. } in
+            members
+        {
             let address = address.map_or_else(String::new, |address| format!(" {address}"));
             let absent = if incarnation.is_none() { ", absent from the first start" } else { "" };
             let forgets = if is_durable && stored == Some(false) { ", stores nothing" } else { "" };
@@ -165,7 +174,8 @@ impl fmt::Display for Listing {
                 None => String::new(),
             };
             let witness = if witness { ", a witness" } else { "" };
-            write!(f, "\n{id} {part}{address}{witness}{absent}{forgets}{sealed}")?;
+            let silent = if answers == Some(false) { ", does not answer" } else { "" };
+            write!(f, "\n{id} {part}{address}{witness}{absent}{forgets}{sealed}{silent}")?;
         }
         Ok(())
     }

@@ -48,6 +48,10 @@ impl fmt::Display for Form {
             copies.fmt(f)?;
         }
         let Self { members, expected, answered, .. } = self;
+        let members = match members {
+            0 if is_witness => "not known to a witness".to_owned(),
+            members => members.to_string(),
+        };
         writeln!(
             f,
             "members       {members}; started with {expected}; {answered} others answered"
@@ -126,7 +130,11 @@ impl fmt::Display for Part {
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let incarnation = self.incarnation.as_deref().unwrap_or("unknown");
-        let answered = if self.answered { "yes" } else { "no" };
+        let answered = match self.heard {
+            "now" => "yes",
+            "never" => "no",
+            earlier => earlier,
+        };
         let mut line = format!("{:>10}  {incarnation:<16}  {answered:<8}", self.id);
         if let Some(Progress { matched, next, round_trip, silent_for, in_flight_bytes, .. }) =
             &self.progress

@@ -30,9 +30,12 @@ fn a_member_that_stores_nothing_and_one_without_a_majority_say_so() {
     assert_eq!(nodes.status_of(0)["warnings"], Value::Array(Vec::new()));
     nodes.kill(1);
     assert_eq!(stored(), [Some(true), None, Some(false)], "one that does not answer says nothing");
+    let listed = run(&["member", "list", "--servers", &servers]);
+    let dead = format!("\n1 voter {first}\n2 voter {second}, does not answer\n3 voter");
+    assert!(listed.output.contains(&dead), "{listed:?}");
     nodes.kill(2);
     let status = || run(&["status", "--server", &first]).output;
-    let alone = "\ncondition     ready\nwarning       no leader for ";
+    let alone = "\ncondition     no leader\nwarning       no leader for ";
     assert!(eventually(|| status().contains(alone)), "{}", status());
     assert_eq!(nodes.status_of(0)["warnings"][0]["kind"], "no_leader");
 }
