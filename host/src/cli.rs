@@ -13,6 +13,7 @@ use crate::broker::BrokerArguments;
 use crate::client::{ANYWHERE, ClientArguments, OF_SET};
 use crate::cluster::ClusterArguments;
 use crate::environment;
+use crate::health::HealthArguments;
 #[cfg(target_os = "linux")]
 use crate::hold::GuardArguments;
 use crate::hold::HoldArguments;
@@ -165,6 +166,13 @@ pub enum Action {
     /// Exit status: 0 if the node answered, 1 otherwise.
     #[command(name = "is-leader")]
     IsLeader(IsLeaderArguments),
+    /// Check a whole cluster: its members, locks and problems
+    ///
+    /// Shows how many more failures the cluster survives, and what to do about each problem. Any
+    /// node will do, and a client key is enough.
+    ///
+    /// Exit status, as for monitoring plugins: 0 OK; 1 warning; 2 critical; 3 unknown.
+    Health(HealthArguments),
     /// Show the state of a running node
     ///
     /// Shows its role, term, log, limits and counters. A leader also shows each follower's
@@ -242,18 +250,21 @@ pub enum Action {
 }
 
 impl Cli {
-    /// Parses the command line. Exits on wrong usage, with status 1 for `client` and 2 otherwise.
+    /// Parses the command line. Exits on wrong usage, with status 1 for `client`, 3 for `health`
+    /// and 2 otherwise.
     pub fn read() -> Self {
         let words = environment::complete(Self::command, std::env::args_os().collect());
         let words = words.unwrap_or_else(|why| refuse("node", why));
         Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
             let error = naming_the_feature(error);
-            if place_of_client(&words).is_none() || !error.use_stderr() {
-                error.exit();
-            }
+            let status = match subcommand(&words) {
+                Some((_, verb)) if verb == "client" && error.use_stderr() => 1,
+                Some((_, verb)) if verb == "health" && error.use_stderr() => 3,
+                _ => error.exit(),
+            };
             // There is nowhere to report a failure to print.
             let _printed = error.print();
-            std::process::exit(1)
+            std::process::exit(status)
         })
     }
 }
@@ -276,11 +287,15 @@ fn parted(words: &[OsString]) -> Vec<OsString> {
 
 /// The position of the `client` subcommand, if it is the one being run.
 fn place_of_client(words: &[OsString]) -> Option<usize> {
+    subcommand(words).filter(|(_, verb)| *verb == "client").map(|(place, _)| place)
+}
+
+/// The subcommand and its position.
+fn subcommand(words: &[OsString]) -> Option<(usize, &OsString)> {
     let command = Cli::command();
     let is_verb =
         |word: &OsString| command.get_subcommands().any(|verb| verb.get_name() == word.as_os_str());
-    let (place, verb) = words.iter().enumerate().skip(1).find(|(_, word)| is_verb(word))?;
-    (verb == "client").then_some(place)
+    words.iter().enumerate().skip(1).find(|(_, word)| is_verb(word))
 }
 
 /// Moves the options of `client set` to the front and inserts `--` before the key and value, which

@@ -12,6 +12,7 @@ mod console;
 mod counters;
 mod environment;
 mod faults;
+mod health;
 mod hold;
 mod holds;
 #[cfg(feature = "http")]
@@ -57,7 +58,10 @@ fn main() -> ExitCode {
     if action.uses_keys()
         && let Err(error) = key::take(key_file)
     {
-        let status = failed(format_args!("error: {error}"));
+        let status = match &action {
+            Action::Health(arguments) => arguments.fail(&error),
+            _ => failed(format_args!("error: {error}")),
+        };
         logging::settle();
         return status;
     }
@@ -90,6 +94,7 @@ fn run(action: Action) -> ExitCode {
         #[cfg(feature = "zeromq")]
         Action::ZeromqNode(arguments) => end(broker::run(&arguments)),
         Action::Client(arguments) => client::run(&arguments),
+        Action::Health(arguments) => health::run(&arguments),
         Action::Hold(arguments) => hold::run(&arguments),
         Action::Holds(arguments) => holds::run(&arguments),
         Action::IsLeader(arguments) => is_leader::run(&arguments),
@@ -116,6 +121,7 @@ const fn usual_level(action: &Action) -> LevelFilter {
         Action::ZeromqNode(_) => LevelFilter::Warn,
         Action::Node(_)
         | Action::Client(_)
+        | Action::Health(_)
         | Action::Hold(_)
         | Action::Holds(_)
         | Action::IsLeader(_)

@@ -9,6 +9,8 @@ use std::time::Duration;
 use clap::Args;
 use coracle_server::address::{look_up_servers, server};
 use coracle_server::{Failure, Session};
+use coracle_store::health::store_problem;
+use coracle_store::{Client, Usage};
 
 use crate::key;
 use crate::print::{complain, failed, print};
@@ -83,8 +85,23 @@ impl fmt::Display for Silence {
     }
 }
 
+/// Reads how full the store is. The status is shown without it if the node cannot serve reads, is
+/// too old, or runs another state machine.
+fn usage(session: &Session) -> Option<Usage> {
+    let mut client = Client::new(session.with_servers(session.servers()).ok()?);
+    client.session().limit(USAGE_LIMIT);
+    client.usage().inspect_err(|why| log::debug!("the store's usage is not known: {why}")).ok()
+}
+
 fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silence> {
-    let report = session.report().map_err(Silence::Node)?;
+    let mut report = session.report().map_err(Silence::Node)?;
+    // The JSON is the node's own report, and polling it must not cost the cluster a read.
+    if !arguments.json
+        && report.status.leader.is_some()
+        && let Some(problem) = usage(session).as_ref().and_then(store_problem)
+    {
+        report.warn(problem.kind, format!("{}: {}", problem.text, problem.remedy));
+    }
     let text = if arguments.json {
         serde_json::to_string(&report).map_err(|error| Silence::Output(error.into()))?
     } else if arguments.watch.is_some() && io::stdout().is_terminal() {
@@ -102,3 +119,4 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
 
 /// Clears a terminal and goes to its first line.
 const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
+const USAGE_LIMIT: Duration = Duration::from_millis(500);

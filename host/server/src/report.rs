@@ -33,19 +33,26 @@ pub struct Report {
     pub peers: Vec<PeerStatus>,
     /// Those of them that vote without data.
     pub witnesses: Vec<NodeId>,
+    /// Warnings about the state machine.
+    added: Vec<Warning>,
 }
 
 impl Report {
     /// Of what a node has said.
     #[must_use]
     pub const fn new(status: Status, peers: Vec<PeerStatus>) -> Self {
-        Self { status, peers, witnesses: Vec::new() }
+        Self { status, peers, witnesses: Vec::new(), added: Vec::new() }
     }
 
     /// What keeps the node from serving, or may do so soon. A node of an earlier version says nothing of it.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
-        warnings::of(&self.status)
+        warnings::of(&self.status).into_iter().chain(self.added.iter().cloned()).collect()
+    }
+
+    /// Adds a warning that the status cannot express, such as one about the state machine.
+    pub fn warn(&mut self, kind: &'static str, text: String) {
+        self.added.push(Warning { kind, r#for: None, text });
     }
 }
 
@@ -206,7 +213,7 @@ struct Progress {
 }
 
 impl Form {
-    fn new(Report { status, peers, witnesses }: &Report) -> Self {
+    fn new(report @ Report { status, peers, witnesses, .. }: &Report) -> Self {
         Self {
             id: status.member.id.0,
             incarnation: status.member.incarnation.to_string(),
@@ -246,7 +253,7 @@ impl Form {
                 waits_for: upgrade.waits_for.map(|id| id.0),
             }),
             copies: status.witness.map(Copies::from),
-            warnings: warnings::of(status),
+            warnings: report.warnings(),
             peers: peers.iter().map(|peer| Peer::new(peer, status, witnesses)).collect(),
             counters: status.counters,
         }

@@ -6,6 +6,7 @@
 #![deny(missing_docs)]
 
 mod client;
+pub mod health;
 pub mod integer;
 pub mod json;
 pub mod lock;

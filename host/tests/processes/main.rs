@@ -14,6 +14,7 @@ mod epochs;
 mod examples;
 mod exercises;
 mod forms;
+mod health;
 mod hold;
 #[cfg(feature = "http")]
 mod http;

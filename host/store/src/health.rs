@@ -1,0 +1,220 @@
+//! The health of a whole cluster: its members, locks and store, and each problem with its remedy.
+
+mod judge;
+mod text;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::{RoleName, Status};
+use coracle_server::address::{place, server};
+use coracle_server::{Failure, Session};
+use serde::Serialize;
+
+use crate::lock::Line;
+use crate::{Client, StoreError, Usage};
+use judge::Observed;
+
+pub use judge::store_problem;
+
+/// The result of [`check`]. `Display` prints it as `coracle health` does, and serde as `--json`.
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Health {
+    /// The severity of the worst problem.
+    pub verdict: Severity,
+    /// The state in one line.
+    pub summary: String,
+    /// The leader's id.
+    pub leader: Option<u32>,
+    /// The number of voters, including witnesses.
+    pub voters: usize,
+    /// The number of voters that are running with their data.
+    pub voters_up: usize,
+    /// How many more members may fail, whichever they are, before commands stop.
+    pub survives: usize,
+    /// The members, by ascending id.
+    pub members: Vec<Member>,
+    /// The locks that are held or awaited. `None` if they could not be read.
+    pub locks: Option<Vec<Lock>>,
+    /// How full the store is. `None` if that could not be read.
+    pub store: Option<Usage>,
+    /// The problems, the worst first.
+    pub problems: Vec<Problem>,
+}
+
+/// A severity, as monitoring plugins define it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// There is no problem.
+    #[default]
+    Ok,
+    /// The cluster serves, but needs attention.
+    Warning,
+    /// The cluster does not serve, or is about to stop or to lose data.
+    Critical,
+    /// No node could be asked.
+    Unknown,
+}
+
+/// One member. Fields that it could not report are `None`.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its id.
+    pub id: u32,
+    /// Its address in the member list.
+    pub address: Option<SocketAddr>,
+    /// Its part in the member list, such as `voter` or `learner`.
+    pub part: String,
+    /// Whether it is a witness.
+    pub witness: bool,
+    /// Whether it answers this machine or the leader.
+    pub up: bool,
+    /// `leader`, `follower`, `no leader`, `catching up`, `blank`, `hopeless`, `halted`, `down`, or
+    /// `unreachable` if only the leader hears it.
+    pub state: String,
+    /// The number of committed entries that it lacks.
+    pub behind: Option<u64>,
+    /// Whether it has a data directory.
+    pub stored: Option<bool>,
+    /// The name of the key that it seals with; 0 for none.
+    pub key: Option<u8>,
+    /// The latest level that its program knows.
+    pub level: Option<u8>,
+    /// When its TLS certificate expires, in seconds since 1970.
+    pub certificate_expires: Option<u64>,
+}
+
+/// One lock, or a service under `coracle hold`.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Lock {
+    /// Its name.
+    pub name: String,
+    /// Its holder. `None` while a new cluster grants no lock yet.
+    pub holder: Option<String>,
+    /// The holder's fencing token.
+    pub token: Option<u64>,
+    /// The others, in the order in which they take over.
+    pub waiting: Vec<String>,
+}
+
+/// Something that needs an operator.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Problem {
+    /// How urgent it is.
+    pub severity: Severity,
+    /// A stable name for scripts.
+    pub kind: &'static str,
+    /// The node concerned, if there is one.
+    pub node: Option<u32>,
+    /// What is wrong.
+    pub text: String,
+    /// What to do.
+    pub remedy: &'static str,
+}
+
+/// Examines the cluster of this client. It changes nothing, and a client key is enough.
+///
+/// Each of a few steps waits at most `limit`, which becomes the session's time limit.
+pub fn check(client: &mut Client, limit: Duration) -> Health {
+    client.session().limit(limit);
+    let observed = match observe(client.session(), limit) {
+        Ok(observed) => observed,
+        Err(failure) => return Health::unknown(failure.why()),
+    };
+    let mut health = observed.judge();
+    if let Some(leader) = observed.leader().filter(|_| health.leader.is_some()) {
+        // Listing locks would raise the level, and below level 2 there are none.
+        let has_locks = leader.upgrade.is_some_and(|upgrade| upgrade.level >= 2);
+        if let Err(error) = health.read_store(client, has_locks) {
+            health.problems.push(judge::read_problem(&error, client.session().cause().is_some()));
+        }
+    }
+    health.concluded()
+}
+
+fn observe(session: &mut Session, limit: Duration) -> Result<Observed, Failure> {
+    let list = session.listing(limit)?.list;
+    let members = list.members.iter().filter_map(|member| place(&member.address));
+    let servers = session.servers().iter().map(|server| server.address);
+    let told = session.statuses_at(members.chain(servers), limit);
+    let statuses = told.iter().map(|(_, status)| *status).collect();
+    let mut observed = Observed { members: list.members, statuses, peers: Vec::new() };
+    let leader = observed.leader().filter(|leader| leader.role == RoleName::Leader);
+    let is_leader = |(_, status): &&(SocketAddr, Status)| Some(status) == leader;
+    if let Some((address, _)) = told.iter().find(is_leader) {
+        let failure = |error| Failure::Refused(format!("no socket for another session: {error}"));
+        let peers = session.with_servers(&[server(*address)]).map_err(failure)?.peers();
+        // Without them, members that only the leader reaches count as down.
+        observed.peers = peers.inspect_err(|why| log::warn!("no peers: {why}")).unwrap_or_default();
+    }
+    Ok(observed)
+}
+
+impl Health {
+    /// The result when the cluster cannot be asked, for this reason.
+    #[must_use]
+    pub fn unknown(reason: String) -> Self {
+        let remedy = "check --servers, --key-file and the network, and that the nodes are running";
+        let problem = Problem::new(Severity::Unknown, "no_answer", reason, remedy);
+        let summary = "the cluster cannot be asked".to_owned();
+        Self { summary, problems: vec![problem], ..Self::default() }.concluded()
+    }
+
+    fn read_store(&mut self, client: &mut Client, has_locks: bool) -> Result<(), StoreError> {
+        self.store = match client.usage() {
+            Err(StoreError::OldMember) => None,
+            usage => Some(usage?),
+        };
+        self.problems.extend(self.store.as_ref().and_then(store_problem));
+        let lines = if has_locks { client.lines(None)? } else { Vec::new() };
+        self.locks = Some(lines.into_iter().map(Lock::from).collect());
+        Ok(())
+    }
+
+    fn concluded(mut self) -> Self {
+        self.problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        self.verdict = self.problems.first().map_or(Severity::Ok, |problem| problem.severity);
+        self
+    }
+}
+
+impl Severity {
+    /// The exit status of a monitoring plugin: 0 to 3.
+    #[must_use]
+    pub const fn status(self) -> u8 {
+        self as u8
+    }
+}
+
+impl From<Line> for Lock {
+    fn from(Line { name, is_open, places }: Line) -> Self {
+        let mut places = places.into_iter();
+        let holder = if is_open { places.next() } else { None };
+        let (holder, token) = holder.map(|place| (place.who, place.token)).unzip();
+        Self { name, holder, token, waiting: places.map(|place| place.who).collect() }
+    }
+}
+
+impl Problem {
+    const fn new(
+        severity: Severity,
+        kind: &'static str,
+        text: String,
+        remedy: &'static str,
+    ) -> Self {
+        Self { severity, kind, node: None, text, remedy }
+    }
+
+    /// Attributes the problem to a node.
+    fn at(self, id: u32) -> Self {
+        Self { node: Some(id), text: format!("node {id}{}", self.text), ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests;
