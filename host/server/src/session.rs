@@ -148,7 +148,7 @@ impl Session {
     }
 
     /// A session with servers that have these keys, or none.
-    pub(crate) fn open(servers: &[Server<SocketAddr>], keys: Option<&Keyring>) -> io::Result<Self> {
+    fn open(servers: &[Server<SocketAddr>], keys: Option<&Keyring>) -> io::Result<Self> {
         let udp = Udp::reaching(servers.iter().map(|server| server.address.ip()))?;
         Self::with_transport(servers, keys, Box::new(udp))
     }

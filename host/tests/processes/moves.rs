@@ -160,6 +160,27 @@ fn nodes_that_ask_at_the_same_time_all_join() {
 }
 
 #[test]
+fn a_running_client_follows_when_all_its_servers_are_replaced() {
+    let mut lasting = Lasting::start("followed");
+    let first = [1, 2, 3].map(|id| lasting.address(id)).join(",");
+    let set = lasting.done(&["client", "set", "--if-absent", "k", "0"]);
+    let version = set.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
+    let mut watcher =
+        Process::start(&["client", "--servers", &first, "watch", "--from", version, "k"]);
+    assert!(watcher.line().contains("k = 0"));
+    for old in 1..=3 {
+        let newcomer = lasting.newcomer(old + 3);
+        let id = old.to_string();
+        lasting.done(&["member", "replace", &id, &lasting.address(old + 3)]);
+        std::mem::replace(&mut lasting.nodes[old - 1], newcomer).kill();
+        // A client refreshes its list at most once a second.
+        std::thread::sleep(Duration::from_secs(1));
+        lasting.done(&["client", "--timeout", "20s", "set", "k", &id]);
+        assert!(watcher.line().contains(&format!("k = {id}")), "{}", watcher.errors());
+    }
+}
+
+#[test]
 fn a_node_that_is_started_before_there_is_a_majority_joins_when_there_is_one() {
     let mut lasting = Lasting::start("join-early");
     lasting.nodes[1].kill();

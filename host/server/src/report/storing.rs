@@ -1,7 +1,6 @@
 //! Asks members by id. An answer from another node at a member's address is ignored.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::{NodeId, Status};
@@ -12,20 +11,11 @@ use crate::session::{MemberList, Question, Session};
 /// The statuses of the members that answered.
 pub type Told = BTreeMap<NodeId, Status>;
 
-/// Asks all members on a list for their status.
+/// Asks all members on a list for their status, and waits at most `limit`.
 pub fn ask(session: &Session, list: &MemberList, limit: Duration) -> Told {
     let members = list.members.iter();
-    let places = members.filter_map(|it| Some((it.member.id, place(&it.address)?)));
-    status_of_all(session, places, limit)
-}
-
-/// Asks these members for their status, and waits at most `limit`.
-pub fn status_of_all(
-    session: &Session,
-    places: impl Iterator<Item = (NodeId, SocketAddr)>,
-    limit: Duration,
-) -> Told {
-    let places: Vec<_> = places.collect();
+    let places: Vec<_> =
+        members.filter_map(|it| Some((it.member.id, place(&it.address)?))).collect();
     let told = session.statuses_at(places.iter().map(|(_, address)| *address), limit).into_iter();
     let told = told.filter(|(address, status)| places.contains(&(status.member.id, *address)));
     told.map(|(_, status)| (status.member.id, status)).collect()
