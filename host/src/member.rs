@@ -134,7 +134,7 @@ pub fn run(arguments: &MemberArguments) -> ExitCode {
     })
 }
 
-/// Shows the members. That changes nothing, so a failure has nothing to say of an outcome.
+/// Prints the members. A read has no outcome to report on failure.
 fn show(asking: &Asking, json: bool) -> ExitCode {
     let session = asking.session().map_err(|error| error.to_string());
     let listing = session.and_then(|mut session| {
@@ -152,7 +152,7 @@ fn show(asking: &Asking, json: bool) -> ExitCode {
     }
 }
 
-/// Hands leadership over.
+/// Transfers leadership.
 pub fn transfer(arguments: &TransferArguments) -> ExitCode {
     let to = arguments.to.map(NodeId);
     report(&arguments.asking, |session| Ok(format!("node {} leads", session.transfer(to)?)))
@@ -192,7 +192,7 @@ fn replace(asking: &Asking, (old, address): (NodeId, &str), catch_up: Span) -> E
     }
 }
 
-/// Has a change done, and says what it was.
+/// Runs a change and prints its result.
 fn report(asking: &Asking, ask: impl FnOnce(&mut Session) -> Result<String, Failure>) -> ExitCode {
     let mut session = match asking.session() {
         Ok(session) => session,
@@ -219,11 +219,10 @@ fn ended(failure: Failure) -> ExitCode {
     status
 }
 
-/// What a replacement ends with of which a step is missing: as where the outcome is unknown, it is
-/// worth a look at the members.
+/// The exit status of an incomplete replacement: as for an unknown outcome, check the members.
 const IN_PART: u8 = 3;
 
-/// The members in words, one a line, or as JSON.
+/// Formats the members as text or JSON.
 pub fn list(list: &MemberList, json: bool) -> String {
     shown(&Listing::new(list.clone()), json)
 }
@@ -237,7 +236,7 @@ fn shown(listing: &Listing, json: bool) -> String {
 
 const MAY_BE_OLD: &str = "this list may be old: none of its members knows a leader, so the node that gave it may \
     have been removed";
-/// Behind what was done for a node that is to vote.
+/// Appended to the result for a future voter.
 pub const WHEN_IT_HAS_THE_LOG: &str = "; it gets its vote when it has the log";
-/// The same for one that has no log.
+/// Appended to the result for a witness.
 const WHEN_IT_ANSWERS: &str = "; it gets its vote when it has answered the leader";

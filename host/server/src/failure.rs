@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 /// Why an operation failed. The two kinds are never mixed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// It was not and will not be done.
+    /// It has not taken effect, and never will.
     Refused(String),
     /// It was sent. Whether it took effect is not known.
     Unknown(String),
@@ -112,7 +112,7 @@ impl Effect {
     }
 }
 
-/// What a command's end says: the entry that it is in, and the response.
+/// Extracts a command's entry and response from its outcome.
 pub fn applied<R: DeserializeOwned>(outcome: Outcome<'_>) -> Result<(EntryId, R), Failure> {
     match outcome {
         Outcome::Applied { entry, response } => match decode(response) {
@@ -160,7 +160,7 @@ pub fn not_started(error: StartError) -> Failure {
     })
 }
 
-/// Whether a node has refused this since it does not know what is asked.
+/// Whether the node does not understand the request.
 pub const fn is_not_understood(outcome: &Outcome<'_>) -> bool {
     matches!(outcome, Outcome::Refused { refusal: Refusal::Malformed, .. })
 }
@@ -178,11 +178,11 @@ fn refused(refusal: Refusal) -> String {
     }
 }
 
-/// Reads a value and nothing behind it.
+/// Decodes a value, rejecting trailing bytes.
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
 }
 
-/// What became of the cluster that was asked.
+/// The message for a change of epoch.
 pub const FORMED_ANEW: &str = "the cluster was formed anew and has lost some or all of its data";

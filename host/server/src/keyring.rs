@@ -14,11 +14,10 @@ use zeroize::Zeroizing;
 
 use crate::reload::FileWatch;
 
-/// Keys that seal datagrams, so that nobody without them can read, change or forge one. The first one
-/// seals, and all of them open.
+/// Keys that encrypt and authenticate datagrams. The first one seals, and all of them open.
 ///
-/// A file of them has a key on each line: `member`, `operator` or `client` and 64 hexadecimal digits, or
-/// `plain` for datagrams that are not sealed. Clones share the keys.
+/// A key file has one key per line: `member`, `operator` or `client` and 64 hexadecimal digits, or
+/// `plain` to allow unsealed datagrams. Clones share the keys.
 #[derive(Clone, Debug)]
 pub struct Keyring(Arc<Shared>);
 
@@ -32,21 +31,21 @@ struct Shared {
     /// Whether the file has changed and cannot be loaded.
     is_stale: AtomicBool,
     keys: Mutex<Secrets>,
-    /// How often they were replaced.
+    /// The number of replacements so far.
     version: AtomicU32,
     /// Whether a thread looks for changes of the file.
     is_watched: AtomicBool,
 }
 
 impl Keyring {
-    /// These keys, which stay.
+    /// Creates a keyring without a file.
     #[must_use]
     pub fn new(keys: &[Key]) -> Self {
         Self::with(None, keys.to_vec().into())
     }
 
-    /// The keys in this file. Members and sessions reload it when it changes, and retry every
-    /// second while that fails.
+    /// Loads a key file. Members and sessions reload it when it changes, and retry every second
+    /// while that fails.
     ///
     /// # Errors
     /// When it cannot be read, holds something else, or everybody on this machine may read it.
@@ -99,7 +98,7 @@ impl Keyring {
         }
     }
 
-    /// Has a thread look for changes of a member's file, for as long as somebody uses the keys.
+    /// Starts a thread that reloads a member's file until the keyring is dropped.
     pub(crate) fn watch(&self) -> io::Result<()> {
         if self.0.file.is_none() || self.0.is_watched.swap(true, Ordering::AcqRel) {
             return Ok(());
@@ -122,7 +121,7 @@ impl Shared {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Reads the file again if it has changed. A bad one leaves the keys as they are.
+    /// Reloads the file if it has changed. An invalid one leaves the old keys in use.
     fn update(&self, is_member: bool) {
         let Some((path, watch)) = &self.file else { return };
         let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
@@ -167,7 +166,7 @@ fn check_is_private(_: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The keys of a file with these bytes. Blank lines and those with a # at the beginning say nothing.
+/// Parses a key file, skipping blank lines and comments.
 fn parse(bytes: &[u8]) -> Result<Secrets, String> {
     if bytes.contains(&0) {
         return Err("it is not UTF-8 text; save it in that encoding".to_owned());

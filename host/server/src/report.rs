@@ -1,4 +1,4 @@
-//! What a node says of itself and of the others, for people and for programs.
+//! A node's status and its view of its peers, as text and JSON.
 
 mod copies;
 mod members;
@@ -22,8 +22,8 @@ pub use members::Listing;
 pub(crate) use storing::{Told, ask as ask_members};
 pub use warnings::Warning;
 
-/// The state of a node, as `coracle status` shows it: [`Display`](fmt::Display) has it in lines, and serde in the
-/// form that `--json` prints. Times are in microseconds there.
+/// The output of `coracle status`: [`Display`](fmt::Display) gives the text, and serde the JSON,
+/// with times in microseconds.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
@@ -31,20 +31,20 @@ pub struct Report {
     pub status: Status,
     /// The others, as it sees them.
     pub peers: Vec<PeerStatus>,
-    /// Those of them that vote without data.
+    /// The peers that are witnesses.
     pub witnesses: Vec<NodeId>,
     /// Warnings about the state machine.
     added: Vec<Warning>,
 }
 
 impl Report {
-    /// Of what a node has said.
+    /// Creates a report from a node's answers.
     #[must_use]
     pub const fn new(status: Status, peers: Vec<PeerStatus>) -> Self {
         Self { status, peers, witnesses: Vec::new(), added: Vec::new() }
     }
 
-    /// What keeps the node from serving, or may do so soon. A node of an earlier version says nothing of it.
+    /// The problems that keep the node from serving, or soon may. Older nodes report none.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
         warnings::of(&self.status).into_iter().chain(self.added.iter().cloned()).collect()
@@ -72,7 +72,7 @@ impl Session {
         Ok(told.into_values().collect())
     }
 
-    /// Asks a node for its state, and how it sees the others.
+    /// Fetches the status and the peers of the first server that answers.
     ///
     /// # Errors
     /// When none answers.
@@ -113,7 +113,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// All of it, in the order in which it is shown.
+/// The report's fields, in the order shown.
 #[derive(Serialize)]
 struct Form {
     id: u32,
@@ -145,7 +145,7 @@ struct Form {
     counters: Counters,
 }
 
-/// What only nodes of later versions say.
+/// The fields that older nodes do not send.
 #[derive(Serialize)]
 struct Health {
     stored: bool,
@@ -155,7 +155,7 @@ struct Health {
     key: u8,
 }
 
-/// Which commands the cluster has, and which the node knows.
+/// The cluster's level, and the latest that the node knows.
 #[derive(Serialize)]
 struct Upgrade {
     level: u8,
@@ -172,7 +172,7 @@ struct Log {
     capacity: u32,
 }
 
-/// What is taken of what there is.
+/// The usage of the node's tables.
 #[derive(Serialize)]
 struct Fill {
     log_entries: Part,
@@ -197,7 +197,7 @@ struct Peer {
     answered: bool,
     /// `now`, `earlier` or `never`. Only a leader keeps hearing all members.
     heard: &'static str,
-    /// Whether it votes without data, as the members that the node knows say.
+    /// Whether the member list names it as a witness.
     witness: bool,
     progress: Option<Progress>,
 }
@@ -260,7 +260,7 @@ impl Form {
     }
 }
 
-/// Whether a blank server asks the nodes it was started with for a first term, and has no majority.
+/// Whether a blank server is trying to form a cluster, and lacks a majority.
 pub(crate) fn is_first_candidate(status: &Status) -> bool {
     let is_witness = status.witness.is_some_and(|it| it.is_witness);
     let is_blank = status.role == coracle::RoleName::Blank;

@@ -49,12 +49,12 @@ pub use witnesses::check_knows_witnesses;
 /// witness. When an operation times out, [`cause`](Self::cause) says why.
 pub struct Session {
     client: Box<HostClient>,
-    /// Asks the queries, if they have a pace of their own.
+    /// The client for queries, if they have their own pace.
     reader: Option<Box<HostClient>>,
     /// How long a server may hold a query.
     held: Duration,
     link: Link,
-    /// The time that the client knows of.
+    /// The time of the last tick.
     clock: Ticks,
     outgoing: Box<[u8]>,
     pub(crate) limits: Limits,
@@ -65,19 +65,17 @@ pub struct Session {
     /// Where the last request went, and the servers that refused one since the last wait.
     asks: Option<SocketAddr>,
     refusing: Vec<SocketAddr>,
-    /// Since when all servers refuse, and how long that may last before an operation is given up.
+    /// When all servers began to refuse, and how long an operation tolerates that.
     refused_since: Option<Duration>,
     refusal_limit: Duration,
     /// Why the last operation timed out, if it did.
     timeout: Option<Timeout>,
     following: Following,
-    /// How many requests the last operation has sent, and to how many of them the answer was that a
-    /// node is busy or has no room.
+    /// The requests sent by the last operation that timed out, and how many were answered as busy.
     asked: (u32, u32),
-    /// What it takes to go on with a command of a session before this one, if its outcome is
-    /// unknown.
+    /// The ticket of an earlier session's command whose outcome is unknown.
     inherited: Option<Vec<u8>>,
-    /// The epoch of the last end of an operation, and the one in which the last query was answered.
+    /// The epoch of the last outcome, and of the last answered query.
     heard_in: Epoch,
     world: Option<Epoch>,
     /// The epoch of the last applied command or answered query.
@@ -86,7 +84,7 @@ pub struct Session {
     bound_to: Option<Epoch>,
 }
 
-/// How long operations may take.
+/// The time limits of operations.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     read: Duration,
@@ -95,10 +93,10 @@ pub(crate) struct Limits {
 }
 
 impl Session {
-    /// A session with these servers; nothing is sent yet.
+    /// Creates a session with these servers. Nothing is sent yet.
     ///
     /// # Errors
-    /// When there is no socket, or no server is named.
+    /// If no socket is available, or no server is named.
     pub fn new(servers: &[Server<SocketAddr>]) -> io::Result<Self> {
         Self::open(servers, None)
     }
@@ -138,8 +136,8 @@ impl Session {
         })
     }
 
-    /// A session with servers that have keys. Those of members, of operators and of clients will do; what a
-    /// key does not allow is not answered.
+    /// Like [`new`](Self::new), but seals datagrams with a member, operator or client key. Servers
+    /// ignore requests that the key does not permit.
     ///
     /// # Errors
     /// As [`Session::new`], and when the keys cannot be used together.
@@ -147,13 +145,14 @@ impl Session {
         Self::open(servers, Some(keys))
     }
 
-    /// A session with servers that have these keys, or none.
+    /// Creates a session over UDP.
     fn open(servers: &[Server<SocketAddr>], keys: Option<&Keyring>) -> io::Result<Self> {
         let udp = Udp::reaching(servers.iter().map(|server| server.address.ip()))?;
         Self::with_transport(servers, keys, Box::new(udp))
     }
 
-    /// A session with other servers, which can ask again for a command whose outcome is unknown.
+    /// Creates a session with other servers, and the same keys and limits. It can
+    /// [retry](Self::retry) this session's command whose outcome is unknown.
     ///
     /// # Errors
     /// As [`Session::new`].
@@ -189,21 +188,21 @@ impl Session {
         self.client.open_without_copies();
     }
 
-    /// Limits the time of every operation.
+    /// Sets the time limit of every operation.
     pub const fn limit(&mut self, limit: Duration) {
         self.limits = Limits { read: limit, write: limit, status: limit };
     }
 
-    /// Gives up an operation when nothing has listened at any of the servers for this long. Without this it
-    /// waits for servers that are yet to start. Only Linux reports closed ports.
+    /// Fails an operation once all servers' ports have been closed for this long. By default it
+    /// waits for the servers to start. Only Linux reports closed ports.
     pub const fn limit_refusals(&mut self, limit: Duration) {
         self.refusal_limit = limit;
     }
 
-    /// Has a command committed and applied, once. It is given as its postcard bytes.
+    /// Commits and applies a command, given as postcard bytes. It takes effect at most once.
     ///
     /// # Errors
-    /// Unless it is known to have been applied.
+    /// If the command was refused, or its outcome is unknown.
     pub fn change<R: DeserializeOwned>(
         &mut self,
         command: impl AsRef<[u8]>,
@@ -213,9 +212,8 @@ impl Session {
         self.finish(self.limits.write, applied)
     }
 
-    /// The same for a command that earlier versions do not know: `None` if it was refused since a node does not
-    /// understand it. Then it has not taken effect, unless a delayed copy of the request still arrives at a
-    /// node that does.
+    /// Like [`change`](Self::change), but returns `None` if the node does not understand the
+    /// command. It has then not taken effect, unless a delayed copy reaches a newer node.
     ///
     /// # Errors
     /// As [`Session::change`].
@@ -230,8 +228,7 @@ impl Session {
         })
     }
 
-    /// Asks again for the command whose outcome is unknown, in the same session: if it has taken
-    /// effect, it does not take effect again.
+    /// Retries the command whose outcome is unknown. It takes effect at most once.
     ///
     /// # Errors
     /// As [`Session::change`], and when there is no such command.
@@ -244,8 +241,8 @@ impl Session {
         self.finish(self.limits.write, applied)
     }
 
-    /// Goes on with the command of a ticket, in the session that it names, and gives the command
-    /// back. If it has taken effect, it does not take effect again.
+    /// Resumes a ticket's command in its original session, and returns the command with its result.
+    /// It takes effect at most once.
     ///
     /// # Errors
     /// As [`Session::change`].
@@ -260,20 +257,18 @@ impl Session {
         Ok((ticket.command().to_vec(), applied))
     }
 
-    /// What another process needs to go on with the command whose outcome is unknown, if there is
-    /// one.
+    /// A token with which another process can resume the command whose outcome is unknown.
     pub fn token(&self) -> Option<String> {
         self.client.ticket().and_then(|ticket| token::encode(&ticket))
     }
 
-    /// The servers, with the ids that are known so far. [`with_servers`](Self::with_servers) makes another
-    /// session with them.
+    /// The servers, with the ids learned so far. Members that the session follows come after those
+    /// it was given.
     pub fn servers(&self) -> &[Server<SocketAddr>] {
         self.client.servers()
     }
 
-    /// The epoch in which the last query was answered. Terms, indices and what follows from them start anew in
-    /// each.
+    /// The epoch of the last answered query. Terms and indexes restart in each epoch.
     pub const fn world(&self) -> Option<Epoch> {
         self.world
     }
@@ -288,22 +283,22 @@ impl Session {
         self.timeout.as_ref().map(|timeout| &timeout.cause)
     }
 
-    /// Whether a node was busy or had no room when the last operation asked it.
+    /// Whether a node was busy or full during the last operation that timed out.
     pub const fn was_busy(&self) -> bool {
         self.asked.1 > 0
     }
 
-    /// Whether an operation was given up for want of an answer in time.
+    /// Whether any operation has timed out.
     pub const fn has_given_up(&self) -> bool {
         self.asked.0 > 0
     }
 
-    /// The present leader, if a node knows it. The node that answered last is asked first.
+    /// Finds the current leader, starting with the node that answered last.
     pub fn leader(&mut self) -> Option<NodeId> {
         self.reign().map(|(leader, _)| leader)
     }
 
-    /// The same, and its term.
+    /// Finds the current leader and its term.
     fn reign(&mut self) -> Option<(NodeId, Term)> {
         let servers = self.client.servers();
         let answered = self.place_answered();
@@ -313,14 +308,14 @@ impl Session {
         self.limits.status = STATUS_LIMIT;
         let reign = places.into_iter().find_map(|place| {
             let status = self.status(place).ok()?;
-            // Whoever has heard a leader is in its term.
+            // A node that knows a leader is in that leader's term.
             Some((status.leader?, status.term))
         });
         self.limits = limits;
         reign
     }
 
-    /// Asks one server for its state, by its place in the list.
+    /// Fetches the status of the server at this place in the list.
     ///
     /// # Errors
     /// When it does not answer.
@@ -328,7 +323,7 @@ impl Session {
         self.status_of(Some(place))
     }
 
-    /// Asks for the state of any node that answers.
+    /// Fetches the status of the first server that answers.
     ///
     /// # Errors
     /// When none does.
@@ -336,14 +331,14 @@ impl Session {
         self.status_of(None)
     }
 
-    /// Asks the node that answered last how it sees the others.
+    /// Fetches the peer table of the node that answered last.
     ///
     /// # Errors
     /// When it does not answer.
     pub fn peers(&mut self) -> Result<Vec<PeerStatus>, Failure> {
         let place = self.place_answered();
         let mut known = Vec::with_capacity(MAX_NODES);
-        // Each page has one at least, so there is an end even if nodes come and go.
+        // Each page has at least one peer, so this ends even if nodes come and go.
         for _ in 0..MAX_NODES {
             let first = u8::try_from(known.len()).unwrap_or(u8::MAX);
             self.client.peers(place, first).map_err(not_started)?;
@@ -391,5 +386,5 @@ fn status_in(outcome: Outcome<'_>) -> Result<Status, Failure> {
 const READ_LIMIT: Duration = Duration::from_secs(3);
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
 const STATUS_LIMIT: Duration = Duration::from_millis(500);
-/// The largest command and what a ticket says beside it.
+/// Enough for a ticket with the largest command.
 const TICKET_BYTES: usize = 2 * DATAGRAM_BYTES as usize;

@@ -1,4 +1,4 @@
-//! Why a command of a client has not done what was asked, and with which status it ends.
+//! The errors of `coracle client`, and their exit statuses.
 
 use std::fmt;
 use std::process::ExitCode;
@@ -12,25 +12,25 @@ use coracle_store::json::Unmet;
 use crate::commands::{printable, refusal};
 use crate::print::complain;
 
-/// Why.
+/// The reason that a command failed.
 #[derive(Debug)]
 pub enum Trouble {
     /// It was refused, or its outcome is unknown.
     Failure(Failure),
     /// A condition did not hold.
     Unmet(Unmet),
-    /// The changes that were asked for are forgotten.
+    /// The requested changes are no longer in the history.
     Forgotten {
-        /// Those from this version on are not.
+        /// The oldest version that still is.
         from: u64,
     },
     /// A watch cannot deliver a change that was asked for, and says why.
     Gone(String),
     /// This lease has ended, or cannot be counted on.
     LeaseLost(u64),
-    /// The store has refused it for a reason that earlier versions do not know.
+    /// Any other error of the store.
     Store(StoreError),
-    /// Something else that says itself what happened.
+    /// An error with a complete message.
     Said(String),
 }
 
@@ -73,7 +73,7 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// What was there instead of what a condition wanted.
+/// Describes the key's state when a condition failed.
 fn instead(Unmet { line, key, version, value, .. }: &Unmet) -> String {
     let line = line.map(|line| format!("line {line}: ")).unwrap_or_default();
     let key = printable(key);
@@ -103,8 +103,8 @@ impl From<StoreError> for Trouble {
     }
 }
 
-/// Has the nodes say what keeps them from taking commands. Where none was busy, the client has said all but what is
-/// wrong with disks: a node that waits for a disk, its own or those of others, does not answer.
+/// Prints the nodes' warnings after a timeout: all of them if a node was busy, and otherwise those
+/// about disks.
 pub fn explain(session: &Session, timeout: Option<Duration>) {
     let patience = timeout.map_or(PATIENCE, |timeout| PATIENCE.min(timeout / 4));
     let addresses = session.servers().iter().map(|server| server.address);
@@ -118,7 +118,7 @@ pub fn explain(session: &Session, timeout: Option<Duration>) {
 }
 
 const PATIENCE: Duration = Duration::from_millis(200);
-/// The status of a get for scripts whose key has no value, and of a lease that has ended.
+/// The exit status for a missing key with `--raw` or `--json`, and for a lease that has ended.
 pub const NOT_SET: u8 = 2;
 const UNMET: u8 = 5;
 const FORGOTTEN: u8 = 6;

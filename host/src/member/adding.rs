@@ -14,7 +14,7 @@ use crate::key;
 use crate::print::{complain, print};
 use crate::servers::look_up_one;
 
-/// A node that could be taken in, as it says itself.
+/// A node to be added, as it describes itself.
 #[derive(Clone, Copy, Debug)]
 pub struct Newcomer {
     /// Which incarnation of which node.
@@ -26,11 +26,11 @@ pub struct Newcomer {
     pub is_witness: bool,
 }
 
-/// What a replacement came to that did not come to its end.
+/// The result of an incomplete replacement.
 pub enum Unfinished {
     /// Its first step failed.
     Failed(Failure),
-    /// A later one did: what was done, and what was not.
+    /// A later step failed; the text says what was done.
     InPart(String),
 }
 
@@ -44,7 +44,7 @@ impl Newcomer {
         Self::meet_at(address, limit)
     }
 
-    /// The same, where the address is known.
+    /// Like [`meet`](Self::meet), with a resolved address.
     ///
     /// # Errors
     /// As [`Newcomer::meet`].
@@ -64,11 +64,11 @@ impl Newcomer {
         Ok(Self { member: status.member, log, address, is_blank, is_witness })
     }
 
-    /// Has the cluster take it in, and says which version of the configuration that made.
+    /// Adds the node, and returns the new version of the member list.
     ///
     /// # Errors
-    /// Unless it is known to be taken in, when it belongs to a cluster already, and when its id is
-    /// that of a member elsewhere.
+    /// If it belongs to a cluster, its id is a member's at another address, or the change is
+    /// refused or has an unknown outcome.
     pub fn add(&self, session: &mut Session, is_voter: bool) -> Result<Index, Failure> {
         let Self { member, log, address, is_blank, is_witness } = *self;
         if !is_blank {
@@ -90,10 +90,10 @@ impl Newcomer {
         session.change_members(Change::Add { member, sizes, address, is_voter })
     }
 
-    /// Refuses a witness where a server is meant, and the other way round.
+    /// Checks that the node is a witness exactly if one is meant.
     ///
     /// # Errors
-    /// What to do instead.
+    /// A message with the remedy.
     pub fn check_kind(&self, is_witness_meant: bool) -> Result<(), String> {
         let Self { member, address, is_witness, .. } = self;
         let id = member.id;
@@ -110,10 +110,10 @@ impl Newcomer {
         }
     }
 
-    /// Waits until the members that are committed name it with its part, and says in which version.
+    /// Waits until a committed list names it with this part, and returns that list's version.
     ///
     /// # Errors
-    /// How it stands when the time is over.
+    /// Its state at the timeout.
     pub fn await_part(
         &self,
         session: &mut Session,
@@ -139,10 +139,10 @@ impl Newcomer {
     }
 }
 
-/// Adds a node, and takes another out once the new one has its part. Says so step by step.
+/// Adds a node, and removes another once the new one has its part. Prints each step.
 ///
 /// # Errors
-/// Unless all of it is done.
+/// If any step fails.
 pub fn replace(
     session: &mut Session,
     old: NodeId,

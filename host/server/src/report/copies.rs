@@ -1,4 +1,4 @@
-//! What a node says of witnesses, and of how many servers hold new commands beside them.
+//! The part of a status about witnesses and copies.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::warnings::Warning;
 
-/// The same, for people and for programs.
+/// The text and JSON form of [`Witnessing`].
 #[derive(Clone, Copy, Serialize)]
 pub struct Copies {
     /// Whether the node votes without data.
@@ -29,7 +29,7 @@ impl Copies {
         self.witness
     }
 
-    /// What is wrong, if a single server holds new commands, or would.
+    /// Warns if new commands have one copy, or fewer than required.
     pub fn warning(&self) -> Option<Warning> {
         let copies = self.copies?;
         let (kind, text) = if copies < self.least_copies {
@@ -49,7 +49,7 @@ impl Copies {
     }
 }
 
-/// A line, where there is something to say.
+/// One line, or nothing if the number of copies is unknown.
 impl fmt::Display for Copies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.copies {

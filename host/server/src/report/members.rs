@@ -1,4 +1,4 @@
-//! The members of a cluster, for people and for programs.
+//! The member list, as text and JSON.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,24 +11,24 @@ use crate::address::place;
 use crate::failure::Failure;
 use crate::session::{MemberList, Session};
 
-/// The members as `coracle member list` shows them: [`Display`](fmt::Display) has one a line, and serde the form that
-/// `--json` prints.
+/// The output of `coracle member list`: [`Display`](fmt::Display) gives the text, and serde the
+/// JSON.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
     /// The members as one of them knows them.
     pub list: MemberList,
-    /// Whether the present leader knows them so. If not, the list may be old: a node that was removed while it
-    /// was cut off does not know it.
+    /// Whether this is the current leader's list. If not, it may be old: a node that was cut off
+    /// does not know of its removal.
     pub is_current: bool,
-    /// What they say of themselves.
+    /// The members' statuses.
     told: Told,
     /// Whether they were asked.
     is_asked: bool,
 }
 
 impl Listing {
-    /// Of the list alone.
+    /// Creates a listing without the members' statuses.
     #[must_use]
     pub const fn new(list: MemberList) -> Self {
         Self { list, is_current: false, told: Told::new(), is_asked: false }
@@ -36,9 +36,8 @@ impl Listing {
 }
 
 impl Session {
-    /// Asks for the members, and then each of them who leads, whether it stores its state, and with which key it
-    /// seals what it sends. For that they have half a second, or `limit` if that is shorter. The list is that of the
-    /// leader, if any of them knows one: a leader that no majority answers steps down.
+    /// Fetches the member list and each member's status, waiting half a second for those, or
+    /// `limit` if that is shorter. If any member knows a leader, the list is the leader's.
     ///
     /// # Errors
     /// When no node answers.
@@ -46,7 +45,7 @@ impl Session {
         self.latest_listing(limit.min(STORING_LIMIT))
     }
 
-    /// The same, where each of them has all of this time.
+    /// Like [`listing`](Self::listing), but waits for all of `limit`.
     pub(crate) fn latest_listing(&mut self, limit: Duration) -> Result<Listing, Failure> {
         let mut listing = Listing::new(self.members()?);
         let mut from = self.answered_by();
@@ -70,12 +69,12 @@ impl Session {
     }
 }
 
-/// As it is written for programs.
+/// The JSON form.
 #[derive(Serialize)]
 struct Form {
     version: u64,
     committed: bool,
-    /// Whether the present leader knows them so.
+    /// Whether this is the current leader's list.
     current: bool,
     members: Vec<MemberForm>,
 }
@@ -83,25 +82,25 @@ struct Form {
 #[derive(Serialize)]
 struct MemberForm {
     id: u32,
-    /// None of a member that was absent from the first start, until it is taken in.
+    /// `None` until a member that missed the first start has joined.
     incarnation: Option<String>,
     part: String,
     datagram: u16,
     log_bytes: usize,
     log_entries: usize,
     address: Option<String>,
-    /// Whether it votes without data; then the sizes of its log mean nothing.
+    /// Whether it is a witness, whose log sizes mean nothing.
     witness: bool,
     /// Whether it stores its state, if it says so.
     stored: Option<bool>,
-    /// With which key it seals what it sends, if it says so; 0 for none.
+    /// The name of its sealing key, if it answered; 0 for none.
     key: Option<u8>,
     /// Whether it answered just now. `None` if it was not asked.
     answers: Option<bool>,
 }
 
 impl Listing {
-    /// The latest leader that members know, with its term, and one of them that does.
+    /// The latest term with a known leader, that leader, and a member that follows it.
     fn leader(&self) -> Option<(Term, NodeId, NodeId)> {
         let known =
             self.told.values().filter_map(|status| Some((status.term, status.leader?, status)));
@@ -158,7 +157,7 @@ impl fmt::Display for Listing {
         }
         let state = if committed { "committed" } else { "not committed yet" };
         write!(f, "version {version}, {state}")?;
-        // In a cluster that stores nothing at all this is as it should be.
+        // Storing nothing is only remarkable if other members store their state.
         let mut told = self.told.values().filter_map(|status| status.health);
         let is_durable = told.clone().any(|health| health.is_durable);
         let is_sealed = told.any(|health| health.key != 0);
@@ -183,5 +182,5 @@ impl fmt::Display for Listing {
 
 /// A list that names the leader is found by the third one at the latest, unless members change meanwhile.
 const MOST_LISTS: usize = 4;
-/// How long the members may take to say how they are.
+/// The time limit for the members' statuses.
 const STORING_LIMIT: Duration = Duration::from_millis(500);

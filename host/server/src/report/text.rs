@@ -1,4 +1,4 @@
-//! The state of a node in lines.
+//! The text form of a status.
 
 use std::fmt::{self, Write};
 

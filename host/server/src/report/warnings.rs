@@ -1,4 +1,4 @@
-//! What keeps a node from serving: since when, and what the node does about it.
+//! Warnings derived from a node's status.
 
 use std::fmt;
 
@@ -8,13 +8,13 @@ use serde::Serialize;
 use super::copies::Copies;
 use crate::span::Span;
 
-/// One thing that is wrong, though the node runs.
+/// A problem of a running node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Warning {
     /// A name for scripts.
     pub kind: &'static str,
-    /// For how long it has been so, in microseconds, if the node tells.
+    /// Its duration in microseconds, if the node reports one.
     pub r#for: Option<u64>,
     /// What is wrong, and what the node does about it.
     pub text: String,
@@ -36,21 +36,21 @@ impl Warning {
         "rolled_back",
     ];
 
-    /// The names of those that there were at first.
+    /// The kinds of the first release.
     #[deprecated(note = "kinds() has all of them")]
     pub const KINDS: [&str; 7] = {
         let [a, b, c, d, e, f, g, ..] = Self::ALL;
         [a, b, c, d, e, f, g]
     };
 
-    /// The names of all that there are.
+    /// All kinds that a status can produce.
     #[must_use]
     pub const fn kinds() -> &'static [&'static str] {
         &Self::ALL
     }
 }
 
-/// All that is wrong, as far as the node says. One of an earlier version says nothing.
+/// The warnings for a status. Older nodes send nothing to warn of.
 pub fn of(status: &Status) -> Vec<Warning> {
     let Some(health) = status.health else { return Vec::new() };
     // Nodes without a cluster, and those whose cluster is lost, have a condition of their own.
@@ -130,7 +130,7 @@ fn disk(health: &Health) -> Option<Warning> {
         (false, ..SLOW) => return None,
         (false, SLOW..HUNG) => ("disk_slow", "is slow"),
         (false, HUNG..) => ("disk_hangs", "hangs"),
-        // What waits to be written takes room too.
+        // Pending writes count against the free space.
         (true, SLOW..) => ("disk_hangs", "hangs or is full"),
     };
     let text = format!(

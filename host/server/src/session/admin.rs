@@ -18,7 +18,7 @@ use crate::keyring::Keyring;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberList {
-    /// The index of the entry that names them; zero without one.
+    /// The index of the configuration entry; zero without one.
     pub version: Index,
     /// Whether that is committed.
     pub is_committed: bool,
@@ -27,16 +27,16 @@ pub struct MemberList {
 }
 
 impl MemberList {
-    /// What it says of this incarnation of a node.
+    /// Looks up this incarnation of a node.
     pub fn find(&self, member: MemberId) -> Option<&Member> {
         self.members.iter().find(|named| named.member == member)
     }
 
-    /// Refuses to add this node at this address if its id is a member at another one. Nodes that were
-    /// started with that address would go on looking for the member there.
+    /// Checks that this id is not a member at another address, where other nodes would keep looking
+    /// for it.
     ///
     /// # Errors
-    /// What to do instead.
+    /// A message with the remedy.
     pub fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), String> {
         let of_id = self.members.iter().filter(|member| member.member.id == id);
         let mut others = of_id.filter_map(|member| place(&member.address));
@@ -52,7 +52,7 @@ impl MemberList {
         self.is_committed && !self.members.iter().any(|member| member.part.is_joint())
     }
 
-    /// Whether the members are as this change makes them, for good.
+    /// Whether the list reflects this change, and is settled.
     fn is_after(&self, change: Change) -> bool {
         if !self.is_settled() || self.members.is_empty() {
             return false;
@@ -64,7 +64,7 @@ impl MemberList {
         let (id, is_meant): (NodeId, fn(Part) -> bool) = match change {
             Change::Add { member, .. } => return self.find(member).is_some(),
             Change::Remove(id) => return parts(id).next().is_none(),
-            // Until it has the log it is one that will be promoted.
+            // It stays a recruit until it has caught up.
             Change::Promote(id) => (id, |part| matches!(part, Part::Voter | Part::Recruit)),
             Change::Demote(id) => (id, |part| part == Part::Learner),
         };
@@ -72,7 +72,7 @@ impl MemberList {
     }
 }
 
-/// An answer that says what was done.
+/// A successful answer.
 enum Done {
     Changed(Index),
     Transferring(NodeId),
@@ -80,7 +80,7 @@ enum Done {
     Founded(Epoch, EntryId),
 }
 
-/// An answer that says that nothing was.
+/// A refusal.
 enum Refused {
     Change(ChangeError),
     Transfer(TransferError),
@@ -88,22 +88,22 @@ enum Refused {
 }
 
 impl Session {
-    /// Whether this node gets its vote later, when it has the log. Without an answer it does
-    /// not.
+    /// Whether this node is a recruit, which votes once it has caught up. `false` if no node
+    /// answers.
     pub fn waits_for_vote(&mut self, id: NodeId) -> bool {
         let is_meant = |member: &Member| member.member.id == id && member.part == Part::Recruit;
         self.members().is_ok_and(|list| list.members.iter().any(is_meant))
     }
 
-    /// Changes the members, and says which version of the configuration that made. Where the answer
-    /// leaves open whether it was done, the members tell: no session guards such a request. Before a
-    /// removal it asks for the members, which takes a quarter of the limit more where nobody answers.
+    /// Changes the members, and returns the new version of the list. Such requests are not
+    /// deduplicated, so an uncertain outcome is settled by reading the list. A removal reads it
+    /// first, which can add a quarter to the time limit.
     ///
     /// # Errors
-    /// Unless it is known to be done.
+    /// If the request was refused, or its outcome is unknown.
     pub fn change_members(&mut self, change: Change) -> Result<Index, Failure> {
         self.check_key(Admin::Change(change))?;
-        // Afterwards, with an answer lost, a mistyped id would look like a member that was removed.
+        // After a lost answer, a mistyped id would look like a removed member.
         if matches!(change, Change::Remove(id) if self.is_stranger(id)) {
             return Err(Failure::Refused(change_error(ChangeError::UnknownMember)));
         }
@@ -121,7 +121,7 @@ impl Session {
         }
     }
 
-    /// Whether the leader is known to have no member with this id. Asking comes on top of the time for a change.
+    /// Whether the leader is known to have no member with this id.
     fn is_stranger(&mut self, id: NodeId) -> bool {
         let lacks = |list: &MemberList| list.members.iter().all(|member| member.member.id != id);
         let (limits, limit) = (self.limits, self.limits.write / 4);
@@ -132,8 +132,7 @@ impl Session {
         is_stranger
     }
 
-    /// The version in which the members are as this change makes them, if they are before the
-    /// deadline.
+    /// Waits until the list reflects this change, and returns its version.
     fn await_change(&mut self, change: Change, deadline: Duration) -> Option<Index> {
         let limits = self.limits;
         let mut version = None;
@@ -151,13 +150,12 @@ impl Session {
         version
     }
 
-    /// Hands leadership over, to this node or to the one that has most of the log, and waits until
-    /// that one leads.
+    /// Transfers leadership to this node, or to the most up-to-date one, and waits until it leads.
     ///
     /// # Errors
-    /// Unless it is known to lead.
+    /// If the transfer was refused, or its outcome is unknown.
     pub fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, Failure> {
-        // A copy that comes when another one leads already must not have that one transfer it too.
+        // A delayed copy must not make the next leader transfer again.
         let term = self.reign().map_or(Term(0), |(_, term)| term);
         let Done::Transferring(successor) = self.admin_in_term(Admin::Transfer(to), term)? else {
             return Err(beside_the_point());
@@ -181,8 +179,8 @@ impl Session {
         }
     }
 
-    /// The members, as whichever node answers knows them. A blank node knows none: it is believed
-    /// only if no other server knows more.
+    /// Fetches the member list from any node. An empty list, as of a blank node, is returned only
+    /// if no server has another.
     ///
     /// # Errors
     /// When none answers.
@@ -208,7 +206,7 @@ impl Session {
         Ok(named.unwrap_or(list))
     }
 
-    /// The members, as the node at this place among the servers knows them.
+    /// Fetches the member list from the server at this place.
     ///
     /// # Errors
     /// When it does not answer.
@@ -231,11 +229,11 @@ impl Session {
         }
     }
 
-    /// Has the only server give up this epoch and start a new cluster alone. Gives the new epoch and
-    /// the entry that names the node.
+    /// Makes the only server abandon this epoch and found a new cluster alone. Returns the new
+    /// epoch and its configuration entry.
     ///
     /// # Errors
-    /// Unless it is known to be done.
+    /// If the request was refused, or its outcome is unknown.
     pub fn found_alone(&mut self, given_up: Epoch) -> Result<(Epoch, EntryId), Failure> {
         let wish = Admin::FoundAlone(given_up);
         self.check_key(wish)?;
@@ -244,7 +242,7 @@ impl Session {
         let deadline = started.saturating_add(limits.write);
         let unanswered = self.client.counters().timeouts;
         loop {
-            // So a copy that is held up on its way cannot do it later, when others lead.
+            // Binding it to the term keeps a delayed copy from acting under a later leader.
             let term = self.status(0)?.term;
             self.client.admin_in_term(Some(0), wish, term).map_err(not_started)?;
             self.limits.write = deadline.saturating_sub(self.now());
@@ -259,7 +257,7 @@ impl Session {
                 Ok(Done::Changed(_) | Done::Transferring(_) | Done::Members(_)) => {
                     return Err(beside_the_point());
                 }
-                // A leader whose followers are gone only now may not have noticed.
+                // A leader may not have noticed yet that its followers are gone.
                 Err(Refused::Founding(FoundAloneError::HasLeader(_)))
                     if self.now().saturating_sub(started) < LEADER_LIMIT
                         && self.now() < deadline =>
@@ -296,7 +294,7 @@ impl Session {
         list
     }
 
-    /// Nodes do not answer what a key does not allow.
+    /// Fails early, because nodes ignore requests that the key does not permit.
     fn check_key(&self, admin: Admin) -> Result<(), Failure> {
         let keys = self.link.keys().map(Keyring::secrets);
         let first = keys.and_then(|keys| keys.first().copied());
@@ -340,8 +338,8 @@ impl Session {
 }
 
 impl Refused {
-    /// No session guards such a request: when it was `repeated`, an answer that the first one may
-    /// have brought about does not say that nothing happened.
+    /// Such requests are not deduplicated. If one was `repeated`, its first copy may have succeeded
+    /// and caused this refusal.
     fn failure(&self, repeated: Option<Admin>) -> Failure {
         let is_removal = matches!(repeated, Some(Admin::Change(Change::Remove(_))));
         let (why, may_be_own_doing) = match self {
@@ -409,7 +407,7 @@ fn not_leader(leader: Option<NodeId>) -> String {
     )
 }
 
-/// Why the members stay as they are.
+/// Explains a refused change of the members.
 pub fn change_error(error: ChangeError) -> String {
     match error {
         ChangeError::NotLeader(leader) => not_leader(leader),
@@ -442,7 +440,7 @@ pub fn change_error(error: ChangeError) -> String {
     }
 }
 
-/// Why a node does not start a new cluster alone.
+/// Explains why a node refuses to found a cluster alone.
 pub fn found_error(error: FoundAloneError) -> String {
     match error {
         FoundAloneError::OtherEpoch(epoch) => format!("the node is in epoch {epoch} now"),
@@ -475,7 +473,7 @@ pub fn found_error(error: FoundAloneError) -> String {
     }
 }
 
-/// Why leadership stays where it is.
+/// Explains a refused transfer.
 fn transfer_error(error: TransferError) -> String {
     match error {
         TransferError::NotLeader(leader) => not_leader(leader),

@@ -1,4 +1,4 @@
-//! How a session reads: with which patience, and what a node may not know.
+//! Queries, and their retry pace.
 
 use std::time::Duration;
 
@@ -13,11 +13,10 @@ use crate::failure::{FORMED_ANEW, Failure, ended, is_not_understood, not_started
 use crate::limits::DATAGRAM_BYTES;
 
 impl Session {
-    /// Reads the newest state, and takes what is needed from the answer, which is given as its postcard
-    /// bytes.
+    /// Runs a linearizable query. `take` extracts the result from the answer's postcard bytes.
     ///
     /// # Errors
-    /// When no node could answer; a read never has an effect.
+    /// If no node could answer. A read never has an effect.
     pub fn query<T>(
         &mut self,
         query: &impl Serialize,
@@ -26,8 +25,7 @@ impl Session {
         self.ask(query, take)?.ok_or_else(not_understood)
     }
 
-    /// The same for a query that earlier versions do not know: `None` if the node that was asked does not
-    /// understand it.
+    /// Like [`query`](Self::query), but returns `None` if the node does not understand the query.
     ///
     /// # Errors
     /// As [`Session::query`].
@@ -45,9 +43,8 @@ impl Session {
         answer
     }
 
-    /// How long queries wait for an answer before they are sent again: 20 ms at first, and up to 200 ms. Longer
-    /// spans are for those that a member [keeps](crate::Server::waiting) until there is something to tell.
-    /// Commands stay as quick as they are.
+    /// Sets the range of delays before a query is sent again; by default 20 to 200 ms. Longer ones
+    /// suit queries that a member [holds](crate::Server::waiting). Commands are unaffected.
     pub fn pace(&mut self, shortest: Duration, longest: Duration) {
         let shortest = ticks(shortest).max(Ticks(1));
         let longest = ticks(longest).max(shortest);
@@ -61,7 +58,7 @@ impl Session {
         }
     }
 
-    /// Puts the client that has the pace of queries in the place of the other one, or back.
+    /// Swaps the client for queries in or out.
     const fn turn_to_reader(&mut self) {
         if let Some(reader) = &mut self.reader {
             std::mem::swap(reader, &mut self.client);
@@ -82,12 +79,12 @@ impl Session {
                 Answered::NotUnderstood => return Ok(None),
                 Answered::SessionGone => continue,
                 Answered::WorldEnded => {
-                    // The next one is of the new world, and need not be told.
+                    // The change of epoch is reported only once.
                     (self.world, self.epoch) = (Some(self.heard_in), Some(self.heard_in));
                     return Err(anew());
                 }
             };
-            // What was asked before was answered by a world that is gone.
+            // Earlier answers came from an epoch that has ended.
             return match self.world.replace(self.heard_in) {
                 Some(before) if before != self.heard_in => Err(anew()),
                 Some(_) | None => Ok(Some(answer)),
@@ -96,14 +93,14 @@ impl Session {
     }
 }
 
-/// What became of a query.
+/// The outcome of a query.
 enum Answered<T> {
     With(T),
-    /// By a node that does not know such queries.
+    /// The node does not know this query.
     NotUnderstood,
-    /// Another query goes without it.
+    /// The session has expired; the query can be repeated without it.
     SessionGone,
-    /// The session was of a world that is gone.
+    /// The session's epoch has ended.
     WorldEnded,
 }
 
@@ -123,7 +120,7 @@ fn answered<T>(
     }
 }
 
-/// What a query is told when the answers to those before it are of a world that is gone.
+/// The failure of the first query in a new epoch.
 fn anew() -> Failure {
     Failure::Refused(format!("{FORMED_ANEW}; ask again for the present value"))
 }

@@ -1,5 +1,5 @@
-//! What the system knows of datagrams that could not be delivered: nothing listens there, or there is no
-//! way. Only Linux tells a socket that speaks to several addresses.
+//! Reports of undeliverable datagrams: closed ports and missing routes. Only Linux passes them to
+//! an unconnected socket.
 
 #[cfg(target_os = "linux")]
 pub use linux::{heed, next};
@@ -15,7 +15,7 @@ mod linux {
     use log::debug;
     use nix::sys::socket::{MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
 
-    /// Has the system tell this socket. Its calls may fail from then on for a datagram sent before.
+    /// Enables the reports. Calls on the socket may then fail because of an earlier datagram.
     pub fn heed(socket: &UdpSocket) {
         let told = match socket.local_addr() {
             Ok(SocketAddr::V6(_)) => setsockopt(socket, sockopt::Ipv6RecvErr, &true),
@@ -26,7 +26,7 @@ mod linux {
         }
     }
 
-    /// Where the next one of these datagrams was sent, if there is one.
+    /// Returns the destination of the next undeliverable datagram.
     pub fn next(socket: &UdpSocket) -> Option<SocketAddr> {
         let mut none = [IoSliceMut::new(&mut [])];
         let flags = MsgFlags::MSG_ERRQUEUE | MsgFlags::MSG_DONTWAIT;

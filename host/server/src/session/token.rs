@@ -1,9 +1,9 @@
-//! Tickets as text, which a person can hand from one process to another.
+//! Tokens: tickets as text that a person can pass to another process.
 
 use coracle::Ticket;
 
-/// The ticket in hexadecimal, with a checksum, so that no other command comes out of one that was
-/// copied wrongly.
+/// Encodes a ticket in hexadecimal. A checksum keeps a copying mistake from producing another
+/// command.
 pub fn encode(ticket: &Ticket<'_>) -> Option<String> {
     let mut bytes = vec![0; ticket.command().len() + OVERHEAD_BYTES];
     let length = ticket.encode(&mut bytes)?;
@@ -13,10 +13,10 @@ pub fn encode(ticket: &Ticket<'_>) -> Option<String> {
     Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-/// The bytes of the ticket in a token.
+/// Decodes a token into the bytes of its ticket.
 ///
 /// # Errors
-/// When it is not a whole token.
+/// If the token is incomplete or damaged.
 pub fn decode(token: &str) -> Result<Vec<u8>, String> {
     let none = || "this is not a whole token: copy all of it".to_owned();
     let digits = token.trim().as_bytes();
@@ -37,7 +37,7 @@ pub fn decode(token: &str) -> Result<Vec<u8>, String> {
     Ok(ticket.to_vec())
 }
 
-/// More than a ticket has beside its command.
+/// An upper bound on a ticket's size without its command.
 const OVERHEAD_BYTES: usize = 80;
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Whether a cluster can take a witness in. Members of earlier versions do not know what that is, and would stop
-//! at the entry that names one.
+//! Checks that a witness can be added. Members that predate witnesses would stop at its entry.
 
 use std::time::Duration;
 
@@ -7,11 +6,10 @@ use super::{Failure, MemberList, Session};
 use crate::report::{Told, ask_members};
 
 impl Session {
-    /// Asks all of these members whether their program knows witnesses. None is asked where there is a witness
-    /// already.
+    /// Checks that all these members support witnesses, unless one is a witness already.
     ///
     /// # Errors
-    /// The first one that does not, or that does not answer. Nothing has changed.
+    /// Names the first member that does not, or is silent. Nothing has changed.
     pub fn check_knows_witnesses(&mut self, list: &MemberList) -> Result<(), Failure> {
         if list.members.iter().any(coracle::Member::is_witness) {
             return Ok(());
