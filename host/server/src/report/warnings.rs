@@ -121,8 +121,12 @@ fn disk(health: &Health) -> Option<Warning> {
         (true, ..SLOW) => {
             let span = Some(health.full_for.0).filter(|span| *span > 0);
             let since = span.map_or_else(String::new, |span| format!(", for {}", rounded(span)));
+            let full = match health.is_durable {
+                true => "the disk is full",
+                false => "the state does not fit the memory for snapshots",
+            };
             let text = format!(
-                "the disk is full{since}: the node accepts no commands, or only small ones, until there is \
+                "{full}{since}: the node accepts no commands, or only small ones, until there is \
                  room{HANDS_OVER}"
             );
             return Some(Warning { kind: "disk_full", r#for: span, text });
@@ -175,6 +179,7 @@ mod tests {
 
     fn told(change: impl FnOnce(&mut Status, &mut Health)) -> Vec<(&'static str, String)> {
         let (mut status, mut health) = (status(), Health::default());
+        health.is_durable = true;
         change(&mut status, &mut health);
         let warnings = of(&Status { health: Some(health), ..status });
         warnings.into_iter().map(|it| (it.kind, it.text)).collect()

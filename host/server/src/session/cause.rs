@@ -38,6 +38,11 @@ pub enum Cause {
         /// Whether it is full.
         is_full: bool,
     },
+    /// A node without a disk has no room for a snapshot of its state.
+    StateTooLarge {
+        /// That node: the leader, if that is affected.
+        node: NodeId,
+    },
     /// Fewer servers are up than `--copies` requires.
     TooFewCopies,
     /// Nodes answer, but none leads. They may not reach each other, or be electing.
@@ -95,6 +100,9 @@ impl Cause {
             let node = status.member.id;
             warnings::of(status).iter().find_map(|warning| match warning.kind {
                 "too_few_copies" => Some(Self::TooFewCopies),
+                "disk_full" if status.health.is_some_and(|health| !health.is_durable) => {
+                    Some(Self::StateTooLarge { node })
+                }
                 "disk_full" => Some(Self::Disk { node, is_full: true }),
                 "disk_slow" | "disk_hangs" => Some(Self::Disk { node, is_full: false }),
                 _ => None,
@@ -124,6 +132,9 @@ impl fmt::Display for Cause {
             }
             Self::Disk { node, is_full: true } => write!(f, "the disk of node {node} is full"),
             Self::Disk { node, .. } => write!(f, "the disk of node {node} is slow or hangs"),
+            Self::StateTooLarge { node } => {
+                write!(f, "the state does not fit a snapshot on node {node}")
+            }
             Self::TooFewCopies => f.write_str("fewer servers are up than --copies requires"),
             Self::NoLeader => f.write_str("nodes can be reached, but none of them leads"),
             Self::Busy => f.write_str("the cluster is busy or out of room"),

@@ -13,7 +13,7 @@ pub struct Inquiry {
     /// The start of the next round, and of the last one before the deadline.
     due: Duration,
     last_due: Duration,
-    /// The start of the next round if all servers refuse.
+    /// The start of the next round if the request is refused or redirected.
     due_if_refused: Duration,
     /// The end of the current round, and the time at which the session acts on it.
     ends: Duration,
@@ -53,8 +53,9 @@ impl Inquiry {
 }
 
 impl Session {
-    pub(super) fn inquire(&mut self, inquiry: &mut Inquiry, now: Duration) {
-        if self.refused_since.is_some() {
+    pub(super) fn inquire(&mut self, inquiry: &mut Inquiry, now: Duration, is_redirected: bool) {
+        // Then no server is holding the request.
+        if is_redirected || self.refused_since.is_some() {
             inquiry.due = inquiry.due.min(inquiry.due_if_refused);
         }
         if now >= inquiry.due {

@@ -59,7 +59,8 @@ impl Session {
             if self.is_in_another_epoch() {
                 return Err(by_fate(self.client.cancel(), "the session belongs to another epoch"));
             }
-            self.inquire(&mut operation.inquiry, now);
+            let is_redirected = self.client.counters().redirects != counters.redirects;
+            self.inquire(&mut operation.inquiry, now, is_redirected);
             let is_refused = self.is_refused(now);
             match self.client.poll(&mut self.outgoing) {
                 Some(ClientEvent::Send { to, datagram }) => {

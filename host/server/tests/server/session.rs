@@ -4,7 +4,7 @@ mod world;
 
 use std::time::Duration;
 
-use coracle::{Condition, EntryId, Index, NodeId, RoleName, Term, Ticks};
+use coracle::{Condition, EntryId, Index, NodeId, RoleName, Sizes, Term, Ticks};
 use coracle_server::{Cause, Failure, Session};
 use world::{State, World};
 
@@ -77,6 +77,17 @@ fn a_session_stays_with_its_server_while_that_is_a_member() {
 }
 
 #[test]
+fn a_slowly_paced_query_at_a_witness_finds_the_servers() {
+    let world = World::of(&[1, 2, 3]);
+    world.state().members[2].sizes = Sizes::witness(1200);
+    let mut session = world.session(&[3]);
+    session.pace(SECOND, SECOND);
+    session.limit(SECOND);
+    read(&mut session).unwrap();
+    assert_eq!(ports(&session), [3, 1, 2]);
+}
+
+#[test]
 fn a_session_does_not_follow_into_another_cluster() {
     let world = World::of(&[1, 2, 3]);
     let mut session = world.session(&[1]);
@@ -143,6 +154,11 @@ fn a_timeout_names_its_cause() {
         health.unwritten_for = Ticks(2_000_000);
     };
     assert_eq!(cause(hung), Cause::Disk { node: NodeId(2), is_full: false });
+    let outgrown = |state: &mut State| {
+        state.is_stuck = true;
+        state.nodes.get_mut(&1).unwrap().health.as_mut().unwrap().is_full = true;
+    };
+    assert_eq!(cause(outgrown), Cause::StateTooLarge { node: NodeId(1) });
     let behind = |state: &mut State| {
         without_leader(state, Condition::Ready);
         state.nodes.remove(&2);

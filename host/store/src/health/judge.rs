@@ -200,7 +200,7 @@ fn summary(health: &Health) -> String {
 fn of_warning(warning: &Warning, leads: bool) -> Problem {
     let on_leader = if leads { Critical } else { Warn };
     let (severity, remedy) = match warning.kind {
-        "disk_full" => (on_leader, "free space on its disk"),
+        "disk_full" => (on_leader, "free space on its disk or, if it has none, delete keys"),
         "disk_hangs" => (on_leader, "check its disk, and replace the member if that has failed"),
         "disk_slow" => (Warn, "check the load on its disk"),
         "one_copy" => (Warn, "bring the other server back"),
