@@ -126,7 +126,7 @@ impl Zeroize for Key {
         match self {
             Self::Plain => {}
             Self::Member(secret) | Self::Operator(secret) | Self::Client(secret) => {
-                secret.zeroize()
+                secret.zeroize();
             }
         }
     }

@@ -52,7 +52,7 @@ impl Session {
             // Members hold a query for about two repetitions.
             Ok(reader) => {
                 (self.reader, self.held) =
-                    (Some(reader), Duration::from_micros(longest.0).saturating_mul(2))
+                    (Some(reader), Duration::from_micros(longest.0).saturating_mul(2));
             }
             Err(error) => warn!("queries keep their pace: {error}"),
         }
