@@ -203,6 +203,9 @@ impl Cluster {
         if from == to {
             return Err(refused(format_args!("node {from} has no link to itself")));
         }
+        if !is_cut {
+            self.network.check_mendable(from, to, link.is_one_way).map_err(refused)?;
+        }
         self.network.set_link(from, to, is_cut);
         if !link.is_one_way {
             self.network.set_link(to, from, is_cut);

@@ -68,6 +68,24 @@ impl Network {
         }
     }
 
+    /// Checks that `mend` has a cut to undo.
+    ///
+    /// # Errors
+    /// Says that the link is intact, or which other fault separates the two nodes.
+    pub fn check_mendable(&self, from: NodeId, to: NodeId, is_one_way: bool) -> Result<(), String> {
+        let is_reverse_cut = self.cuts.contains(&(to, from));
+        if self.cuts.contains(&(from, to)) || (is_reverse_cut && !is_one_way) {
+            return Ok(());
+        }
+        Err(if is_reverse_cut {
+            format!("only the opposite direction is cut: try mend {to} > {from}")
+        } else if self.is_partitioned(from, to) {
+            format!("a partition separates nodes {from} and {to}, not a cut link: try heal")
+        } else {
+            format!("the link between nodes {from} and {to} is not cut")
+        })
+    }
+
     /// Ends all faults.
     pub fn heal(&mut self) {
         *self = Self::default();

@@ -225,12 +225,21 @@ fn a_link_is_cut_in_one_direction_or_both_and_mended() {
     }));
     answer(&mut cluster, "cut 2 1", "nothing passes between nodes 1 and 2; ");
     answer(&mut cluster, "mend 1 > 2", "nothing passes from node 2 to node 1; no node can lead");
-    for (line, why) in [("cut 1 1", "node 1 has no link to itself"), ("cut 1 9", "no node 9")] {
+    for (line, why) in [
+        ("cut 1 1", "node 1 has no link to itself"),
+        ("cut 1 9", "no node 9"),
+        ("mend 1 > 2", "refused: only the opposite direction is cut: try mend 2 > 1"),
+    ] {
         cluster.send(line);
         cluster.expect_error(why);
     }
     answer(&mut cluster, "mend 1 2", "no single link is cut; ");
+    cluster.send("mend 2 1");
+    cluster.expect_error("refused: the link between nodes 2 and 1 is not cut; nothing happened");
     answer(&mut cluster, "add 1", "committed: ");
+    answer(&mut cluster, "partition 1", "cut: 1 | 2; ");
+    cluster.send("mend 1 2");
+    cluster.expect_error("refused: a partition separates nodes 1 and 2, not a cut link: try heal");
     answer(&mut cluster, "cut 1 2", "nothing passes between ");
     answer(&mut cluster, "heal", "healed: ");
     answer(&mut cluster, "add 1", "committed: ");
