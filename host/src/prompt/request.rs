@@ -104,8 +104,8 @@ impl Request {
             "pause" => Ok(Self::Act(Action::Pause(who(rest, "pause ID")?))),
             "resume" => Ok(Self::Act(Action::Resume(who(rest, "resume ID")?))),
             "partition" => Ok(Self::Act(Action::Partition(groups(rest)?))),
-            "cut" => Ok(Self::Act(Action::Cut(link(rest, "cut ID [>] ID")?))),
-            "mend" => Ok(Self::Act(Action::Mend(link(rest, "mend ID [>] ID")?))),
+            "cut" => Ok(Self::Act(Action::Cut(link(rest, CUT_FORMS)?))),
+            "mend" => Ok(Self::Act(Action::Mend(link(rest, MEND_FORMS)?))),
             "loss" => Ok(Self::Act(Action::Loss(rest.parse()?))),
             "duplicate" => Ok(Self::Act(Action::Duplicate(rest.parse()?))),
             "delay" => Ok(Self::Act(Action::Delay(rest.parse()?))),
@@ -160,7 +160,14 @@ fn link(rest: &str, form: &'static str) -> Result<Link, RequestError> {
     let one_way = rest.split_once('>');
     let ends = one_way.or_else(|| rest.split_once(char::is_whitespace));
     let (from, to) = ends.ok_or(LineError::Usage(form))?;
-    let (from, to) = (who(from.trim(), form)?, who(to.trim(), form)?);
+    // Punctuation comes from another arrow or separator, such as `1->2`, and not from a bad id.
+    let end = |end: &str| match who(end.trim(), form) {
+        Err(_) if end.contains(|it: char| !it.is_alphanumeric() && !it.is_whitespace()) => {
+            Err(LineError::Usage(form).into())
+        }
+        parsed => parsed,
+    };
+    let (from, to) = (end(from)?, end(to)?);
     Ok(Link { from, to, is_one_way: one_way.is_some() })
 }
 
@@ -250,6 +257,8 @@ const fn form(verb: &'static str, operands: &'static str, does: &'static str) ->
     Form { verb, operands, does }
 }
 
+const CUT_FORMS: &str = "cut 1 2 for both directions, or cut 1 > 2 for one";
+const MEND_FORMS: &str = "mend 1 2 for both directions, or mend 1 > 2 for one";
 const QUOTED_CHARACTERS: usize = 40;
 
 #[cfg(test)]
@@ -356,11 +365,14 @@ mod tests {
         assert_eq!(act("cut leader  2"), Action::Cut(link(false)));
         assert_eq!(act("cut leader>2"), Action::Cut(link(true)));
         assert_eq!(act("mend leader > 2"), Action::Mend(link(true)));
-        for line in
-            ["cut", "cut 1", "cut 1 >", "cut > 2", "cut 1 2 3", "cut 1 < 2", "cut 1 > 2 > 3"]
-        {
-            assert_eq!(error(line), "the command has the form cut ID [>] ID", "{line}");
+        let hint = "the command has the form cut 1 2 for both directions, or cut 1 > 2 for one";
+        let incomplete = ["", "1", "1 >", "> 2", "1 2 3", "1 > 2 > 3"];
+        let other_arrows = ["1 -> 2", "1->2", "1 < 2", "1<->2", "1 => 2", "1 \u{2192}2", "1, 2"];
+        for rest in incomplete.into_iter().chain(other_arrows) {
+            assert_eq!(error(&format!("cut {rest}")), hint, "{rest}");
         }
+        assert!(error("mend 1->2").ends_with("or mend 1 > 2 for one"));
+        assert!(error("cut one > 2").starts_with("\"one\" is not the id of a node"));
     }
 
     #[test]
