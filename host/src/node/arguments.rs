@@ -109,7 +109,7 @@ pub struct NodeArguments {
         value_name = "PORT",
         requires = "port",
         num_args = 0..,
-        value_parser = clap::value_parser!(u16).range(1..)
+        value_parser = parse_other_port
     )]
     others: Option<Vec<u16>>,
     /// The integer over HTTP.
@@ -255,6 +255,13 @@ fn check_different<T: Copy + PartialEq + std::fmt::Display>(
     Ok(())
 }
 
+fn parse_other_port(text: &str) -> Result<u16, &'static str> {
+    if text.contains([',', ';', ' ']) {
+        return Err("give each port as a separate argument, as in -o 8002 8003");
+    }
+    text.parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535")
+}
+
 fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
     let form = "it must have the form ID=HOST:PORT";
     let (id, address) = text.split_once('=').ok_or(form)?;
@@ -303,6 +310,20 @@ mod tests {
                 Roster::of_ports(8001, &[8002, 8003]),
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn a_wrong_list_of_ports_is_explained() {
+        for (ports, hint) in [
+            ("8002,8003", "as in -o 8002 8003"),
+            ("8002, 8003", "as in -o 8002 8003"),
+            ("8002 0", "from 1 to 65535"),
+            ("65536", "from 1 to 65535"),
+        ] {
+            let line = format!("coracle node -m 8001 -o {ports}");
+            let error = Cli::try_parse_from(line.split(' ')).err().unwrap().to_string();
+            assert!(error.contains(hint), "{error}");
         }
     }
 
