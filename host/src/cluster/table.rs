@@ -8,19 +8,21 @@ use super::network::list;
 impl Cluster {
     /// Formats a row per node, and a line per network fault.
     pub fn table(&mut self) -> String {
-        let mut lines = vec![line(&HEADING)];
+        let mut rows = vec![HEADING.map(str::to_owned)];
         for place in 0..self.nodes.members().len() {
-            lines.push(self.row(place));
+            rows.push(self.row(place));
         }
+        let mut lines = align(&rows);
         lines.extend(self.network.weather());
         lines.join("\n")
     }
 
-    fn row(&mut self, place: usize) -> String {
+    fn row(&mut self, place: usize) -> Row {
         let node = self.nodes.members()[place];
         let (id, address) = (node.id.to_string(), node.address.to_string());
-        let without_answer =
-            |role: &str, notes: &str| line(&[&id, &address, role, "", "", "", "", "", notes]);
+        let without_answer = |role: &str, notes: &str| {
+            [&id, &address, role, "", "", "", "", "", notes].map(str::to_owned)
+        };
         if !self.nodes.is_running(place) {
             let ended = self.nodes.ended(place);
             let notes =
@@ -42,17 +44,17 @@ impl Cluster {
         notes.extend((!cut.is_empty()).then_some(cut.as_str()));
         let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
         let fill = 100.0 * f64::from(log_bytes) / f64::from(log_capacity.max(1));
-        line(&[
-            &id,
-            &address,
-            &role.to_string(),
-            &term.to_string(),
-            &leader,
-            &commit.to_string(),
-            &applied.to_string(),
-            &format!("{fill:.1}%"),
-            &notes.join("; "),
-        ])
+        [
+            id,
+            address,
+            role.to_string(),
+            term.to_string(),
+            leader,
+            commit.to_string(),
+            applied.to_string(),
+            format!("{fill:.1}%"),
+            notes.join("; "),
+        ]
     }
 
     fn cut_off(&self, own: NodeId) -> String {
@@ -63,14 +65,44 @@ impl Cluster {
     }
 }
 
-fn line(columns: &[&str; 9]) -> String {
-    let [id, address, role, term, leader, commit, applied, log, notes] = columns;
-    let line = format!(
-        "{id:>3}  {address:<15}  {role:<15} {term:>5}  {leader:>6} {commit:>9} {applied:>9} \
-         {log:>6}  {notes}"
-    );
-    line.trim_end().to_owned()
+type Row = [String; 9];
+
+/// Pads the cells to their column's usual width, or to its longest cell.
+fn align(rows: &[Row]) -> Vec<String> {
+    let [id, address, role, term, leader, commit, applied, log] = std::array::from_fn(|column| {
+        rows.iter().map(|row| row[column].len()).fold(USUAL_WIDTHS[column], usize::max)
+    });
+    let line = |row: &Row| {
+        let line = format!(
+            "{:>id$}  {:<address$}  {:<role$} {:>term$}  {:>leader$} {:>commit$} {:>applied$} \
+             {:>log$}  {}",
+            row[0], row[1], row[2], row[3], row[4], row[5], row[6], row[7], row[8]
+        );
+        line.trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
 }
 
 const HEADING: [&str; 9] =
     ["id", "address", "role", "term", "leader", "commit", "applied", "log", ""];
+const USUAL_WIDTHS: [usize; 8] = [3, 15, 15, 5, 6, 9, 9, 6];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_cell_widens_its_column_in_every_row() {
+        let short = ["1", "127.0.0.1:50051", "leader", "2", "1", "8", "8", "0.0%", ""];
+        let long =
+            ["1000", "127.0.0.1:9", "follower", "123456", "1", "9876543210", "8", "0.0%", ""];
+        assert_eq!(
+            align(&[HEADING, short, long].map(|row| row.map(str::to_owned))),
+            [
+                "  id  address          role              term  leader     commit   applied    log",
+                "   1  127.0.0.1:50051  leader               2       1          8         8   0.0%",
+                "1000  127.0.0.1:9      follower        123456       1 9876543210         8   0.0%",
+            ]
+        );
+    }
+}

@@ -143,6 +143,30 @@ fn buttons_cut_and_mend_a_single_link() {
     assert_eq!(browser.complaints(), Vec::<serde_json::Value>::new());
 }
 
+#[test]
+#[ignore = "needs chromium: run tests/run http"]
+fn the_columns_of_status_line_up_even_on_a_phone() {
+    let (_cluster, address) = cluster("--memory");
+    let browser = Browser::open(&address, 360, "light");
+    leader(&browser);
+    browser.run("line.focus()");
+    browser.press(&format!("status{ENTER}"));
+    browser.expect("return answers.lastChild.innerText.includes('applied')");
+    let row_ends = browser.run(
+        "const text = answers.lastChild.querySelector('p').firstChild;
+         return [...text.data.matchAll(/.$/gm)].map(({ index }) => {
+             const last = new Range();
+             last.setStart(text, index);
+             last.setEnd(text, index + 1);
+             return Math.round(last.getBoundingClientRect().right);
+         })",
+    );
+    let row_ends = row_ends.as_array().unwrap();
+    assert_eq!(row_ends, &vec![row_ends[0].clone(); 4]);
+    let page = "document.documentElement";
+    assert_eq!(browser.run(&format!("return {page}.scrollWidth - {page}.clientWidth")), 0);
+}
+
 fn keep(browser: &Browser, file: File) {
     browser.resize(1100, 900);
     browser.run("document.activeElement.blur(); scrollTo(0, 0)");

@@ -27,6 +27,8 @@ export async function order(line) {
   try {
     const given = await ask("/v1/prompt", { method: "POST", body: line });
     answer.textContent = (await given.text()).trimEnd() || "done";
+    // Answers of several lines, such as the table of `status`, are laid out in columns.
+    answer.classList.toggle("lines", answer.textContent.includes("\n"));
     item.classList.toggle("refused", !given.ok);
   } catch {
     answer.textContent = "no answer: it is not known whether this was done";
