@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle::{NodeId, RoleName};
+use coracle::{NodeId, RoleName, Status};
 use coracle_server::MemberList;
 
 use super::lead::{Answer, Lead, Voters};
@@ -146,13 +146,13 @@ impl Cluster {
             return Err(format!("failed: node {id} did not start again, and is down: {why}"));
         }
         self.inform([place])?;
-        self.await_answer(place);
+        self.await_status(place, |_| true);
         let lead = self.wait_for_lead();
         if matches!(lead, Lead::By { .. }) {
             if is_strange {
                 self.take_back(place);
             }
-            self.await_part(place);
+            self.await_status(place, |status| status.role != RoleName::Blank);
         }
         let fresh = match self.observer.status(place).map(|status| status.role) {
             Err(_) => "it does not answer yet",
@@ -341,21 +341,15 @@ impl Cluster {
         )
     }
 
-    /// Waits up to a few seconds until a node is no longer blank.
-    fn await_part(&mut self, place: usize) {
+    /// Polls a node for up to a few seconds until its status is as wanted. The caller reports
+    /// whatever state the node is in afterwards.
+    pub(super) fn await_status(&mut self, place: usize, is_wanted: impl Fn(&Status) -> bool) {
         let deadline = Instant::now() + LEAD_LIMIT;
-        while Instant::now() < deadline {
-            match self.observer.status(place) {
-                Ok(status) if status.role == RoleName::Blank => thread::sleep(ASK_INTERVAL),
-                Ok(_) | Err(_) => return,
-            }
+        while !self.observer.status(place).is_ok_and(|status| is_wanted(&status))
+            && Instant::now() < deadline
+        {
+            thread::sleep(ASK_INTERVAL);
         }
-    }
-
-    /// Waits up to a few seconds until a node answers.
-    fn await_answer(&mut self, place: usize) {
-        let deadline = Instant::now() + LEAD_LIMIT;
-        while self.observer.status(place).is_err() && Instant::now() < deadline {}
     }
 }
 

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use coracle::{Change, Index, NodeId, Part};
+use coracle::{Change, NodeId, Part};
 use coracle_server::Failure;
 use coracle_server::address::{loopback, server};
 use coracle_server::limits::MAX_NODES;
 
-use super::actions::{LEAD_LIMIT, refused};
+use super::actions::refused;
 use super::lead::Lead;
 use super::nodes::{Member, StartError};
 use super::{ASK_INTERVAL, Cluster, MOST_ATTEMPTS, Who, free_ports};
@@ -61,7 +61,9 @@ impl Cluster {
         let version = version.map_err(|why| {
             format!("failed in part: node {id} was added, but is not a {part} yet: {why}")
         })?;
-        self.await_commit(id, version);
+        // Removed before it knows that it is a member, it would keep waiting to be added.
+        let (place, _) = self.find(Who::Node(id))?;
+        self.await_status(place, |status| status.commit >= version);
         Ok(format!("joined: node {id} at {address} is a {part} (version {version})"))
     }
 
@@ -75,21 +77,9 @@ impl Cluster {
         match newcomer.add(&mut self.observer, false) {
             Ok(version) => {
                 self.nodes.is_in(id);
-                self.await_commit(id, version);
+                self.await_status(place, |status| status.commit >= version);
             }
             Err(failure) => log::warn!("node {id} was not added: {failure}"),
-        }
-    }
-
-    /// Waits up to a few seconds until a new member knows that it is one. If removed before that,
-    /// it would keep waiting to be added.
-    fn await_commit(&mut self, id: NodeId, version: Index) {
-        let Ok((place, _)) = self.find(Who::Node(id)) else { return };
-        let deadline = Instant::now() + LEAD_LIMIT;
-        while !self.observer.status(place).is_ok_and(|status| status.commit >= version)
-            && Instant::now() < deadline
-        {
-            thread::sleep(ASK_INTERVAL);
         }
     }
 
