@@ -6,17 +6,8 @@ use std::path::Path;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::process::{PATIENCE, Process, eventually};
+use crate::process::{Process, eventually, measured};
 use crate::scratch::Folder;
-
-/// What it prints as JSON, once it has ended well.
-fn measured(arguments: &[&str]) -> Value {
-    let mut bench = Process::start(&[&["bench", "--json"], arguments].concat());
-    let line = bench.line_within(5 * PATIENCE);
-    assert!(bench.status().success(), "{}", bench.errors());
-    assert_eq!(bench.rest(), "");
-    serde_json::from_str(&line).unwrap()
-}
 
 fn number(value: &Value, path: &str) -> f64 {
     value.pointer(path).and_then(Value::as_f64).unwrap_or_else(|| panic!("{path} in {value}"))

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use tempfile::TempDir;
 
 /// How long anything may take. Nothing comes near it unless it hangs.
@@ -305,3 +306,12 @@ fn reserve(_: u16) -> bool {
 
 const FIRST_PORT: u16 = 11_000;
 const MOST_PORTS: u16 = 21_000;
+
+/// Runs `coracle bench` to success, and returns its JSON report.
+pub fn measured(arguments: &[&str]) -> Value {
+    let mut bench = Process::start(&[&["bench", "--json"], arguments].concat());
+    let line = bench.line_within(5 * PATIENCE);
+    assert!(bench.status().success(), "{}", bench.errors());
+    assert_eq!(bench.rest(), "");
+    serde_json::from_str(&line).unwrap()
+}

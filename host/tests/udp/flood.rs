@@ -3,10 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process};
+use crate::process::{Process, measured};
 
 /// A file with a new key, which goes with its directory.
 pub fn key_file() -> (TempDir, String) {
@@ -20,18 +19,11 @@ pub fn key_file() -> (TempDir, String) {
     (folder, path)
 }
 
-/// What a bench with this key prints as JSON.
-fn measured(key: &str, arguments: &[&str]) -> Value {
-    let mut bench = Process::start(&[&["bench", "--json", "--key-file", key], arguments].concat());
-    let line = bench.line_within(5 * PATIENCE);
-    assert!(bench.status().success(), "{}", bench.errors());
-    serde_json::from_str(&line).unwrap()
-}
-
 #[test]
 fn commands_go_on_beside_each_kind_of_garbage() {
     let (_folder, key) = key_file();
-    let report = measured(&key, &["--garbage", "20000", "--inflight", "8", "--seconds", "1"]);
+    let report =
+        measured(&["--key-file", &key, "--garbage", "20000", "--inflight", "8", "--seconds", "1"]);
     let rows = report.as_array().unwrap();
     let names: Vec<&str> = rows.iter().filter_map(|row| row["garbage"].as_str()).collect();
     assert_eq!(names, ["none", "random bytes", "copied fronts"]);
@@ -47,7 +39,8 @@ fn commands_go_on_beside_each_kind_of_garbage() {
 fn nodes_that_were_restarted_and_have_not_met_elect_a_leader() {
     let (_folder, key) = key_file();
     let timing = ["--heartbeat", "10ms", "--election", "50ms..100ms"];
-    let report = measured(&key, &[&["--failover", "1", "--restart"][..], &timing].concat());
+    let report =
+        measured(&[&["--key-file", &key, "--failover", "1", "--restart"][..], &timing].concat());
     assert_eq!((&report["kills"], &report["restarted"]), (&1.into(), &true.into()));
     assert!(report["shortest_ms"].as_f64().unwrap() > 0.0, "{report}");
 }
