@@ -55,7 +55,7 @@ pub struct BenchArguments {
     #[arg(
         long,
         value_name = "COUNT",
-        value_parser = clap::value_parser!(u16).range(1..=MOST_IN_FLIGHT)
+        value_parser = clap::value_parser!(u16).range(1..=MAX_IN_FLIGHT)
     )]
     inflight: Option<u16>,
     /// Seconds to measure the cluster, and again the floor
@@ -237,7 +237,7 @@ fn progress(steps: u64) -> ProgressBar {
 }
 
 /// Slightly below the session limit, because an evicted session fails its command.
-const MOST_IN_FLIGHT: i64 = MAX_SESSIONS as i64 - 48;
+const MAX_IN_FLIGHT: i64 = MAX_SESSIONS as i64 - 48;
 /// Number of turns for each of the cluster and the floor.
 const TURNS: u32 = 10;
 /// Approximate overhead of a log record.

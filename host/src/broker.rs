@@ -2,8 +2,8 @@
 //! broker.
 
 mod founding;
-mod questions;
 mod relay;
+mod requests;
 
 use std::io;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use zeromq::{
 };
 
 use crate::signals;
-use questions::Node;
 use relay::Relay;
+use requests::Node;
 
 /// The options that chistributed passes to each node.
 #[derive(Args)]
@@ -58,7 +58,7 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
         let mut dealer = DealerSocket::new();
         at(router_endpoint, dealer.connect(router_endpoint).await)?;
         let (sender, mut acknowledged) = dealer.split();
-        let (outgoing, to_send) = channel(MOST_WAITING);
+        let (outgoing, to_send) = channel(QUEUE_CAPACITY);
         let (relay, arrivals) = Relay::new(own, peers, outgoing.clone())?;
         let (end, mut is_to_end) = channel(1);
         // A second signal finds the shutdown already in progress.
@@ -72,7 +72,7 @@ pub fn run(arguments: &BrokerArguments) -> io::Result<()> {
             _signalled = is_to_end.recv() => return Ok(()),
             () = ended(parent) => return Ok(()),
         }
-        let _is_first = outgoing.try_send(here(own));
+        let _is_first = outgoing.try_send(hello_response(own));
         let node = Node::start(relay, arrivals, outgoing)?;
         let result = tokio::select! {
             result = listen(own, &mut published, &node) => at(pub_endpoint, result),
@@ -114,7 +114,7 @@ async fn greeted(own: &str, published: &mut SubSocket) -> ZmqResult<()> {
     Ok(())
 }
 
-fn here(own: &str) -> Value {
+fn hello_response(own: &str) -> Value {
     json!({ "type": "helloResponse", "source": own })
 }
 
@@ -122,7 +122,7 @@ fn here(own: &str) -> Value {
 async fn listen(own: &str, published: &mut SubSocket, node: &Node) -> ZmqResult<()> {
     loop {
         match next(own, published).await? {
-            Message::Hello => node.say(here(own)).await,
+            Message::Hello => node.say(hello_response(own)).await,
             Message::Get { id, key } => node.get(id, key),
             Message::Set { id, key, value } => node.set(id, key, value),
             Message::Raft { source, data } => node.arrive(&source, &data),
@@ -150,7 +150,7 @@ async fn next(own: &str, published: &mut SubSocket) -> ZmqResult<Message> {
 /// Waits for the parent process to exit.
 async fn ended(parent: Option<Pid>) {
     while getppid() == parent {
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -165,5 +165,5 @@ async fn send(mut messages: Receiver<Value>, mut sender: DealerSendHalf) -> ZmqR
 }
 
 /// More than a second's worth of messages. Further datagrams are dropped.
-const MOST_WAITING: usize = 256;
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const QUEUE_CAPACITY: usize = 256;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

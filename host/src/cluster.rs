@@ -29,7 +29,7 @@ use crate::key;
 use crate::print::print;
 use crate::signals::{self, ENDED_BY_SIGNAL};
 
-pub use actions::{Action, Link, Who};
+pub use actions::{Action, Link, NodeRef};
 pub use arguments::ClusterArguments;
 pub use children::Children;
 use folder::Folder;
@@ -147,11 +147,11 @@ impl Cluster {
 
     /// Sets the handler of prompt lines from browsers.
     #[cfg(feature = "http")]
-    pub fn answer_by(
+    pub fn set_prompt(
         &self,
         prompt: impl Fn(&str) -> Result<String, String> + Send + Sync + 'static,
     ) {
-        self.stage.answer_by(Box::new(prompt));
+        self.stage.set_prompt(Box::new(prompt));
     }
 
     /// The processes.
@@ -201,7 +201,7 @@ impl Cluster {
                 let why = format!("the nodes have not found a leader within {limit} s");
                 return Err(io::Error::other(why));
             }
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -227,7 +227,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
     let ids = folder::ids(arguments)?;
     let witness = folder::witness(arguments, &ids)?;
     let mut last = None;
-    for attempt in 0..MOST_ATTEMPTS {
+    for attempt in 0..MAX_ATTEMPTS {
         let ports = free_ports(ids.len(), arguments.base_port, &[])?;
         let members = ids.iter().zip(ports);
         let members = members.map(|(id, port)| Member { id: *id, address: loopback(port) });
@@ -243,7 +243,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
     }
     let taken = last.map_or_else(String::new, |address| format!(" ({address}, lately)"));
     Err(io::Error::other(format!(
-        "not started: in {MOST_ATTEMPTS} attempts other programs took one of the ports{taken}; \
+        "not started: in {MAX_ATTEMPTS} attempts other programs took one of the ports{taken}; \
          try again, or try another --base-port"
     )))
 }
@@ -297,6 +297,6 @@ fn program() -> String {
 }
 
 const START_LIMIT: Duration = Duration::from_secs(10);
-const ASK_INTERVAL: Duration = Duration::from_millis(20);
-const MOST_ATTEMPTS: u32 = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_ATTEMPTS: u32 = 10;
 const PAUSE_STEP: Duration = Duration::from_millis(10);

@@ -25,7 +25,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 pub use arguments::FaultArguments;
-pub use control::{Control, Orders, Said, bind_controlled};
+pub use control::{Control, NodeReply, Orders, bind_controlled};
 pub use order::{Delay, Fault, Order, OrderError, Probability, Targets, to_line};
 #[cfg(feature = "http")]
 pub use report::read_report;
@@ -257,7 +257,7 @@ impl Faults {
             Way::Out => &mut self.outgoing,
         };
         // A full queue loses what comes, as any queue on a network does.
-        if held.len() < MOST_HELD {
+        if held.len() < MAX_HELD {
             let number = self.number;
             self.number = self.number.wrapping_add(1);
             held.push(Held { due, number, other, datagram: datagram.to_vec() });
@@ -304,7 +304,7 @@ impl PartialOrd for Held {
 }
 
 /// In each direction.
-const MOST_HELD: usize = 4096;
+const MAX_HELD: usize = 4096;
 
 #[cfg(test)]
 mod tests;

@@ -23,12 +23,12 @@ use request::{FORMS, Form, Request};
 
 /// A prompt to a cluster, for the terminal and for browsers.
 pub struct Prompt {
-    desk: Arc<Mutex<Desk>>,
+    interpreter: Arc<Mutex<Interpreter>>,
     children: Children,
 }
 
 /// Answers one line after the other, wherever they come from.
-struct Desk {
+struct Interpreter {
     cluster: Cluster,
     /// The last command, as it was typed and as it was understood.
     last: Option<(String, Request)>,
@@ -38,19 +38,19 @@ impl Prompt {
     /// A prompt to this cluster.
     pub fn new(cluster: Cluster) -> Self {
         let children = cluster.children().clone();
-        let desk = Arc::new(Mutex::new(Desk { cluster, last: None }));
+        let interpreter = Arc::new(Mutex::new(Interpreter { cluster, last: None }));
         #[cfg(feature = "http")]
         {
             // The cluster knows it, so it must not keep the cluster.
-            let known = Arc::downgrade(&desk);
+            let known = Arc::downgrade(&interpreter);
             let answer = move |line: &str| {
                 let gone = || "refused: the cluster ends; nothing happened".to_owned();
-                let desk = known.upgrade().ok_or_else(gone)?;
-                lock(&desk).answer_browser(line)
+                let interpreter = known.upgrade().ok_or_else(gone)?;
+                lock(&interpreter).answer_browser(line)
             };
-            lock(&desk).cluster.answer_by(answer);
+            lock(&interpreter).cluster.set_prompt(answer);
         }
-        Self { desk, children }
+        Self { interpreter, children }
     }
 
     /// Says that it is ready and which node leads. Then answers lines, in order, until `quit` or the end of input.
@@ -73,7 +73,7 @@ impl Prompt {
         // Not sooner: until there is a prompt, lines from browsers are refused.
         print(&format_args!("ready: node {leader} leads; help lists the commands"))?;
         // A pipe is waited for, and browsers are answered meanwhile.
-        let ids = lock(&self.desk).cluster.ids();
+        let ids = lock(&self.interpreter).cluster.ids();
         let mut source = Source::open(&ids)?;
         loop {
             let line = match source.next()? {
@@ -88,12 +88,12 @@ impl Prompt {
                 Ok(Request::Quit) => return Ok(()),
                 Ok(Request::Nothing) => {}
                 Ok(request) => {
-                    let mut desk = lock(&self.desk);
-                    match desk.answer(request, line.trim()) {
+                    let mut interpreter = lock(&self.interpreter);
+                    match interpreter.answer(request, line.trim()) {
                         Ok(answer) => print(&answer)?,
                         Err(why) => complain(why),
                     }
-                    source.know(&desk.cluster.ids());
+                    source.know(&interpreter.cluster.ids());
                 }
                 Err(why) => complain(format_args!("error: {why}; nothing happened")),
             }
@@ -101,11 +101,11 @@ impl Prompt {
     }
 }
 
-fn lock(desk: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
-    desk.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(interpreter: &Mutex<Interpreter>) -> MutexGuard<'_, Interpreter> {
+    interpreter.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Desk {
+impl Interpreter {
     /// Answers a line that a page has sent. What ends the cluster, or removes what it has stored, is for those at
     /// the terminal.
     #[cfg(feature = "http")]

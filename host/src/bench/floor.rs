@@ -19,7 +19,7 @@ use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
 
 use super::FloorArguments;
-use super::load::{Flow, Wire, roomy_socket};
+use super::load::{Flow, Wire, large_buffer_socket};
 
 use crate::counters;
 
@@ -29,7 +29,7 @@ use crate::counters;
 /// If its socket or console fails.
 pub fn run(arguments: &FloorArguments) -> io::Result<()> {
     let mut poll = Poll::new()?;
-    let mut socket = UdpSocket::from_std(roomy_socket(arguments.port)?);
+    let mut socket = UdpSocket::from_std(large_buffer_socket(arguments.port)?);
     poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
     // Keep it until the end: a dropped waker cannot wake the loop.
     let waker = Arc::new(Waker::new(poll.registry(), Token(1))?);
@@ -226,7 +226,7 @@ pub struct FloorFlow {
     /// The last clock reading, in microseconds.
     now: u64,
     /// The retry timeout, in microseconds.
-    patience: u64,
+    retry_after: u64,
     next: u64,
     request: Vec<u8>,
 }
@@ -245,7 +245,7 @@ impl FloorFlow {
     pub fn new(leader: SocketAddr, slots: usize, request_bytes: usize) -> Self {
         let request = vec![0; request_bytes.max(HEAD_BYTES)];
         let asked = vec![Request::default(); slots];
-        Self { leader, asked, now: 0, patience: REPEAT_AFTER, next: 0, request }
+        Self { leader, asked, now: 0, retry_after: RETRY_AFTER, next: 0, request }
     }
 
     fn send(&mut self, slot: usize, wire: &Wire) {
@@ -289,8 +289,8 @@ impl Flow for FloorFlow {
             asked.number = 0;
             // Adapt the timeout as real clients do, or a busy machine would cause duplicate work.
             let took = wire.now().saturating_sub(asked.sent);
-            let before = self.patience - self.patience / 64;
-            self.patience = before.max(4 * took).max(REPEAT_AFTER);
+            let before = self.retry_after - self.retry_after / 64;
+            self.retry_after = before.max(4 * took).max(RETRY_AFTER);
         }
         Ok(is_news.then_some(slot))
     }
@@ -300,7 +300,7 @@ impl Flow for FloorFlow {
         self.now = wire.now();
         for slot in 0..self.asked.len() {
             let asked = self.asked.get(slot).copied().unwrap_or_default();
-            if asked.number != 0 && self.now - asked.sent >= self.patience {
+            if asked.number != 0 && self.now - asked.sent >= self.retry_after {
                 self.send(slot, wire);
             }
         }
@@ -309,4 +309,4 @@ impl Flow for FloorFlow {
 }
 
 /// The initial retry timeout of real clients, in microseconds.
-const REPEAT_AFTER: u64 = 20_000;
+const RETRY_AFTER: u64 = 20_000;

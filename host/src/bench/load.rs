@@ -128,7 +128,7 @@ impl Load {
     /// # Errors
     /// If the socket cannot be created.
     pub fn plain() -> io::Result<Self> {
-        let mut socket = Socket::new(roomy_socket(0)?)?;
+        let mut socket = Socket::new(large_buffer_socket(0)?)?;
         let poll = Poll::new()?;
         poll.registry().register(socket.source(), Token(0), Interest::READABLE)?;
         let socket = RefCell::new(socket);
@@ -157,7 +157,7 @@ impl Load {
             flow.start(slot, &self.wire)?;
         }
         let mut busy = flow.slots();
-        let (mut heard, mut looked) = (start, start);
+        let (mut heard, mut checked) = (start, start);
         while busy > 0 {
             while let Some((length, from)) = self.receive()? {
                 let datagram = self.incoming.get(..length).unwrap_or_default();
@@ -176,8 +176,8 @@ impl Load {
             }
             interrupt::check()?;
             let now = Instant::now();
-            if now - looked >= LOOK_INTERVAL {
-                looked = now;
+            if now - checked >= CHECK_INTERVAL {
+                checked = now;
                 flow.pass_time(&self.wire)?;
             }
             if now - heard > LONGEST_SILENCE {
@@ -215,7 +215,7 @@ impl Load {
 
     fn wait(&mut self) -> io::Result<()> {
         self.wire.flush();
-        match self.poll.poll(&mut self.events, Some(LOOK_INTERVAL)) {
+        match self.poll.poll(&mut self.events, Some(CHECK_INTERVAL)) {
             Err(error) if error.kind() != ErrorKind::Interrupted => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
@@ -226,7 +226,7 @@ impl Load {
 ///
 /// # Errors
 /// If the port is in use.
-pub fn roomy_socket(port: u16) -> io::Result<UdpSocket> {
+pub fn large_buffer_socket(port: u16) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind(loopback(port))?;
     socket.set_nonblocking(true)?;
     enlarge_buffers(&socket)?;
@@ -246,5 +246,5 @@ pub fn histogram() -> io::Result<Histogram<u64>> {
 }
 
 /// The interval between timeout checks, shorter than any retry timeout.
-const LOOK_INTERVAL: Duration = Duration::from_millis(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);

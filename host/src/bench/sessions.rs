@@ -21,7 +21,7 @@ pub struct Sessions {
     /// Slots by client id.
     slots: HashMap<u64, usize>,
     /// The next slot to check for a timeout.
-    looked: usize,
+    checked: usize,
     outgoing: Box<[u8]>,
     /// The lengths of the last request and the last answer.
     pub request_bytes: usize,
@@ -50,7 +50,7 @@ impl Sessions {
         Ok(Self {
             sessions: clients.into_iter().map(session).collect(),
             slots,
-            looked: 0,
+            checked: 0,
             outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into_boxed_slice(),
             request_bytes: 0,
             reply_bytes: 0,
@@ -134,9 +134,9 @@ impl Flow for Sessions {
 
     /// Checks only some sessions per call, since checking all would take CPU time from the cluster.
     fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
-        for _ in 0..self.sessions.len().min(LOOKED_AT_ONCE) {
-            let slot = self.looked;
-            self.looked = (slot + 1) % self.sessions.len();
+        for _ in 0..self.sessions.len().min(CHECKED_AT_ONCE) {
+            let slot = self.checked;
+            self.checked = (slot + 1) % self.sessions.len();
             if let Some(session) = self.sessions.get_mut(slot) {
                 session.pass_time(wire);
             }
@@ -179,7 +179,7 @@ fn command(size: usize) -> io::Result<Vec<u8>> {
 
 const KEY: &[u8] = b"key";
 /// Enough to check 2,000 sessions within 16 ms.
-const LOOKED_AT_ONCE: usize = 128;
+const CHECKED_AT_ONCE: usize = 128;
 
 #[cfg(test)]
 mod tests {

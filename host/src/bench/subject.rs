@@ -223,7 +223,7 @@ impl Cluster {
             if Instant::now() >= deadline {
                 return Err(io::Error::other("a node that was restarted does not come back"));
             }
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
         self.find_leader()
     }
@@ -243,7 +243,7 @@ impl Cluster {
                 self.leader = leader;
                 return Ok(());
             }
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
         Err(io::Error::other(format!("no node leads within {} s", START_LIMIT.as_secs())))
     }
@@ -387,4 +387,4 @@ impl Measured {
 const SERVED_BY_DEFAULT: u16 = 1024 - 48;
 const WARM_UP: Duration = Duration::from_millis(200);
 const START_LIMIT: Duration = Duration::from_secs(20);
-const ASK_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);

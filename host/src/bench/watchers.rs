@@ -126,7 +126,7 @@ struct Watchers {
     clients: Vec<Box<HostClient>>,
     clocks: Vec<Ticks>,
     /// When their clocks were last updated.
-    looked: u64,
+    checked: u64,
     outgoing: Box<[u8]>,
 }
 
@@ -138,7 +138,7 @@ impl Watchers {
         Ok(Self {
             clients: clients.collect::<io::Result<_>>()?,
             clocks: vec![Ticks(0); usize::from(count)],
-            looked: 0,
+            checked: 0,
             outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into_boxed_slice(),
         })
     }
@@ -207,10 +207,10 @@ impl Flow for Watchers {
 
     fn pass_time(&mut self, wire: &Wire) -> io::Result<()> {
         // Check rarely: watchers are not urgent, and must cost little themselves.
-        if wire.now() < self.looked + LOOK_INTERVAL {
+        if wire.now() < self.checked + CHECK_INTERVAL {
             return Ok(());
         }
-        self.looked = wire.now();
+        self.checked = wire.now();
         for slot in 0..self.clients.len() {
             self.tell_time(slot, wire);
             self.poll(slot, wire)?;
@@ -222,4 +222,4 @@ impl Flow for Watchers {
 /// How long the watchers run between checks for shutdown.
 const ROUND: Duration = Duration::from_millis(100);
 /// In microseconds.
-const LOOK_INTERVAL: u64 = 200_000;
+const CHECK_INTERVAL: u64 = 200_000;

@@ -59,7 +59,7 @@ impl Relay {
         if names.len() > MAX_NODES {
             return Err(io::Error::other(format!("a cluster has at most {MAX_NODES} nodes")));
         }
-        let (sender, arriving) = mpsc::sync_channel(MOST_WAITING);
+        let (sender, arriving) = mpsc::sync_channel(QUEUE_CAPACITY);
         let arrivals = Arrivals { names: names.clone(), arriving: sender };
         let contacts = vec![Contact::default(); names.len()];
         Ok((Self { names, own: own.to_owned(), contacts, outgoing, arriving }, arrivals))
@@ -103,7 +103,7 @@ impl Filter for Relay {
 
 impl Relay {
     fn send(&mut self, place: usize, datagram: &[u8], now: Ticks) {
-        let contact = self.contacts.get_mut(place).filter(|contact| contact.is_worth_it(now));
+        let contact = self.contacts.get_mut(place).filter(|contact| contact.should_send(now));
         if let (Some(name), Some(contact)) = (self.names.get(place), contact) {
             contact.sent = Some(now);
             let data = BASE64.encode(datagram);
@@ -117,14 +117,14 @@ impl Relay {
 
 impl Contact {
     /// Whether the node was heard recently.
-    fn is_there(&self, now: Ticks) -> bool {
+    fn is_reachable(&self, now: Ticks) -> bool {
         self.heard.is_some_and(|heard| now.since(heard) < SILENCE)
     }
 
     /// Whether to send it another datagram. The broker queues messages to an isolated node and
     /// rescans them for every message, so a silent node gets few.
-    fn is_worth_it(&self, now: Ticks) -> bool {
-        self.is_there(now) || self.sent.is_none_or(|sent| now.since(sent) >= PAUSE)
+    fn should_send(&self, now: Ticks) -> bool {
+        self.is_reachable(now) || self.sent.is_none_or(|sent| now.since(sent) >= PAUSE)
     }
 }
 
@@ -146,6 +146,6 @@ impl Arrivals {
     }
 }
 
-const MOST_WAITING: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 const SILENCE: Ticks = Ticks(3_000_000);
 const PAUSE: Ticks = Ticks(1_000_000);

@@ -6,27 +6,27 @@ use std::time::{Duration, Instant};
 use coracle::{NodeId, RoleName, Status};
 use coracle_server::MemberList;
 
-use super::lead::{Answer, Lead, Voters};
+use super::lead::{Answer, Leadership, Voters};
 use super::network::{list, shown};
 use super::nodes::OrderFailure;
-use super::{ASK_INTERVAL, Cluster};
+use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Delay, Order, Probability};
 
 /// A prompt command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// Kill a node.
-    Kill(Who),
+    Kill(NodeRef),
     /// Stop a node gracefully.
-    Stop(Who),
+    Stop(NodeRef),
     /// Restart a node, killing it first if it is running.
-    Restart(Who),
+    Restart(NodeRef),
     /// Freeze a node without its knowledge.
-    Pause(Who),
+    Pause(NodeRef),
     /// Let a frozen node continue.
-    Resume(Who),
+    Resume(NodeRef),
     /// Cut groups of nodes off from each other.
-    Partition(Vec<Vec<Who>>),
+    Partition(Vec<Vec<NodeRef>>),
     /// Cut a single link.
     Cut(Link),
     /// Undo that.
@@ -44,33 +44,33 @@ pub enum Action {
     /// Show the members.
     Members,
     /// Transfer leadership to this node, or to one that the leader chooses.
-    Transfer(Option<Who>),
+    Transfer(Option<NodeRef>),
     /// Start one more node, and add it to the cluster.
     Join,
     /// Remove a member.
-    Remove(Who),
+    Remove(NodeRef),
     /// Give a learner a vote.
-    Promote(Who),
+    Promote(NodeRef),
     /// Remove a voter's vote.
-    Demote(Who),
+    Demote(NodeRef),
     /// Start a new cluster from one survivor.
-    Recover(Who),
+    Recover(NodeRef),
 }
 
 /// The link between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The sender.
-    pub from: Who,
+    pub from: NodeRef,
     /// The receiver.
-    pub to: Who,
+    pub to: NodeRef,
     /// Whether the opposite direction is left alone.
     pub is_one_way: bool,
 }
 
 /// A reference to a node at the prompt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum NodeRef {
     /// The leader.
     Leader,
     /// The node with this id.
@@ -94,15 +94,15 @@ impl Cluster {
             Action::Mend(link) => self.set_link(link, false),
             Action::Loss(loss) => {
                 self.network.loss = loss;
-                self.change_weather("no datagram between nodes is lost on purpose any more")
+                self.apply_faults("no datagram between nodes is lost on purpose any more")
             }
             Action::Duplicate(duplicate) => {
                 self.network.duplicate = duplicate;
-                self.change_weather("no datagram between nodes is doubled any more")
+                self.apply_faults("no datagram between nodes is doubled any more")
             }
             Action::Delay(delay) => {
                 self.network.delay = delay;
-                self.change_weather("no datagram between nodes is delayed any more")
+                self.apply_faults("no datagram between nodes is delayed any more")
             }
             Action::Heal => self.heal(),
             Action::Check => self.check(),
@@ -116,7 +116,7 @@ impl Cluster {
         }
     }
 
-    fn kill(&mut self, who: Who) -> Result<String, String> {
+    fn kill(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         self.nodes.kill(place);
         self.paused.retain(|paused| *paused != id);
@@ -126,9 +126,9 @@ impl Cluster {
 
     /// Stops a node as a signal would, so a leader hands over first. A paused node is resumed for
     /// that.
-    fn stop(&mut self, who: Who) -> Result<String, String> {
+    fn stop(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
-        self.nodes.order(place, &[Order::Leave]).map_err(|why| unfollowed(id, &why))?;
+        self.nodes.order(place, &[Order::Leave]).map_err(|why| order_failed(id, &why))?;
         self.paused.retain(|paused| *paused != id);
         let has_ended = self.await_end(place, id);
         self.nodes.kill(place);
@@ -137,20 +137,20 @@ impl Cluster {
         Ok(format!("stopped node {id}{late}; {}", self.lead()))
     }
 
-    fn restart(&mut self, who: Who) -> Result<String, String> {
+    fn restart(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.find(who)?;
         self.nodes.kill(place);
         self.paused.retain(|paused| *paused != id);
-        let is_strange = self.nodes.comes_back_strange(id);
+        let must_rejoin = self.nodes.must_rejoin(id);
         if let Err(why) = self.nodes.start(place) {
             return Err(format!("failed: node {id} did not start again, and is down: {why}"));
         }
-        self.inform([place])?;
+        self.send_faults([place])?;
         self.await_status(place, |_| true);
         let lead = self.wait_for_lead();
-        if matches!(lead, Lead::By { .. }) {
-            if is_strange {
-                self.take_back(place);
+        if matches!(lead, Leadership::By { .. }) {
+            if must_rejoin {
+                self.rejoin(place);
             }
             self.await_status(place, |status| status.role != RoleName::Blank);
         }
@@ -162,7 +162,7 @@ impl Cluster {
         Ok(format!("restarted node {id}: {fresh}; {lead}"))
     }
 
-    fn pause(&mut self, who: Who) -> Result<String, String> {
+    fn pause(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         if self.paused.contains(&id) {
             return Err(refused(format_args!("node {id} is paused already")));
@@ -173,28 +173,28 @@ impl Cluster {
             self.paused.push(id);
             self.show();
         }
-        confirmed.map_err(|why| unfollowed(id, &why))?;
+        confirmed.map_err(|why| order_failed(id, &why))?;
         Ok(format!("paused node {id}: it does nothing until resume {id}; {}", self.lead()))
     }
 
-    fn resume(&mut self, who: Who) -> Result<String, String> {
+    fn resume(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         if !self.paused.contains(&id) {
             return Err(refused(format_args!("node {id} is not paused")));
         }
-        self.nodes.order(place, &[Order::Resume]).map_err(|why| unfollowed(id, &why))?;
+        self.nodes.order(place, &[Order::Resume]).map_err(|why| order_failed(id, &why))?;
         self.paused.retain(|paused| *paused != id);
         self.show();
         Ok(format!("resumed node {id}; {}", self.lead()))
     }
 
-    fn partition(&mut self, groups: Vec<Vec<Who>>) -> Result<String, String> {
+    fn partition(&mut self, groups: Vec<Vec<NodeRef>>) -> Result<String, String> {
         let mut resolve = |who| self.find(who).map(|(_, id)| id);
         let groups = groups.into_iter().map(|group| group.into_iter().map(&mut resolve).collect());
         let groups = groups.collect::<Result<Vec<Vec<NodeId>>, String>>()?;
         let all = self.ids();
         self.network.partition(groups, &all).map_err(refused)?;
-        self.inform_all()?;
+        self.send_faults_to_all()?;
         Ok(format!("cut: {}; {}", shown(self.network.groups()), self.lead()))
     }
 
@@ -210,22 +210,22 @@ impl Cluster {
         if !link.is_one_way {
             self.network.set_link(to, from, is_cut);
         }
-        self.inform_all()?;
+        self.send_faults_to_all()?;
         let cuts = self.network.cut_links();
         let cuts =
             if cuts.is_empty() { "no single link is cut".to_owned() } else { cuts.join("; ") };
         Ok(format!("{cuts}; {}", self.lead()))
     }
 
-    fn change_weather(&mut self, none: &str) -> Result<String, String> {
-        self.inform_all()?;
-        let weather = self.network.weather();
-        Ok(if weather.is_empty() { none.to_owned() } else { weather.join("\n") })
+    fn apply_faults(&mut self, none: &str) -> Result<String, String> {
+        self.send_faults_to_all()?;
+        let faults = self.network.describe_faults();
+        Ok(if faults.is_empty() { none.to_owned() } else { faults.join("\n") })
     }
 
     fn heal(&mut self) -> Result<String, String> {
         self.network.heal();
-        self.inform_all()?;
+        self.send_faults_to_all()?;
         let mut healed = "healed: nothing is cut, lost, doubled or delayed".to_owned();
         if !self.paused.is_empty() {
             healed.push_str(&format!("; still paused: {}", list(&self.paused)));
@@ -240,13 +240,13 @@ impl Cluster {
     }
 
     /// Sends the current network faults to all running nodes.
-    pub(super) fn inform_all(&mut self) -> Result<(), String> {
+    pub(super) fn send_faults_to_all(&mut self) -> Result<(), String> {
         let running = (0..self.nodes.members().len()).filter(|at| self.nodes.is_running(*at));
         let running: Vec<usize> = running.collect();
-        self.inform(running)
+        self.send_faults(running)
     }
 
-    fn inform(&mut self, places: impl IntoIterator<Item = usize>) -> Result<(), String> {
+    fn send_faults(&mut self, places: impl IntoIterator<Item = usize>) -> Result<(), String> {
         self.show();
         let members = self.nodes.members().to_vec();
         let all = self.ids();
@@ -268,7 +268,7 @@ impl Cluster {
         Err(format!("failed in part: {}; all others have followed", failures.join(", ")))
     }
 
-    pub(super) fn running(&mut self, who: Who) -> Result<(usize, NodeId), String> {
+    pub(super) fn running(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {
         let (place, id) = self.find(who)?;
         if self.nodes.is_running(place) {
             return Ok((place, id));
@@ -276,12 +276,14 @@ impl Cluster {
         Err(refused(format_args!("node {id} is down; restart {id} starts it")))
     }
 
-    pub(super) fn find(&mut self, who: Who) -> Result<(usize, NodeId), String> {
+    pub(super) fn find(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {
         let id = match who {
-            Who::Node(id) => id,
-            Who::Leader => match self.wait_for_lead() {
-                Lead::By { leader, .. } => leader,
-                lead @ (Lead::Nobody | Lead::Impossible { .. }) => return Err(refused(lead)),
+            NodeRef::Node(id) => id,
+            NodeRef::Leader => match self.wait_for_lead() {
+                Leadership::By { leader, .. } => leader,
+                lead @ (Leadership::Nobody | Leadership::Impossible { .. }) => {
+                    return Err(refused(lead));
+                }
             },
         };
         let place = self.nodes.members().iter().position(|node| node.id == id);
@@ -295,16 +297,16 @@ impl Cluster {
         self.wait_for_lead().to_string()
     }
 
-    pub(super) fn wait_for_lead(&mut self) -> Lead {
+    pub(super) fn wait_for_lead(&mut self) -> Leadership {
         let deadline = Instant::now() + LEAD_LIMIT;
         loop {
             let answers = self.answers();
             let voters = self.voters(&answers);
-            let lead = Lead::of(&answers, &voters, &self.network);
-            if lead != Lead::Nobody || Instant::now() >= deadline {
+            let lead = Leadership::of(&answers, &voters, &self.network);
+            if lead != Leadership::Nobody || Instant::now() >= deadline {
                 return lead;
             }
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -348,12 +350,12 @@ impl Cluster {
         while !self.observer.status(place).is_ok_and(|status| is_wanted(&status))
             && Instant::now() < deadline
         {
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
-fn unfollowed(id: NodeId, why: &OrderFailure) -> String {
+fn order_failed(id: NodeId, why: &OrderFailure) -> String {
     match why {
         OrderFailure::Silent(_) => format!("failed: node {id} {why}"),
         OrderFailure::Ended | OrderFailure::NotFollowed(_) => {

@@ -6,9 +6,9 @@ use std::time::Instant;
 use coracle::{NodeId, RoleName, Status, Term};
 
 use super::actions::LEAD_LIMIT;
-use super::lead::{Answer, Lead};
+use super::lead::{Answer, Leadership};
 use super::network::list;
-use super::{ASK_INTERVAL, Cluster};
+use super::{Cluster, POLL_INTERVAL};
 
 impl Cluster {
     /// Waits up to a few seconds, to allow for an election and for reachable nodes to notice it.
@@ -16,17 +16,19 @@ impl Cluster {
         let deadline = Instant::now() + LEAD_LIMIT;
         loop {
             let lead = self.wait_for_lead();
-            let Lead::By { leader, term } = lead else { return Err(format!("failed: {lead}")) };
+            let Leadership::By { leader, term } = lead else {
+                return Err(format!("failed: {lead}"));
+            };
             let answers = self.answers();
             let is_late = |(id, status): &Answer| {
-                self.network.is_joined(leader, *id)
+                self.network.are_connected(leader, *id)
                     && !status.as_ref().is_some_and(|status| follows(status, (leader, term)))
             };
             let judged = judge((leader, term), &answers, &self.ids());
             if (judged.is_ok() && !answers.iter().any(is_late)) || Instant::now() >= deadline {
                 return judged.map_err(|why| format!("failed: {why}"));
             }
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

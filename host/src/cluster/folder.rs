@@ -87,7 +87,7 @@ pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
         None => (String::new(), Vec::new()),
     };
     if let Some(all) = &arguments.data_dir {
-        for id in never_taken_in(all, &held) {
+        for id in never_added(all, &held) {
             complain(format_args!(
                 "node {id} is left out: its directory in {folder} is empty, and it is not a member"
             ));
@@ -96,7 +96,7 @@ pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
     }
     let count = held.len();
     if count == 0 {
-        return Ok((1..).map(NodeId).take(asked.unwrap_or(USUAL_NODES)).collect());
+        return Ok((1..).map(NodeId).take(asked.unwrap_or(DEFAULT_NODES)).collect());
     }
     if count > MAX_NODES {
         let why = format!("not started: {folder} holds {count} nodes, more than {MAX_NODES}");
@@ -130,7 +130,7 @@ pub fn witness(arguments: &ClusterArguments, ids: &[NodeId]) -> io::Result<Optio
 
 /// Nodes that were started but never added, because the prompt exited in between. They hold no
 /// data, and the latest configuration does not list them.
-fn never_taken_in(all: &Path, held: &[NodeId]) -> Vec<NodeId> {
+fn never_added(all: &Path, held: &[NodeId]) -> Vec<NodeId> {
     let path = |id: &NodeId| all.join(format!("{PREFIX}{id}"));
     // Leave an unreadable directory for its node to report.
     let read = |id: &NodeId| Recovered::read(&ReadOnly::look(&path(id)).ok()?).ok();
@@ -176,4 +176,4 @@ fn held(folder: &Path) -> io::Result<Vec<NodeId>> {
 }
 
 const PREFIX: &str = "node-";
-const USUAL_NODES: usize = 3;
+const DEFAULT_NODES: usize = 3;

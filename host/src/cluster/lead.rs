@@ -11,7 +11,7 @@ pub type Answer = (NodeId, Option<Status>);
 
 /// Whether a node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lead {
+pub enum Leadership {
     /// This node leads, and a majority of the voters agrees.
     By {
         /// The leader.
@@ -77,13 +77,13 @@ impl Voter {
     }
 }
 
-impl Lead {
+impl Leadership {
     /// Evaluates the statuses, or silence, of the running nodes.
     pub fn of(answers: &[Answer], voters: &Voters, network: &Network) -> Self {
         let mut best = voters.worst(|_| 0);
         for (id, own) in answers {
             let near: Vec<&Answer> =
-                answers.iter().filter(|(other, _)| network.is_joined(*id, *other)).collect();
+                answers.iter().filter(|(other, _)| network.are_connected(*id, *other)).collect();
             if let Some(own) = own.as_ref().filter(|own| own.role == RoleName::Leader) {
                 let agrees = |status: &Status| {
                     status.epoch == own.epoch
@@ -98,7 +98,7 @@ impl Lead {
                     return Self::By { leader: *id, term: own.term };
                 }
             }
-            let together = voters.worst(|half| able(half, &near));
+            let together = voters.worst(|half| potential_votes(half, &near));
             if together.missing() < best.missing() {
                 best = together;
             }
@@ -113,7 +113,7 @@ impl Lead {
 
 /// The number of a half's voters that could vote. Silent nodes might, and so might blank ones if
 /// all of them form a new cluster.
-fn able(half: &[Voter], near: &[&Answer]) -> usize {
+fn potential_votes(half: &[Voter], near: &[&Answer]) -> usize {
     let is_blank = |status: &Status| status.role == RoleName::Blank;
     let blank = count(half, near, |_, status| status.is_some_and(is_blank));
     if blank == half.len() {
@@ -158,7 +158,7 @@ impl Share {
     }
 }
 
-impl fmt::Display for Lead {
+impl fmt::Display for Leadership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::By { leader, term } => write!(f, "node {leader} leads in term {term}"),
@@ -232,16 +232,16 @@ pub mod tests {
         (NodeId(id), None)
     }
 
-    fn by(leader: u32, term: u64) -> Lead {
-        Lead::By { leader: NodeId(leader), term: Term(term) }
+    fn by(leader: u32, term: u64) -> Leadership {
+        Leadership::By { leader: NodeId(leader), term: Term(term) }
     }
 
-    const fn impossible(together: usize) -> Lead {
-        Lead::Impossible { together, needed: 2, voters: 3 }
+    const fn impossible(together: usize) -> Leadership {
+        Leadership::Impossible { together, needed: 2, voters: 3 }
     }
 
-    fn of(answers: &[(NodeId, Option<Status>)]) -> Lead {
-        Lead::of(answers, &voters(&[Part::Voter; 3]), &Network::default())
+    fn of(answers: &[(NodeId, Option<Status>)]) -> Leadership {
+        Leadership::of(answers, &voters(&[Part::Voter; 3]), &Network::default())
     }
 
     /// Nodes 1 to n, with these roles.
@@ -257,9 +257,9 @@ pub mod tests {
     #[test]
     fn a_majority_of_the_voters_agrees_on_who_leads() {
         assert_eq!(of(&[leader(1, 4), follower(2, (4, Some(1))), silent(3)]), by(1, 4));
-        assert_eq!(of(&[leader(1, 4), follower(2, (4, None)), silent(3)]), Lead::Nobody);
-        assert_eq!(of(&[leader(1, 4), follower(2, (5, Some(1)))]), Lead::Nobody);
-        assert_eq!(of(&[follower(2, (4, Some(1))), follower(3, (4, Some(1)))]), Lead::Nobody);
+        assert_eq!(of(&[leader(1, 4), follower(2, (4, None)), silent(3)]), Leadership::Nobody);
+        assert_eq!(of(&[leader(1, 4), follower(2, (5, Some(1)))]), Leadership::Nobody);
+        assert_eq!(of(&[follower(2, (4, Some(1))), follower(3, (4, Some(1)))]), Leadership::Nobody);
         assert_eq!(of(&[leader(1, 4), leader(2, 5), follower(3, (5, Some(2)))]), by(2, 5));
     }
 
@@ -267,15 +267,15 @@ pub mod tests {
     fn too_few_voters_can_elect_nobody() {
         assert_eq!(of(&[leader(1, 4)]), impossible(1));
         assert_eq!(of(&[]), impossible(0));
-        assert_eq!(of(&[follower(2, (4, None)), silent(3)]), Lead::Nobody);
+        assert_eq!(of(&[follower(2, (4, None)), silent(3)]), Leadership::Nobody);
     }
 
     #[test]
     fn a_blank_node_is_no_member_unless_all_are_blank() {
         assert_eq!(of(&[leader(1, 4), blank(2), blank(3)]), impossible(1));
         assert_eq!(of(&[blank(1), blank(2)]), impossible(0));
-        assert_eq!(of(&[blank(1), blank(2), blank(3)]), Lead::Nobody);
-        assert_eq!(of(&[follower(1, (0, None)), forming(2), blank(3)]), Lead::Nobody);
+        assert_eq!(of(&[blank(1), blank(2), blank(3)]), Leadership::Nobody);
+        assert_eq!(of(&[follower(1, (0, None)), forming(2), blank(3)]), Leadership::Nobody);
     }
 
     #[test]
@@ -283,10 +283,10 @@ pub mod tests {
         let all = [1, 2, 3].map(NodeId);
         let mut network = Network::default();
         network.partition(vec![vec![NodeId(1)]], &all).unwrap();
-        let of = |answers: &[_]| Lead::of(answers, &voters(&[Part::Voter; 3]), &network);
+        let of = |answers: &[_]| Leadership::of(answers, &voters(&[Part::Voter; 3]), &network);
         // Before and after the others notice.
         let late = [leader(1, 4), follower(2, (4, Some(1))), follower(3, (4, Some(1)))];
-        assert_eq!(of(&late), Lead::Nobody);
+        assert_eq!(of(&late), Leadership::Nobody);
         assert_eq!(of(&[leader(1, 4), leader(2, 5), follower(3, (5, Some(2)))]), by(2, 5));
         assert_eq!(of(&[leader(1, 4), follower(2, (4, Some(1)))]), impossible(1));
     }
@@ -294,10 +294,10 @@ pub mod tests {
     #[test]
     fn learners_and_other_lives_do_not_count() {
         let parts = [Part::Voter, Part::Voter, Part::Learner, Part::Recruit];
-        let of = |answers: &[_]| Lead::of(answers, &voters(&parts), &Network::default());
+        let of = |answers: &[_]| Leadership::of(answers, &voters(&parts), &Network::default());
         let learners = [follower(3, (4, Some(1))), follower(4, (4, Some(1)))];
         let lonely = [&[leader(1, 4)], &learners[..]].concat();
-        let alone = Lead::Impossible { together: 1, needed: 2, voters: 2 };
+        let alone = Leadership::Impossible { together: 1, needed: 2, voters: 2 };
         assert_eq!(of(&lonely), alone);
         let mut other = follower(2, (4, Some(1)));
         if let Some(status) = &mut other.1 {
@@ -310,20 +310,20 @@ pub mod tests {
     #[test]
     fn each_half_of_a_joint_configuration_decides() {
         let parts = [Part::Outgoing, Part::Voter, Part::Incoming];
-        let of = |answers: &[_]| Lead::of(answers, &voters(&parts), &Network::default());
+        let of = |answers: &[_]| Leadership::of(answers, &voters(&parts), &Network::default());
         let first = [leader(2, 4), follower(1, (4, Some(2)))];
-        let one_of_two = Lead::Impossible { together: 1, needed: 2, voters: 2 };
+        let one_of_two = Leadership::Impossible { together: 1, needed: 2, voters: 2 };
         assert_eq!(of(&first), one_of_two);
         assert_eq!(of(&[leader(2, 4), follower(3, (4, Some(2)))]), one_of_two);
         assert_eq!(of(&[&first[..], &[follower(3, (4, Some(2)))]].concat()), by(2, 4));
-        assert_eq!(of(&[&first[..], &[silent(3)]].concat()), Lead::Nobody);
+        assert_eq!(of(&[&first[..], &[silent(3)]].concat()), Leadership::Nobody);
     }
 
     #[test]
     fn before_there_is_a_configuration_all_are_waited_for() {
         let voters = Voters::before_formation(&[1, 2, 3].map(NodeId));
-        let of = |answers: &[_]| Lead::of(answers, &voters, &Network::default());
-        assert_eq!(of(&[blank(1), blank(2), blank(3)]), Lead::Nobody);
+        let of = |answers: &[_]| Leadership::of(answers, &voters, &Network::default());
+        assert_eq!(of(&[blank(1), blank(2), blank(3)]), Leadership::Nobody);
         assert_eq!(of(&[blank(1), blank(2)]), impossible(0));
     }
 }

@@ -10,9 +10,9 @@ use coracle_server::address::{loopback, server};
 use coracle_server::limits::MAX_NODES;
 
 use super::actions::refused;
-use super::lead::Lead;
+use super::lead::Leadership;
 use super::nodes::{Member, StartError};
-use super::{ASK_INTERVAL, Cluster, MOST_ATTEMPTS, Who, free_ports};
+use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL, free_ports};
 use crate::key;
 use crate::member::{self, Newcomer, WHEN_IT_HAS_THE_LOG};
 
@@ -24,9 +24,9 @@ impl Cluster {
     }
 
     /// Transfers leadership to this node, or to one that the leader chooses.
-    pub(super) fn transfer(&mut self, to: Option<Who>) -> Result<String, String> {
+    pub(super) fn transfer(&mut self, to: Option<NodeRef>) -> Result<String, String> {
         let to = to.map(|who| self.find(who)).transpose()?.map(|(_, id)| id);
-        let leader = self.observer.transfer(to).map_err(said)?;
+        let leader = self.observer.transfer(to).map_err(message)?;
         Ok(format!("node {leader} leads"))
     }
 
@@ -34,7 +34,7 @@ impl Cluster {
     /// otherwise learner.
     pub(super) fn join(&mut self) -> Result<String, String> {
         let lead = self.wait_for_lead();
-        let Lead::By { leader, .. } = lead else { return Err(refused(lead)) };
+        let Leadership::By { leader, .. } = lead else { return Err(refused(lead)) };
         if self.nodes.members().len() >= MAX_NODES {
             return Err(refused(format_args!("there are {MAX_NODES} nodes already")));
         }
@@ -42,17 +42,17 @@ impl Cluster {
         let (id, address) = self.start_another()?;
         self.network.admit(id, leader);
         let known = self.reconnect().map_err(|why| why.to_string()).and_then(|()| {
-            self.inform_all()?;
+            self.send_faults_to_all()?;
             let newcomer = Newcomer::meet_at(address, ANSWER_LIMIT);
             newcomer.map_err(|why| why.to_string())
         });
         let newcomer = match known {
             Ok(newcomer) => newcomer,
-            Err(why) => return Err(self.without(id, &why)),
+            Err(why) => return Err(self.abandon_join(id, &why)),
         };
         match newcomer.add(&mut self.observer, part == Part::Voter) {
-            Ok(_) => self.nodes.is_in(id),
-            Err(Failure::Refused(why)) => return Err(self.without(id, &why)),
+            Ok(_) => self.nodes.mark_added(id),
+            Err(Failure::Refused(why)) => return Err(self.abandon_join(id, &why)),
             Err(failure @ Failure::Unknown(_)) => {
                 return Err(format!("{failure}; node {id} runs, and waits to be added"));
             }
@@ -62,13 +62,13 @@ impl Cluster {
             format!("failed in part: node {id} was added, but is not a {part} yet: {why}")
         })?;
         // Removed before it knows that it is a member, it would keep waiting to be added.
-        let (place, _) = self.find(Who::Node(id))?;
+        let (place, _) = self.find(NodeRef::Node(id))?;
         self.await_status(place, |status| status.commit >= version);
         Ok(format!("joined: node {id} at {address} is a {part} (version {version})"))
     }
 
     /// Re-adds a restarted learner that stored nothing. A failure here shows in its later status.
-    pub(super) fn take_back(&mut self, place: usize) {
+    pub(super) fn rejoin(&mut self, place: usize) {
         let Member { id, address } = self.nodes.members()[place];
         let newcomer = match Newcomer::meet_at(address, ANSWER_LIMIT) {
             Ok(newcomer) => newcomer,
@@ -76,7 +76,7 @@ impl Cluster {
         };
         match newcomer.add(&mut self.observer, false) {
             Ok(version) => {
-                self.nodes.is_in(id);
+                self.nodes.mark_added(id);
                 self.await_status(place, |status| status.commit >= version);
             }
             Err(failure) => log::warn!("node {id} was not added: {failure}"),
@@ -89,7 +89,7 @@ impl Cluster {
         let id = id.ok_or_else(|| refused("there is no id left"))?;
         let mut taken: Vec<u16> =
             self.nodes.members().iter().map(|node| node.address.port()).collect();
-        for _ in 0..MOST_ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             let ports = free_ports(1, self.base_port, &taken).map_err(refused)?;
             let port = *ports.first().ok_or_else(|| refused("there is no free port"))?;
             let address = loopback(port);
@@ -111,15 +111,15 @@ impl Cluster {
     }
 
     /// Removes a node that could not be added, and returns the reason.
-    fn without(&mut self, id: NodeId, why: &str) -> String {
-        match self.part_with(id) {
+    fn abandon_join(&mut self, id: NodeId, why: &str) -> String {
+        match self.discard(id) {
             Ok(()) => refused(format_args!("node {id} was not added: {why}")),
             Err(left) => format!("failed: node {id} was not added: {why}; {left}"),
         }
     }
 
     /// Removes a member, waits for its node to exit, and cleans up.
-    pub(super) fn remove(&mut self, who: Who) -> Result<String, String> {
+    pub(super) fn remove(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.find(who)?;
         let version = match self.observer.change_members(Change::Remove(id)) {
             Ok(version) => version,
@@ -132,13 +132,13 @@ impl Cluster {
                 {
                     list.version
                 }
-                Ok(_) | Err(_) => return Err(said(failure)),
+                Ok(_) | Err(_) => return Err(message(failure)),
             },
         };
         let has_ended = self.await_end(place, id);
         let end = if has_ended { "has ended by itself" } else { "was ended" };
         let removed = format!("removed: node {id} (version {version}); it {end}");
-        match self.part_with(id) {
+        match self.discard(id) {
             Ok(()) => Ok(format!("{removed}; {}", self.lead())),
             Err(left) => Err(format!("failed in part: {removed}; {left}")),
         }
@@ -152,19 +152,19 @@ impl Cluster {
             if self.paused.contains(&id) || Instant::now() >= deadline {
                 return false;
             }
-            thread::sleep(ASK_INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
         self.nodes.ended(place).is_some()
     }
 
     /// Forgets a node and deletes its data.
-    fn part_with(&mut self, id: NodeId) -> Result<(), String> {
+    fn discard(&mut self, id: NodeId) -> Result<(), String> {
         self.paused.retain(|paused| *paused != id);
         self.network.forget(id);
         let place = self.nodes.members().iter().position(|node| node.id == id);
         let cleared = place.map_or(Ok(()), |place| self.drop_folder(place));
         self.reconnect().map_err(|why| why.to_string())?;
-        self.inform_all()?;
+        self.send_faults_to_all()?;
         cleared
     }
 
@@ -172,20 +172,20 @@ impl Cluster {
         self.nodes.forget(place).map_err(|why| why.to_string())
     }
 
-    pub(super) fn promote(&mut self, who: Who) -> Result<String, String> {
+    pub(super) fn promote(&mut self, who: NodeRef) -> Result<String, String> {
         let (_, id) = self.find(who)?;
         let version = self.change(Change::Promote(id))?;
         let then = if self.observer.waits_for_vote(id) { WHEN_IT_HAS_THE_LOG } else { "" };
         Ok(format!("promoted: node {id} {version}{then}"))
     }
 
-    pub(super) fn demote(&mut self, who: Who) -> Result<String, String> {
+    pub(super) fn demote(&mut self, who: NodeRef) -> Result<String, String> {
         let (_, id) = self.find(who)?;
         self.change(Change::Demote(id)).map(|version| format!("demoted: node {id} {version}"))
     }
 
     /// Starts a new cluster from one running node, after a majority lost its data.
-    pub(super) fn recover(&mut self, who: Who) -> Result<String, String> {
+    pub(super) fn recover(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         if self.nodes.are_durable() {
             let why = "the nodes have stored their state: restart those that are down";
@@ -194,8 +194,8 @@ impl Cluster {
         let session = key::session(&[server(self.nodes.members()[place].address)]);
         let mut session = session.map_err(refused)?;
         session.limit(ANSWER_LIMIT);
-        let given_up = session.status(0).map_err(said)?.epoch;
-        let (_, first) = session.found_alone(given_up).map_err(said)?;
+        let given_up = session.status(0).map_err(message)?.epoch;
+        let (_, first) = session.found_alone(given_up).map_err(message)?;
         // The old cluster's sessions have ended.
         self.reconnect().map_err(|why| why.to_string())?;
         Ok(format!(
@@ -207,12 +207,12 @@ impl Cluster {
     }
 
     fn change(&mut self, change: Change) -> Result<String, String> {
-        let version = self.observer.change_members(change).map_err(said)?;
+        let version = self.observer.change_members(change).map_err(message)?;
         Ok(format!("(version {version})"))
     }
 }
 
-fn said(failure: Failure) -> String {
+fn message(failure: Failure) -> String {
     failure.to_string()
 }
 

@@ -114,7 +114,7 @@ impl Network {
     }
 
     /// Whether these two nodes can reach each other, in both directions.
-    pub fn is_joined(&self, one: NodeId, other: NodeId) -> bool {
+    pub fn are_connected(&self, one: NodeId, other: NodeId) -> bool {
         let is_cut = self.cuts.contains(&(one, other)) || self.cuts.contains(&(other, one));
         !is_cut && !self.is_partitioned(one, other)
     }
@@ -154,7 +154,7 @@ impl Network {
     }
 
     /// Describes the faults other than partitions, one per line.
-    pub fn weather(&self) -> Vec<String> {
+    pub fn describe_faults(&self) -> Vec<String> {
         let Self { groups: _, cuts: _, loss, duplicate, delay } = self;
         let mut lines = self.cut_links();
         if !loss.is_zero() {
@@ -242,7 +242,8 @@ mod tests {
         network.loss = "5%".parse().unwrap();
         assert_eq!(to_line(&network.orders(NodeId(3), &all)), "heal; cut 1; loss 0.05 peers out");
         assert!(
-            network.is_joined(NodeId(2), NodeId(3)) && !network.is_joined(NodeId(1), NodeId(2))
+            network.are_connected(NodeId(2), NodeId(3))
+                && !network.are_connected(NodeId(1), NodeId(2))
         );
         network.heal();
         assert_eq!(to_line(&network.orders(NodeId(3), &all)), "heal");
@@ -255,14 +256,14 @@ mod tests {
         network.set_link(one, two, true);
         let orders = all.map(|own| to_line(&network.orders(own, &all)));
         assert_eq!(orders, ["heal; cut 2 out", "heal", "heal"]);
-        assert!(!network.is_joined(two, one) && network.is_joined(one, three));
-        assert_eq!(network.weather(), ["nothing passes from node 1 to node 2"]);
+        assert!(!network.are_connected(two, one) && network.are_connected(one, three));
+        assert_eq!(network.describe_faults(), ["nothing passes from node 1 to node 2"]);
         network.set_link(two, one, true);
         network.partition(vec![vec![three]], &all).unwrap();
         assert_eq!(to_line(&network.orders(two, &all)), "heal; cut 3; cut 1 out");
-        assert_eq!(network.weather(), ["nothing passes between nodes 1 and 2"]);
+        assert_eq!(network.describe_faults(), ["nothing passes between nodes 1 and 2"]);
         network.forget(two);
-        assert!(network.weather().is_empty());
+        assert!(network.describe_faults().is_empty());
     }
 
     #[test]
@@ -270,14 +271,14 @@ mod tests {
         let all = ids([1, 2, 3]);
         let mut network = Network::default();
         network.admit(NodeId(4), NodeId(1));
-        assert!(network.is_joined(NodeId(4), NodeId(2)));
+        assert!(network.are_connected(NodeId(4), NodeId(2)));
         network.partition(vec![ids([3])], &all).unwrap();
         network.admit(NodeId(4), NodeId(2));
         assert_eq!(shown(network.groups()), "3 | 1,2,4");
         network.forget(NodeId(1));
         assert_eq!(shown(network.groups()), "3 | 2,4");
         network.forget(NodeId(3));
-        assert!(network.groups().is_empty() && network.is_joined(NodeId(2), NodeId(4)));
+        assert!(network.groups().is_empty() && network.are_connected(NodeId(2), NodeId(4)));
     }
 
     #[test]

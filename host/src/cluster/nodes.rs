@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use coracle::NodeId;
 
 use super::children::{Children, Input};
-use crate::faults::{Order, Said, to_line};
+use crate::faults::{NodeReply, Order, to_line};
 use crate::key;
 
 /// A member of the cluster, with its address.
@@ -41,9 +41,9 @@ pub struct Nodes {
 /// The connection to a process.
 struct Link {
     input: Input,
-    said: Receiver<String>,
+    replies: Receiver<String>,
     /// Whether it is known to be up. Until then it may be reading its stored data.
-    is_at_work: bool,
+    is_up: bool,
 }
 
 /// The reason a node did not start.
@@ -94,16 +94,16 @@ impl Nodes {
 
     /// Whether this node must wait to be added after a restart, because it stores nothing and is
     /// not a founder.
-    pub fn comes_back_strange(&mut self, id: NodeId) -> bool {
-        let is_strange = !self.are_durable() && !self.founders.contains(&id);
-        if is_strange && !self.waiting.contains(&id) {
+    pub fn must_rejoin(&mut self, id: NodeId) -> bool {
+        let must_rejoin = !self.are_durable() && !self.founders.contains(&id);
+        if must_rejoin && !self.waiting.contains(&id) {
             self.waiting.push(id);
         }
-        is_strange
+        must_rejoin
     }
 
     /// Marks a node as added.
-    pub fn is_in(&mut self, id: NodeId) {
+    pub fn mark_added(&mut self, id: NodeId) {
         self.waiting.retain(|waiting| *waiting != id);
     }
 
@@ -115,7 +115,7 @@ impl Nodes {
         self.kill(place);
         self.links.remove(place);
         let id = self.members.remove(place).id;
-        self.is_in(id);
+        self.mark_added(id);
         self.children.remove_folder(id)
     }
 
@@ -136,7 +136,7 @@ impl Nodes {
         self.spawn(place)?;
         self.await_listening(place)?;
         if let Some(link) = &mut self.links[place] {
-            link.is_at_work = false;
+            link.is_up = false;
         }
         Ok(())
     }
@@ -156,8 +156,8 @@ impl Nodes {
         let (Some(input), Some(output)) = (input, output) else {
             return Err(StartError::Other("it has no input or output".to_owned()));
         };
-        let said = listen(output, (member.id, self.children.clone()));
-        self.links[place] = Some(Link { input, said, is_at_work: true });
+        let replies = listen(output, (member.id, self.children.clone()));
+        self.links[place] = Some(Link { input, replies, is_up: true });
         Ok(())
     }
 
@@ -178,12 +178,12 @@ impl Nodes {
 
     fn await_listening(&mut self, place: usize) -> Result<(), StartError> {
         let address = self.members[place].address;
-        let said = self.links[place].as_ref().map(|link| link.said.recv_timeout(START_LIMIT));
-        let error = match said {
-            Some(Ok(line)) => match Said::parse(&line) {
-                Some(Said::Listening) => return Ok(()),
-                Some(Said::InUse) => StartError::InUse(address),
-                Some(Said::Followed(_) | Said::NotFollowed(_)) | None => {
+        let replies = self.links[place].as_ref().map(|link| link.replies.recv_timeout(START_LIMIT));
+        let error = match replies {
+            Some(Ok(line)) => match NodeReply::parse(&line) {
+                Some(NodeReply::Listening) => return Ok(()),
+                Some(NodeReply::InUse) => StartError::InUse(address),
+                Some(NodeReply::Followed(_) | NodeReply::NotFollowed(_)) | None => {
                     StartError::Other(format!("it says {line:?}"))
                 }
             },
@@ -222,22 +222,22 @@ impl Nodes {
         let link = self.links[place].as_mut().ok_or(OrderFailure::Ended)?;
         let line = to_line(orders);
         link.input.write(&line).map_err(|_| OrderFailure::Ended)?;
-        let limit = if link.is_at_work { ORDER_LIMIT } else { START_LIMIT };
+        let limit = if link.is_up { ORDER_LIMIT } else { START_LIMIT };
         let deadline = Instant::now() + limit;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let answer = link.said.recv_timeout(left).map_err(|error| match error {
+            let answer = link.replies.recv_timeout(left).map_err(|error| match error {
                 RecvTimeoutError::Timeout => OrderFailure::Silent(limit),
                 RecvTimeoutError::Disconnected => OrderFailure::Ended,
             })?;
-            link.is_at_work = true;
-            match Said::parse(&answer) {
-                Some(Said::Followed(followed)) if followed == line => return Ok(()),
-                Some(Said::NotFollowed(why)) => {
+            link.is_up = true;
+            match NodeReply::parse(&answer) {
+                Some(NodeReply::Followed(followed)) if followed == line => return Ok(()),
+                Some(NodeReply::NotFollowed(why)) => {
                     return Err(OrderFailure::NotFollowed(why.to_owned()));
                 }
                 // A late answer to an earlier order.
-                Some(Said::Followed(_) | Said::Listening | Said::InUse) | None => {}
+                Some(NodeReply::Followed(_) | NodeReply::Listening | NodeReply::InUse) | None => {}
             }
         }
     }
@@ -258,7 +258,7 @@ impl Drop for Nodes {
 
 /// Forwards a node's output until it exits.
 fn listen(output: ChildStdout, (id, children): (NodeId, Children)) -> Receiver<String> {
-    let (sender, said) = channel();
+    let (sender, replies) = channel();
     thread::spawn(move || {
         for line in BufReader::new(output).lines().map_while(Result::ok) {
             if !children.take_report(id, &line) && sender.send(line).is_err() {
@@ -266,7 +266,7 @@ fn listen(output: ChildStdout, (id, children): (NodeId, Children)) -> Receiver<S
             }
         }
     });
-    said
+    replies
 }
 
 impl fmt::Display for StartError {

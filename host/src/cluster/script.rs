@@ -1,11 +1,11 @@
 //! `coracle cluster --script`: runs chistributed scripts on real nodes.
 
-mod bench;
 mod command;
 mod comments;
 mod names;
-mod questions;
+mod requests;
 mod source;
+mod state;
 
 use std::io;
 use std::path::Path;
@@ -18,11 +18,11 @@ use coracle::{NodeId, Server};
 use super::{Cluster, ClusterArguments};
 use crate::faults::{Fault, Order, Targets};
 use crate::print::{complain, print};
-use bench::{Bench, Question, Step};
 #[cfg(feature = "zeromq")]
 pub use names::in_order;
-use questions::{Questions, Reach};
+use requests::{Reach, Requests};
 use source::{Line, Source};
+use state::{Request, State, Step};
 
 /// Runs a script to its end.
 ///
@@ -30,20 +30,20 @@ use source::{Line, Source};
 /// nodes fail, and 2 for an invalid line; a script file is checked before anything starts.
 pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
     let opened = names(&arguments).and_then(|names| {
-        let bench = Bench::new(names);
-        Source::open(script, &bench).map(|source| (bench, source))
+        let state = State::new(names);
+        Source::open(script, &state).map(|source| (state, source))
     });
-    let (bench, source) = match opened {
+    let (state, source) = match opened {
         Ok(opened) => opened,
         Err(why) => {
             complain(why);
             return ExitCode::from(WRONG);
         }
     };
-    arguments.nodes = u8::try_from(bench.names().len()).ok();
-    let played = Player::new(&arguments, bench).and_then(|mut player| {
+    arguments.nodes = u8::try_from(state.names().len()).ok();
+    let played = Player::new(&arguments, state).and_then(|mut player| {
         let played = player.play(source);
-        player.questions.finish();
+        player.requests.finish();
         played
     });
     match played {
@@ -61,39 +61,39 @@ pub fn run(mut arguments: ClusterArguments, script: &Path) -> ExitCode {
 fn names(arguments: &ClusterArguments) -> Result<Vec<String>, String> {
     match &arguments.config {
         Some(config) => names::read(config),
-        None => Ok(names::usual(arguments.nodes.map_or(USUAL_NODES, usize::from))),
+        None => Ok(names::usual(arguments.nodes.map_or(DEFAULT_NODES, usize::from))),
     }
 }
 
 /// Executes a script.
 struct Player {
     cluster: Cluster,
-    bench: Bench,
-    questions: Questions,
+    state: State,
+    requests: Requests,
 }
 
 impl Player {
     /// Forms the cluster, then stops the nodes until the script starts them. A formed cluster needs
     /// only a majority, and scripts need not start all nodes.
-    fn new(arguments: &ClusterArguments, bench: Bench) -> io::Result<Self> {
+    fn new(arguments: &ClusterArguments, state: State) -> io::Result<Self> {
         let mut cluster = Cluster::launch(arguments)?;
         #[cfg(feature = "http")]
         {
             cluster.open_page(arguments)?;
             let refused = "refused: a script gives the orders; nothing happened";
-            cluster.stage.answer_by(Box::new(move |_| Err(refused.to_owned())));
+            cluster.stage.set_prompt(Box::new(move |_| Err(refused.to_owned())));
         }
         cluster.wait_for_all()?;
-        for place in 0..bench.names().len() {
+        for place in 0..state.names().len() {
             cluster.nodes.kill(place);
         }
-        Ok(Self { cluster, bench, questions: Questions::default() })
+        Ok(Self { cluster, state, requests: Requests::default() })
     }
 
     fn play(&mut self, mut source: Source) -> io::Result<ExitCode> {
         let mut status = ExitCode::SUCCESS;
         while let Some(Line { at, text }) = source.next()? {
-            let step = text.and_then(|text| self.bench.read(&text));
+            let step = text.and_then(|text| self.state.read(&text));
             match step {
                 Ok(Some(Step::Quit)) => break,
                 Ok(Some(Step::Say(text))) => print(&text)?,
@@ -116,14 +116,14 @@ impl Player {
     fn follow(&mut self, step: Step) -> Result<(), String> {
         match step {
             Step::Start(place, waits) => self.start(place, waits)?,
-            Step::Ask(place, question, waits) => {
-                let reach = self.reach(place, &question);
-                self.questions.ask(place, question, reach, waits);
+            Step::Ask(place, request, waits) => {
+                let reach = self.reach(place, &request);
+                self.requests.ask(place, request, reach, waits);
             }
             Step::Pause(span) => thread::sleep(span),
             Step::Cut => {
-                let places = 0..self.bench.names().len();
-                places.into_iter().try_for_each(|place| self.inform(place))?;
+                let places = 0..self.state.names().len();
+                places.into_iter().try_for_each(|place| self.send_faults(place))?;
                 self.show_parts();
             }
             Step::Note(text) => complain(text),
@@ -133,14 +133,14 @@ impl Player {
     }
 
     fn start(&mut self, place: usize, waits: bool) -> Result<(), String> {
-        let name = &self.bench.names()[place];
+        let name = &self.state.names()[place];
         let started = self.cluster.nodes.start(place);
         started.map_err(|why| format!("{name} did not start: {why}"))?;
-        self.inform(place)?;
+        self.send_faults(place)?;
         let deadline = Instant::now() + START_LIMIT;
         while waits && self.cluster.observer.status(place).is_err() {
             if Instant::now() >= deadline {
-                let name = &self.bench.names()[place];
+                let name = &self.state.names()[place];
                 return Err(format!("{name} does not answer"));
             }
         }
@@ -148,12 +148,12 @@ impl Player {
     }
 
     /// Tells a running node which peers it is cut off from.
-    fn inform(&mut self, place: usize) -> Result<(), String> {
+    fn send_faults(&mut self, place: usize) -> Result<(), String> {
         if !self.cluster.nodes.is_running(place) {
             return Ok(());
         }
-        let others = (0..self.bench.names().len()).filter(|other| *other != place);
-        let cut = others.filter(|other| !self.bench.are_joined(place, *other));
+        let others = (0..self.state.names().len()).filter(|other| *other != place);
+        let cut = others.filter(|other| !self.state.are_connected(place, *other));
         let cut: Vec<NodeId> = cut.map(|other| self.cluster.nodes.members()[other].id).collect();
         let mut orders = vec![Order::Heal];
         if !cut.is_empty() {
@@ -161,15 +161,16 @@ impl Player {
             orders.push(Order::Set { fault: Fault::Cut, targets, way: None });
         }
         let followed = self.cluster.nodes.order(place, &orders);
-        followed.map_err(|why| format!("{} {why}", self.bench.names()[place]))
+        followed.map_err(|why| format!("{} {why}", self.state.names()[place]))
     }
 
     /// Shows browsers which nodes are connected, directly or through others.
     fn show_parts(&mut self) {
         let mut parts: Vec<Vec<usize>> = Vec::new();
-        for place in 0..self.bench.names().len() {
-            let is_near =
-                |part: &Vec<usize>| part.iter().any(|other| self.bench.are_joined(place, *other));
+        for place in 0..self.state.names().len() {
+            let is_near = |part: &Vec<usize>| {
+                part.iter().any(|other| self.state.are_connected(place, *other))
+            };
             let (near, mut others): (Vec<_>, Vec<_>) = parts.into_iter().partition(is_near);
             others.push(near.into_iter().flatten().chain([place]).collect());
             parts = others;
@@ -187,20 +188,20 @@ impl Player {
 
     /// The nodes that may answer a request to this one. It serves reads itself, and forwards writes
     /// to the leader if it can reach it.
-    fn reach(&self, place: usize, question: &Question) -> Reach {
-        let name = &self.bench.names()[place];
-        if !self.bench.is_started(place) {
+    fn reach(&self, place: usize, request: &Request) -> Reach {
+        let name = &self.state.names()[place];
+        if !self.state.is_started(place) {
             return Reach::Nothing(format!("{name} is not started"));
         }
         if !self.cluster.nodes.is_running(place) {
             return Reach::Nothing(format!("{name} has ended by itself"));
         }
-        let is_change = matches!(question, Question::Set { .. });
-        let others = (0..self.bench.names().len()).filter(|other| {
+        let is_change = matches!(request, Request::Set { .. });
+        let others = (0..self.state.names().len()).filter(|other| {
             *other != place
                 && is_change
-                && self.bench.is_started(*other)
-                && self.bench.are_joined(place, *other)
+                && self.state.is_started(*other)
+                && self.state.are_connected(place, *other)
         });
         let members = self.cluster.nodes.members();
         let server = |place: usize| {
@@ -213,5 +214,5 @@ impl Player {
 
 /// The exit status for an invalid line, as for wrong usage.
 const WRONG: u8 = 2;
-const USUAL_NODES: usize = 3;
+const DEFAULT_NODES: usize = 3;
 const START_LIMIT: Duration = Duration::from_secs(5);

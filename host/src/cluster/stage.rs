@@ -46,12 +46,12 @@ impl Stage {
             members: members.to_vec(),
             paused: paused.to_vec(),
             groups: network.groups().to_vec(),
-            weather: network.weather(),
+            weather: network.describe_faults(),
         };
     }
 
     /// Sets the handler of browser commands.
-    pub fn answer_by(&self, prompt: Prompt) {
+    pub fn set_prompt(&self, prompt: Prompt) {
         // A process has only one prompt.
         let _is_first = self.0.prompt.set(prompt);
     }
@@ -90,8 +90,8 @@ impl Backend for Stage {
         }
     }
 
-    fn observe(&self, there: Option<Sightings>) {
-        self.0.children.report(there);
+    fn observe(&self, receiver: Option<Sightings>) {
+        self.0.children.report(receiver);
     }
 
     fn order(&self, line: &str) -> Option<Result<String, String>> {

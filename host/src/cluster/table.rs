@@ -13,7 +13,7 @@ impl Cluster {
             rows.push(self.row(place));
         }
         let mut lines = align(&rows);
-        lines.extend(self.network.weather());
+        lines.extend(self.network.describe_faults());
         lines.join("\n")
     }
 

@@ -11,19 +11,19 @@ use crate::timing::Span;
 
 /// A command as it is typed; an addition in the form that the log has always shown.
 pub fn describe(command: &Command<'_>) -> String {
-    told(command, true)
+    render(command, true)
 }
 
 /// The same for the log, of a command in the bytes that travel; none if they are not understood. What
 /// clients store may be secret, so values are shown at the level trace only.
 pub fn describe_bytes(bytes: &[u8]) -> Option<String> {
-    Some(told(&decode(bytes)?, log_enabled!(Level::Trace)))
+    Some(render(&decode(bytes)?, log_enabled!(Level::Trace)))
 }
 
 /// What a change does, without its conditions.
 pub fn operations(operations: List<'_, Operation<'_>>) -> String {
-    let told: Vec<String> = operations.iter().map(|it| operation(it, true)).collect();
-    told.join("; ")
+    let render: Vec<String> = operations.iter().map(|it| operation(it, true)).collect();
+    render.join("; ")
 }
 
 /// Text from outside, on one line whatever is in it.
@@ -39,7 +39,7 @@ pub fn printable(bytes: &[u8]) -> String {
 }
 
 /// With the values that it has, or without them.
-fn told(command: &Command<'_>, has_values: bool) -> String {
+fn render(command: &Command<'_>, has_values: bool) -> String {
     match *command {
         Command::Add(operand) => format!("add {}", to_big(operand)),
         Command::Sub(operand) => format!("sub {}", to_big(operand)),

@@ -11,21 +11,21 @@ pub fn split_word(text: &str) -> Result<(String, &str), char> {
     let (mut word, mut rest) = (String::new(), text.trim());
     let mut may_open = true;
     while let Some(letter) = rest.chars().next().filter(|letter| !letter.is_whitespace()) {
-        let behind = rest.get(letter.len_utf8()..).unwrap_or_default();
+        let tail = rest.get(letter.len_utf8()..).unwrap_or_default();
         let opens = letter == '"' || letter == '\'' && may_open;
-        if opens && let Some((quoted, after)) = split_quoted(behind, letter) {
+        if opens && let Some((quoted, after)) = split_quoted(tail, letter) {
             word.push_str(&quoted);
             (rest, may_open) = (after, true);
         } else if opens && word.is_empty() {
             return Err(letter);
         } else if letter == '\\'
-            && let Some(escaped @ (' ' | '"' | '\'')) = behind.chars().next()
+            && let Some(escaped @ (' ' | '"' | '\'')) = tail.chars().next()
         {
             word.push(escaped);
-            (rest, may_open) = (behind.get(1..).unwrap_or_default(), true);
+            (rest, may_open) = (tail.get(1..).unwrap_or_default(), true);
         } else {
             word.push(letter);
-            (rest, may_open) = (behind, false);
+            (rest, may_open) = (tail, false);
         }
     }
     Ok((word, rest.trim_start()))

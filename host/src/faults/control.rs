@@ -32,7 +32,7 @@ pub struct Orders {
 impl Control {
     /// Both sides of a node with these faults; it is not paused.
     pub fn new(faults: SharedFaults) -> (Orders, Self) {
-        let (sender, lines) = sync_channel(MOST_WAITING);
+        let (sender, lines) = sync_channel(QUEUE_CAPACITY);
         (Orders { lines: sender }, Self { lines, faults, is_paused: false })
     }
 
@@ -138,7 +138,7 @@ pub fn bind_controlled(address: SocketAddr) -> io::Result<Option<UdpSocket>> {
 
 /// What a node tells the process that started it.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Said<'a> {
+pub enum NodeReply<'a> {
     /// It listens.
     Listening,
     /// It does not, since its address is in use, and has ended.
@@ -149,7 +149,7 @@ pub enum Said<'a> {
     NotFollowed(&'a str),
 }
 
-impl<'a> Said<'a> {
+impl<'a> NodeReply<'a> {
     /// Understands a line of a node's output; none is of another form.
     pub fn parse(line: &'a str) -> Option<Self> {
         if line.starts_with(LISTENING) {
@@ -174,4 +174,4 @@ const LISTENING: &str = "listening on ";
 const IN_USE: &str = "in use: ";
 const FOLLOWED: &str = "ok ";
 const NOT_FOLLOWED: &str = "error: ";
-const MOST_WAITING: usize = 16;
+const QUEUE_CAPACITY: usize = 16;

@@ -27,7 +27,7 @@ struct State {
     /// What is missing behind the lines that wait.
     gap: Option<Gap>,
     /// How many lines were taken in, and how many of them are dealt with.
-    taken: u64,
+    accepted: u64,
     done: u64,
 }
 
@@ -55,7 +55,7 @@ impl Queue {
     /// rather than many.
     pub fn log(&self, line: &[u8]) {
         let state = &mut *self.0.lock();
-        if state.gap.is_none() && state.bytes + line.len() <= MOST_BYTES {
+        if state.gap.is_none() && state.bytes + line.len() <= MAX_BYTES {
             state.push(line.to_vec());
         } else {
             state.gap.get_or_insert_with(|| Gap { since: time_of(line), lines: 0 }).lines += 1;
@@ -72,13 +72,13 @@ impl Queue {
         }
         state.push(line);
         self.0.arrived.notify_one();
-        let number = state.taken;
+        let number = state.accepted;
         self.0.wait_until(state, limit, |state| state.done >= number);
     }
 
     /// Waits until everything is written, but not for longer than `limit`. Whether it is.
     pub fn settle(&self, limit: Duration) -> bool {
-        let is_empty = |state: &State| state.done == state.taken && state.gap.is_none();
+        let is_empty = |state: &State| state.done == state.accepted && state.gap.is_none();
         self.0.wait_until(self.0.lock(), Some(limit), is_empty)
     }
 }
@@ -121,7 +121,7 @@ impl Shared {
 impl State {
     fn push(&mut self, line: Vec<u8>) {
         self.bytes += line.len();
-        self.taken += 1;
+        self.accepted += 1;
         self.lines.push_back(line);
     }
 
@@ -152,7 +152,7 @@ fn time_of(line: &[u8]) -> String {
 }
 
 /// More than is logged in a moment, and less than a small machine misses.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn what_nobody_reads_holds_nobody_up_and_what_is_missing_is_counted_in_its_place() {
         let (queue, lines) = queue();
-        let long = "x".repeat(MOST_BYTES / 4);
+        let long = "x".repeat(MAX_BYTES / 4);
         for number in 0..10 {
             queue.log(format!("[{number}] {long}").as_bytes());
         }
@@ -218,7 +218,7 @@ mod tests {
         queue.log(b"[1] a");
         assert_eq!(lines.recv().unwrap(), "[1] a");
         assert!(queue.settle(LONG));
-        queue.log(&vec![b'x'; MOST_BYTES + 1]);
+        queue.log(&vec![b'x'; MAX_BYTES + 1]);
         assert!(lines.recv().unwrap().contains("missing here: 1;"));
         assert!(queue.settle(LONG));
     }

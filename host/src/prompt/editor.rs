@@ -19,7 +19,7 @@ use crate::lines::{Line, in_utf8, read_line};
 /// Where lines come from.
 pub enum Source {
     /// A terminal: lines are edited.
-    Terminal(Box<Editor<Assistant, MemHistory>>),
+    Terminal(Box<Editor<LineHelper, MemHistory>>),
     /// Anything else.
     Pipe(Box<dyn BufRead>),
 }
@@ -36,16 +36,16 @@ impl Source {
         let config = Config::builder().completion_type(CompletionType::List).build();
         let editor = Editor::with_history(config, MemHistory::new());
         let mut editor = editor.map_err(io::Error::other)?;
-        editor.set_helper(Some(Assistant::new(nodes)));
+        editor.set_helper(Some(LineHelper::new(nodes)));
         Ok(Self::Terminal(Box::new(editor)))
     }
 
     /// From now on there are these nodes.
     pub fn know(&mut self, nodes: &[NodeId]) {
         if let Self::Terminal(editor) = self
-            && let Some(assistant) = editor.helper_mut()
+            && let Some(helper) = editor.helper_mut()
         {
-            assistant.ids = Assistant::new(nodes).ids;
+            helper.ids = LineHelper::new(nodes).ids;
         }
     }
 
@@ -75,14 +75,14 @@ impl Source {
 }
 
 /// What helps with typing a line.
-pub struct Assistant {
+pub struct LineHelper {
     /// What may stand where an id is expected.
     ids: Vec<String>,
     /// Whether nothing was typed when the line was last looked at.
     is_empty: Cell<bool>,
 }
 
-impl Assistant {
+impl LineHelper {
     fn new(nodes: &[NodeId]) -> Self {
         let ids = nodes.iter().map(NodeId::to_string).chain([LEADER.to_owned()]).collect();
         Self { ids, is_empty: Cell::new(true) }
@@ -114,7 +114,7 @@ impl Assistant {
     }
 }
 
-impl Completer for Assistant {
+impl Completer for LineHelper {
     type Candidate = String;
 
     fn complete(
@@ -142,7 +142,7 @@ impl Hint for Operands {
     }
 }
 
-impl Hinter for Assistant {
+impl Hinter for LineHelper {
     type Hint = Operands;
 
     fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Operands> {
@@ -159,22 +159,22 @@ impl Hinter for Assistant {
     }
 }
 
-impl Highlighter for Assistant {
+impl Highlighter for LineHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         Cow::Owned(format!("\x1b[2m{hint}\x1b[0m"))
     }
 }
 
-impl Validator for Assistant {}
+impl Validator for LineHelper {}
 
-impl Helper for Assistant {}
+impl Helper for LineHelper {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn candidates(line: &str) -> Vec<String> {
-        Assistant::new(&[NodeId(1), NodeId(2), NodeId(21)]).candidates(line).1
+        LineHelper::new(&[NodeId(1), NodeId(2), NodeId(21)]).candidates(line).1
     }
 
     #[test]
@@ -194,21 +194,21 @@ mod tests {
 
     #[test]
     fn only_the_word_before_the_cursor_is_replaced() {
-        let assistant = Assistant::new(&[NodeId(1)]);
-        assert_eq!(assistant.candidates("partition 1,l"), (12, vec!["leader".to_owned()]));
+        let helper = LineHelper::new(&[NodeId(1)]);
+        assert_eq!(helper.candidates("partition 1,l"), (12, vec!["leader".to_owned()]));
     }
 
     #[test]
     fn a_hint_names_the_operands_and_cannot_be_taken_for_a_line() {
-        let assistant = Assistant::new(&[NodeId(1)]);
+        let helper = LineHelper::new(&[NodeId(1)]);
         let history = MemHistory::new();
-        let hint = |line: &str| assistant.hint(line, line.len(), &Context::new(&history));
+        let hint = |line: &str| helper.hint(line, line.len(), &Context::new(&history));
         assert_eq!(hint("kill"), Some(Operands(" ID".to_owned())));
         assert_eq!(hint("add "), Some(Operands("N or A B".to_owned())));
         assert_eq!(hint("kill 1"), None);
         assert_eq!(hint("heal"), None);
-        assert!(!assistant.is_empty.get());
+        assert!(!helper.is_empty.get());
         assert_eq!(hint(" "), None);
-        assert!(assistant.is_empty.get());
+        assert!(helper.is_empty.get());
     }
 }

@@ -6,7 +6,7 @@ use coracle::NodeId;
 use coracle_machines::store::{Command, Query};
 use coracle_machines::{Key, MAX_KEY_BYTES};
 
-use crate::cluster::{Action, Link, Who};
+use crate::cluster::{Action, Link, NodeRef};
 use crate::commands::{
     self, Encoded, IntegerLine, LineError, encode, parse_integer_line, parse_sum, split_verb,
 };
@@ -134,23 +134,23 @@ fn sum(left: &str, right: &str) -> Result<Request, RequestError> {
     Ok(Request::Sum(left, right, encode(&Command::Sum(left, right))))
 }
 
-fn who(rest: &str, form: &'static str) -> Result<Who, RequestError> {
+fn who(rest: &str, form: &'static str) -> Result<NodeRef, RequestError> {
     if rest.is_empty() || rest.contains(char::is_whitespace) {
         return Err(LineError::Usage(form).into());
     }
     if rest.eq_ignore_ascii_case(LEADER) {
-        return Ok(Who::Leader);
+        return Ok(NodeRef::Leader);
     }
     let is_name = rest.starts_with(|first: char| first.is_ascii_alphanumeric());
     let id = if is_name { parse_number(rest).ok() } else { None };
-    id.map(|id| Who::Node(NodeId(id))).ok_or_else(|| RequestError::NotAnId(rest.to_owned()))
+    id.map(|id| NodeRef::Node(NodeId(id))).ok_or_else(|| RequestError::NotAnId(rest.to_owned()))
 }
 
-fn groups(rest: &str) -> Result<Vec<Vec<Who>>, RequestError> {
+fn groups(rest: &str) -> Result<Vec<Vec<NodeRef>>, RequestError> {
     const FORM: &str = "partition A,B | C";
     let group = |group: &str| {
         let ids = group.split([',', ' ', '\t']).filter(|id| !id.is_empty());
-        let ids = ids.map(|id| who(id, FORM)).collect::<Result<Vec<Who>, RequestError>>()?;
+        let ids = ids.map(|id| who(id, FORM)).collect::<Result<Vec<NodeRef>, RequestError>>()?;
         if ids.is_empty() { Err(LineError::Usage(FORM).into()) } else { Ok(ids) }
     };
     rest.split('|').map(group).collect()
@@ -330,11 +330,11 @@ mod tests {
 
     #[test]
     fn a_node_has_an_id_or_leads() {
-        let two = Who::Node(NodeId(2));
+        let two = NodeRef::Node(NodeId(2));
         assert_eq!(act("kill 2"), Action::Kill(two));
         assert_eq!(act("kill node2"), Action::Kill(two));
-        assert_eq!(act("restart leader"), Action::Restart(Who::Leader));
-        assert_eq!(act("restart Leader"), Action::Restart(Who::Leader));
+        assert_eq!(act("restart leader"), Action::Restart(NodeRef::Leader));
+        assert_eq!(act("restart Leader"), Action::Restart(NodeRef::Leader));
         assert_eq!(act("transfer 2"), Action::Transfer(Some(two)));
         assert_eq!(act("transfer"), Action::Transfer(None));
         assert_eq!(error("kill"), "the command has the form kill ID");
@@ -347,12 +347,12 @@ mod tests {
 
     #[test]
     fn groups_are_parted_by_bars_and_ids_by_commas_or_spaces() {
-        let node = |id| Who::Node(NodeId(id));
+        let node = |id| NodeRef::Node(NodeId(id));
         let groups = vec![vec![node(1), node(2)], vec![node(3)]];
         for line in ["partition 1,2 | 3", "partition 1 2|3", "partition  1 , 2 |3,"] {
             assert_eq!(act(line), Action::Partition(groups.clone()), "{line}");
         }
-        assert_eq!(act("partition leader"), Action::Partition(vec![vec![Who::Leader]]));
+        assert_eq!(act("partition leader"), Action::Partition(vec![vec![NodeRef::Leader]]));
         for line in ["partition", "partition |", "partition 1 |", "partition | 1", "partition 1||2"]
         {
             assert_eq!(error(line), "the command has the form partition A,B | C", "{line}");
@@ -361,7 +361,8 @@ mod tests {
 
     #[test]
     fn a_link_has_two_ends_and_may_have_a_direction() {
-        let link = |is_one_way| Link { from: Who::Leader, to: Who::Node(NodeId(2)), is_one_way };
+        let link =
+            |is_one_way| Link { from: NodeRef::Leader, to: NodeRef::Node(NodeId(2)), is_one_way };
         assert_eq!(act("cut leader  2"), Action::Cut(link(false)));
         assert_eq!(act("cut leader>2"), Action::Cut(link(true)));
         assert_eq!(act("mend leader > 2"), Action::Mend(link(true)));

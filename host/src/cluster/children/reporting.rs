@@ -13,21 +13,21 @@ use crate::faults::{Order, read_report, to_line};
 pub struct Reporting(Arc<Mutex<Option<Sightings>>>);
 
 impl Reporting {
-    fn there(&self) -> Option<Sightings> {
+    fn receiver(&self) -> Option<Sightings> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 impl Children {
-    /// Directs reports to `there`, or stops them for `None`.
-    pub fn report(&self, there: Option<Sightings>) {
-        *self.reporting.0.lock().unwrap_or_else(PoisonError::into_inner) = there;
+    /// Directs reports to `receiver`, or stops them for `None`.
+    pub fn report(&self, receiver: Option<Sightings>) {
+        *self.reporting.0.lock().unwrap_or_else(PoisonError::into_inner) = receiver;
         self.keep_reporting();
     }
 
     /// Enables reporting on processes started since the last call.
     pub fn keep_reporting(&self) {
-        let is_wanted = self.reporting.there().is_some();
+        let is_wanted = self.reporting.receiver().is_some();
         let mut running = self.lock();
         for process in running.processes.iter_mut().filter(|it| it.reports != is_wanted) {
             process.reports = is_wanted;
@@ -41,8 +41,8 @@ impl Children {
     /// Forwards a process's output line if it is a report.
     pub fn take_report(&self, id: NodeId, line: &str) -> bool {
         let Some(report) = read_report(line) else { return false };
-        if let Some(there) = self.reporting.there() {
-            there.tell(id, report);
+        if let Some(receiver) = self.reporting.receiver() {
+            receiver.tell(id, report);
         }
         true
     }

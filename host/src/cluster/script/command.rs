@@ -136,14 +136,14 @@ impl Command {
 fn words(line: &str) -> Result<Vec<String>, String> {
     let (mut words, mut rest) = (Vec::new(), line);
     while !rest.is_empty() && !rest.starts_with('#') {
-        let (word, behind) = split_word(rest)
+        let (word, tail) = split_word(rest)
             .map_err(|quote| format!("nothing closes the quote that begins with {quote}"))?;
         // Word processors turn two hyphens into a dash.
         let dashed = word.strip_prefix(['\u{2013}', '\u{2014}']).map(|name| {
             if name.chars().nth(1).is_some() { format!("--{name}") } else { format!("-{name}") }
         });
         words.push(dashed.unwrap_or(word));
-        rest = behind;
+        rest = tail;
     }
     Ok(words)
 }
@@ -170,9 +170,9 @@ fn message(text: &str) -> Result<Map<String, Value>, String> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<Map<String, Value>>();
     let first = values.next().ok_or("a JSON object is missing")?;
     let message = first.map_err(|error| format!("it is not a JSON object: {error}"))?;
-    let behind = text.get(values.byte_offset()..).unwrap_or_default().trim_start();
-    if !(behind.is_empty() || behind.starts_with('#')) {
-        return Err(format!("{behind:?} stands behind the JSON object"));
+    let tail = text.get(values.byte_offset()..).unwrap_or_default().trim_start();
+    if !(tail.is_empty() || tail.starts_with('#')) {
+        return Err(format!("{tail:?} stands behind the JSON object"));
     }
     Ok(message)
 }

@@ -7,8 +7,8 @@ use rustyline::error::ReadlineError;
 use rustyline::history::MemHistory;
 use rustyline::{Config, Editor};
 
-use super::bench::{Bench, Step};
 use super::names;
+use super::state::{State, Step};
 use crate::lines::{self, in_utf8, read_line};
 
 /// The lines of a script.
@@ -34,12 +34,12 @@ impl Source {
     ///
     /// # Errors
     /// Lists every invalid line of a file, including bad names and partitions.
-    pub fn open(script: &Path, bench: &Bench) -> Result<Self, String> {
+    pub fn open(script: &Path, state: &State) -> Result<Self, String> {
         let fail = |error: &dyn std::fmt::Display| format!("standard input: {error}");
         if script != Path::new("-") {
             let lines = names::lines(script)?;
             let name = format!("{}:", script.display());
-            check(&name, &lines, bench.clone())?;
+            check(&name, &lines, state.clone())?;
             return Ok(Self::File(name, lines.into_iter().enumerate()));
         }
         if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
@@ -84,10 +84,10 @@ impl Source {
 }
 
 /// Checks all lines up to the one that ends the script.
-fn check(name: &str, lines: &[String], mut bench: Bench) -> Result<(), String> {
+fn check(name: &str, lines: &[String], mut state: State) -> Result<(), String> {
     let (mut wrong, mut is_empty, mut has_quit) = (Vec::new(), true, false);
     for (number, line) in (1..).zip(lines) {
-        let step = bench.read(line);
+        let step = state.read(line);
         is_empty &= step == Ok(None);
         match step {
             Ok(Some(Step::Quit)) => {
@@ -98,7 +98,7 @@ fn check(name: &str, lines: &[String], mut bench: Bench) -> Result<(), String> {
             Err(why) => wrong.push(format!("{name}{number}: {why}")),
         }
     }
-    if bench.is_in_comment() && !has_quit {
+    if state.is_in_comment() && !has_quit {
         wrong.push(format!("{name} a comment begins with /* and never ends"));
     } else if is_empty {
         return Err(format!("{name} there is no command in it"));

@@ -52,7 +52,7 @@ impl Node {
     /// Waits until the member stops by itself.
     pub async fn ended(&self) {
         while self.member.is_running() {
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -144,4 +144,4 @@ const TIMING: Timing = Timing {
 /// The response time that chistributed's users expect, less some transit time.
 const GET_LIMIT: Duration = Duration::from_millis(1700);
 const SET_LIMIT: Duration = Duration::from_millis(3700);
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

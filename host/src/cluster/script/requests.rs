@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use coracle::Server;
 use coracle_store::{Change, Client, StoreError};
 
-use super::bench::Question;
+use super::state::Request;
 use crate::commands::printable;
 use crate::key;
 use crate::print::print;
 
 /// A script's requests. Each is numbered, and answered with one line on standard output.
 #[derive(Default)]
-pub struct Questions {
+pub struct Requests {
     asked: u64,
     under_way: VecDeque<JoinHandle<()>>,
     /// The completion of each node's last `set`. Later ones wait for it, to keep the script's
@@ -32,12 +32,12 @@ pub enum Reach {
     Nothing(String),
 }
 
-impl Questions {
+impl Requests {
     /// Sends a request to the node at this position, and waits for the answer if `waits`.
-    pub fn ask(&mut self, place: usize, question: Question, reach: Reach, waits: bool) {
+    pub fn ask(&mut self, place: usize, request: Request, reach: Reach, waits: bool) {
         self.asked += 1;
         let number = self.asked;
-        if self.under_way.len() >= MOST_AT_ONCE
+        if self.under_way.len() >= MAX_CONCURRENT
             && let Some(first) = self.under_way.pop_front()
         {
             finish(first);
@@ -45,19 +45,19 @@ impl Questions {
         let before = self.last_sets.iter().find(|(node, _)| *node == place);
         let before = before.map(|(_, gate)| gate.clone());
         let end = Gate::default();
-        if matches!(question, Question::Set { .. }) {
+        if matches!(request, Request::Set { .. }) {
             self.last_sets.retain(|(node, _)| *node != place);
             self.last_sets.push((place, end.clone()));
         }
         let asked = Instant::now();
         let answering = thread::spawn(move || {
-            let _opens = Opens(end);
+            let _open_on_drop = OpenOnDrop(end);
             let answer = match reach {
-                Reach::Servers(servers) => answer(&question, &servers, (asked, before)),
+                Reach::Servers(servers) => answer(&request, &servers, (asked, before)),
                 Reach::Nothing(why) => Err(why),
             };
             // The script loop notices a closed output.
-            let _printed = print(&line(number, &question, answer));
+            let _printed = print(&line(number, &request, answer));
         });
         if waits { finish(answering) } else { self.under_way.push_back(answering) }
     }
@@ -70,13 +70,13 @@ impl Questions {
 
 /// Runs a request, and returns the key's resulting value.
 fn answer(
-    question: &Question,
+    request: &Request,
     servers: &[Server<SocketAddr>],
     (asked, before): (Instant, Option<Gate>),
 ) -> Result<String, String> {
-    let (limit, turn) = match question {
-        Question::Get { .. } => (GET_LIMIT, GET_TURN),
-        Question::Set { .. } => (SET_LIMIT, SET_TURN),
+    let (limit, turn) = match request {
+        Request::Get { .. } => (GET_LIMIT, GET_TURN),
+        Request::Set { .. } => (SET_LIMIT, SET_TURN),
     };
     if let Some(before) = before {
         before.wait(turn);
@@ -84,15 +84,15 @@ fn answer(
     let mut session = key::session(servers).map_err(|error| error.to_string())?;
     session.limit(in_tenths(limit.saturating_sub(asked.elapsed()).max(limit - turn)));
     let mut client = Client::new(session);
-    match question {
-        Question::Get { key } => match client.value(key) {
+    match request {
+        Request::Get { key } => match client.value(key) {
             Ok(Some(value)) => Ok(printable(&value)),
             Ok(None) => Err("the key is not set".to_owned()),
             // A read has no effect, so omit "nothing happened".
             Err(StoreError::Failure(failure)) => Err(failure.why()),
             Err(error) => Err(error.to_string()),
         },
-        Question::Set { key, value } => {
+        Request::Set { key, value } => {
             let set = client.change(&Change::new().set(key.as_str(), value.as_str()));
             set.map(|_| printable(value.as_bytes())).map_err(|error| error.to_string())
         }
@@ -105,18 +105,18 @@ fn in_tenths(limit: Duration) -> Duration {
 }
 
 /// Formats an answer exactly as chistributed does, since scripts parse it.
-fn line(number: u64, question: &Question, answer: Result<String, String>) -> String {
-    match (question, answer) {
-        (Question::Get { key }, Ok(value)) => {
+fn line(number: u64, request: &Request, answer: Result<String, String>) -> String {
+    match (request, answer) {
+        (Request::Get { key }, Ok(value)) => {
             format!("GET id={number} OK: {} = {value}", printable(key.as_bytes()))
         }
-        (Question::Set { key, .. }, Ok(value)) => {
+        (Request::Set { key, .. }, Ok(value)) => {
             format!("SET id={number} OK: {} = {value}", printable(key.as_bytes()))
         }
-        (Question::Get { key }, Err(why)) => {
+        (Request::Get { key }, Err(why)) => {
             format!("ERROR: GET id={number} failed (k={}): {why}", printable(key.as_bytes()))
         }
-        (Question::Set { key, value }, Err(why)) => {
+        (Request::Set { key, value }, Err(why)) => {
             let (key, value) = (printable(key.as_bytes()), printable(value.as_bytes()));
             format!("ERROR: SET id={number} failed ({key}={value}): {why}")
         }
@@ -143,9 +143,9 @@ impl Gate {
 }
 
 /// Opens a gate when its thread ends, even by a panic.
-struct Opens(Gate);
+struct OpenOnDrop(Gate);
 
-impl Drop for Opens {
+impl Drop for OpenOnDrop {
     fn drop(&mut self) {
         let (is_open, opened) = &*self.0.0;
         *is_open.lock().unwrap_or_else(PoisonError::into_inner) = true;
@@ -159,4 +159,4 @@ const SET_LIMIT: Duration = Duration::from_millis(4500);
 /// The part of that limit spent waiting for the node's earlier writes.
 const GET_TURN: Duration = Duration::from_millis(1000);
 const SET_TURN: Duration = Duration::from_millis(4000);
-const MOST_AT_ONCE: usize = 64;
+const MAX_CONCURRENT: usize = 64;

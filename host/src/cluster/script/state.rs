@@ -11,7 +11,7 @@ use super::comments::Comments;
 
 /// The nodes and the partitions between them, of which there may be several.
 #[derive(Clone, Debug)]
-pub struct Bench {
+pub struct State {
     names: Vec<String>,
     are_started: Vec<bool>,
     partitions: Vec<Partition>,
@@ -31,7 +31,7 @@ pub enum Step {
     /// Start the node at this position, and optionally wait until it answers.
     Start(usize, Waits),
     /// Send a request to the node at this position.
-    Ask(usize, Question, Waits),
+    Ask(usize, Request, Waits),
     /// Sleep.
     Pause(Duration),
     /// The partitions have changed.
@@ -49,7 +49,7 @@ pub type Waits = bool;
 
 /// A request to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum Request {
     /// Read a key.
     Get {
         /// The key.
@@ -64,7 +64,7 @@ pub enum Question {
     },
 }
 
-impl Bench {
+impl State {
     /// Creates the state with no node started.
     pub fn new(names: Vec<String>) -> Self {
         let are_started = vec![false; names.len()];
@@ -104,10 +104,10 @@ impl Bench {
                 Step::Start(place, !no_wait)
             }
             Command::Get { node, key, wait } => {
-                Step::Ask(self.place(&node)?, Question::Get { key }, wait)
+                Step::Ask(self.place(&node)?, Request::Get { key }, wait)
             }
             Command::Set { node, key, value, wait } => {
-                Step::Ask(self.place(&node)?, Question::Set { key, value }, wait)
+                Step::Ask(self.place(&node)?, Request::Set { key, value }, wait)
             }
             Command::Wait { time } => Step::Pause(time),
             Command::FailNode { node } => {
@@ -116,12 +116,12 @@ impl Bench {
                     return Err(format!("{node} cannot fail, since it is not started"));
                 }
                 let others = (0..self.names.len()).filter(|other| *other != place).collect();
-                self.part(of_failure(&node), [vec![place], others])
+                self.part(failure_partition(&node), [vec![place], others])
                     .unwrap_or_else(|_| Step::Note(format!("{node} has failed already")))
             }
             Command::RecoverNode { node, .. } => {
                 self.place(&node)?;
-                self.join(&of_failure(&node))
+                self.join(&failure_partition(&node))
                     .unwrap_or_else(|| Step::Note(format!("{node} has not failed")))
             }
             Command::CreatePartition { name, partition, partition2 } => {
@@ -148,7 +148,7 @@ impl Bench {
     }
 
     /// Whether no partition separates these two.
-    pub fn are_joined(&self, one: usize, other: usize) -> bool {
+    pub fn are_connected(&self, one: usize, other: usize) -> bool {
         let parts = |[left, right]: &[Vec<usize>; 2]| {
             left.contains(&one) && right.contains(&other)
                 || left.contains(&other) && right.contains(&one)
@@ -220,10 +220,10 @@ impl Bench {
         let (node, kind) = (text("destination")?, text("type")?);
         let place = self.place(&node)?;
         Ok(match kind.as_str() {
-            "get" => Step::Ask(place, Question::Get { key: text("key")? }, false),
+            "get" => Step::Ask(place, Request::Get { key: text("key")? }, false),
             "set" => {
                 let (key, value) = (text("key")?, text("value")?);
-                Step::Ask(place, Question::Set { key, value }, false)
+                Step::Ask(place, Request::Set { key, value }, false)
             }
             _ => Step::Note(format!(
                 "{node} ignores messages of type {kind:?}: it knows get and set"
@@ -233,7 +233,7 @@ impl Bench {
 }
 
 /// The name of the partition that isolates a failed node.
-fn of_failure(node: &str) -> String {
+fn failure_partition(node: &str) -> String {
     format!("{FAILURE}{node}#")
 }
 
@@ -243,55 +243,55 @@ const FAILURE: &str = "#fail-";
 mod tests {
     use super::*;
 
-    fn bench() -> Bench {
-        Bench::new((1..=5).map(|number| format!("node-{number}")).collect())
+    fn state() -> State {
+        State::new((1..=5).map(|number| format!("node-{number}")).collect())
     }
 
-    fn take(bench: &mut Bench, line: &str) -> Result<Step, String> {
-        bench.take(Command::parse(line)?.unwrap())
+    fn take(state: &mut State, line: &str) -> Result<Step, String> {
+        state.take(Command::parse(line)?.unwrap())
     }
 
     /// Which nodes each node reaches.
-    fn reached(bench: &Bench) -> [String; 5] {
+    fn reached(state: &State) -> [String; 5] {
         std::array::from_fn(|one| {
-            let reached = (0..5).filter(|other| *other != one && bench.are_joined(one, *other));
+            let reached = (0..5).filter(|other| *other != one && state.are_connected(one, *other));
             reached.map(|place| char::from(b'1' + u8::try_from(place).unwrap())).collect()
         })
     }
 
     #[test]
     fn partitions_add_up_and_end_one_by_one() {
-        let mut bench = bench();
-        assert_eq!(take(&mut bench, "create_partition -n P -p node-1,node-2"), Ok(Step::Cut));
-        assert_eq!(reached(&bench), ["2", "1", "45", "35", "34"]);
+        let mut state = state();
+        assert_eq!(take(&mut state, "create_partition -n P -p node-1,node-2"), Ok(Step::Cut));
+        assert_eq!(reached(&state), ["2", "1", "45", "35", "34"]);
         // Between these two alone: both still reach all others.
         let line = "create_partition -n Q -p node-3 -2 node-4";
-        assert_eq!(take(&mut bench, line), Ok(Step::Cut));
-        assert_eq!(reached(&bench), ["2", "1", "5", "5", "34"]);
-        take(&mut bench, "start -n node-5").unwrap();
-        assert_eq!(take(&mut bench, "fail_node -n node-5"), Ok(Step::Cut));
-        assert_eq!(reached(&bench), ["2", "1", "", "", ""]);
+        assert_eq!(take(&mut state, line), Ok(Step::Cut));
+        assert_eq!(reached(&state), ["2", "1", "5", "5", "34"]);
+        take(&mut state, "start -n node-5").unwrap();
+        assert_eq!(take(&mut state, "fail_node -n node-5"), Ok(Step::Cut));
+        assert_eq!(reached(&state), ["2", "1", "", "", ""]);
         let shown = "Partition 'P'\n  Nodes 1: node-1, node-2\n  Nodes 2: node-3, node-4, node-5\n\
                      Partition 'Q'\n  Nodes 1: node-3\n  Nodes 2: node-4";
-        assert_eq!(take(&mut bench, "show_partitions"), Ok(Step::Say(shown.to_owned())));
+        assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Say(shown.to_owned())));
         assert!(matches!(
-            take(&mut bench, "show_partitions -f"),
+            take(&mut state, "show_partitions -f"),
             Ok(Step::Say(text)) if text.contains("\nPartition '#fail-node-5#'\n")
         ));
-        take(&mut bench, "remove_partition -n P").unwrap();
-        assert_eq!(reached(&bench), ["234", "134", "12", "12", ""]);
-        take(&mut bench, "recover_node -n node-5 -d").unwrap();
-        take(&mut bench, "remove_partition -n Q").unwrap();
-        assert_eq!(reached(&bench), ["2345", "1345", "1245", "1235", "1234"]);
-        assert_eq!(take(&mut bench, "show_partitions"), Ok(Step::Say("No partitions.".into())));
+        take(&mut state, "remove_partition -n P").unwrap();
+        assert_eq!(reached(&state), ["234", "134", "12", "12", ""]);
+        take(&mut state, "recover_node -n node-5 -d").unwrap();
+        take(&mut state, "remove_partition -n Q").unwrap();
+        assert_eq!(reached(&state), ["2345", "1345", "1245", "1235", "1234"]);
+        assert_eq!(take(&mut state, "show_partitions"), Ok(Step::Say("No partitions.".into())));
     }
 
     #[test]
     fn what_cannot_be_done_changes_nothing_and_says_why() {
-        let mut bench = bench();
-        take(&mut bench, "start -n node-1").unwrap();
-        take(&mut bench, "create_partition -n P -p node-1").unwrap();
-        let before = reached(&bench);
+        let mut state = state();
+        take(&mut state, "start -n node-1").unwrap();
+        take(&mut state, "create_partition -n P -p node-1").unwrap();
+        let before = reached(&state);
         for (line, why) in [
             ("start -n node-1", "node-1 is started already"),
             ("start -n node-10", "there is no node \"node-10\", only node-1, node-2, "),
@@ -308,33 +308,33 @@ mod tests {
                 "the message has no \"key\"",
             ),
         ] {
-            let said = take(&mut bench, line).unwrap_err();
+            let said = take(&mut state, line).unwrap_err();
             assert!(said.starts_with(why), "{line}: {said}");
         }
-        assert_eq!(reached(&bench), before);
+        assert_eq!(reached(&state), before);
     }
 
     #[test]
     fn failing_twice_and_recovering_a_healthy_node_change_nothing() {
-        let mut bench = bench();
-        let healthy = reached(&bench);
-        take(&mut bench, "start -n node-1").unwrap();
+        let mut state = state();
+        let healthy = reached(&state);
+        take(&mut state, "start -n node-1").unwrap();
         let note = |text: &str| Ok(Step::Note(text.to_owned()));
-        assert_eq!(take(&mut bench, "recover_node -n node-1"), note("node-1 has not failed"));
-        assert_eq!(take(&mut bench, "fail_node -n node-1"), Ok(Step::Cut));
-        assert_eq!(take(&mut bench, "fail_node -n node-1"), note("node-1 has failed already"));
-        assert_eq!(take(&mut bench, "recover_node -n node-1"), Ok(Step::Cut));
-        assert_eq!(reached(&bench), healthy);
+        assert_eq!(take(&mut state, "recover_node -n node-1"), note("node-1 has not failed"));
+        assert_eq!(take(&mut state, "fail_node -n node-1"), Ok(Step::Cut));
+        assert_eq!(take(&mut state, "fail_node -n node-1"), note("node-1 has failed already"));
+        assert_eq!(take(&mut state, "recover_node -n node-1"), Ok(Step::Cut));
+        assert_eq!(reached(&state), healthy);
     }
 
     #[test]
     fn messages_to_nodes_are_questions_or_are_ignored() {
-        let mut bench = bench();
-        let mut send = |message: &str| take(&mut bench, &format!("send_msg {message}"));
-        let get = Question::Get { key: "A".to_owned() };
+        let mut state = state();
+        let mut send = |message: &str| take(&mut state, &format!("send_msg {message}"));
+        let get = Request::Get { key: "A".to_owned() };
         let message = r#"{"type": "get", "id": 7, "destination": "node-2", "key": "A"}"#;
         assert_eq!(send(message), Ok(Step::Ask(1, get, false)));
-        let set = Question::Set { key: "A".to_owned(), value: "42".to_owned() };
+        let set = Request::Set { key: "A".to_owned(), value: "42".to_owned() };
         let message = r#"{"type": "set", "destination": "node-2", "key": "A", "value": 42}"#;
         assert_eq!(send(message), Ok(Step::Ask(1, set, false)));
         assert!(matches!(send(r#"{"type": "spam", "destination": "node-2"}"#), Ok(Step::Note(_))));
