@@ -223,7 +223,7 @@ fn measure(
     let repeated = ours.flow.repeated() - repeated;
     let (ours, theirs) = (&ours.measured, &theirs.measured);
     let durable = syncs.map(|syncs| Durable::new(ours, theirs, &syncs));
-    let report = Report::new((arguments, inflight), ours, theirs, repeated, durable);
+    let report = Report::new(arguments, inflight, ours, theirs, repeated).with_durable(durable);
     Ok(match &beside {
         Some(beside) => report.beside(ours, &beside.measured),
         None => report,

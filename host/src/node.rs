@@ -87,7 +87,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     }
     #[cfg(feature = "http")]
     let _integer = (arguments.integer_port())
-        .map(|port| integer::serve(port, &steps.handle(), (&roster, &init)))
+        .map(|port| integer::serve(port, &steps.handle(), &roster, &init))
         .transpose()?;
     if !arguments.has_console() || arguments.faults.controlled {
         let ended = run_alone(arguments, &mut steps, faults);

@@ -54,7 +54,7 @@ pub fn run(arguments: &BenchArguments, rate: u32) -> io::Result<()> {
     let span = Duration::from_secs(u64::from(arguments.seconds)) / TURNS;
     for _ in 0..TURNS {
         for flooded in &mut all {
-            flooded.turn(&mut cluster, span, (rate, arguments.seed))?;
+            flooded.turn(&mut cluster, span, rate, arguments.seed)?;
         }
         progress.inc(1);
     }
@@ -67,7 +67,8 @@ impl Flooded {
         &mut self,
         cluster: &mut Cluster,
         span: Duration,
-        (rate, seed): (u32, u64),
+        rate: u32,
+        seed: u64,
     ) -> io::Result<()> {
         cluster.find_leader()?;
         let status = cluster.status(cluster.leader)?;

@@ -80,11 +80,11 @@ struct Figures {
 impl Report {
     /// Builds the report.
     pub fn new(
-        (arguments, inflight): (&BenchArguments, u16),
+        arguments: &BenchArguments,
+        inflight: u16,
         cluster: &Measured,
         floor: &Measured,
         repeated: u64,
-        durable: Option<Durable>,
     ) -> Self {
         let rate_ratio = ratio(&cluster.rates, &floor.rates);
         let (cluster, floor) = (Figures::of(cluster), Figures::of(floor));
@@ -99,9 +99,14 @@ impl Report {
             cluster,
             floor,
             repeated,
-            durable,
+            durable: None,
             beside: None,
         }
+    }
+
+    /// Adds the storage costs of a durable cluster.
+    pub fn with_durable(self, durable: Option<Durable>) -> Self {
+        Self { durable, ..self }
     }
 
     /// Adds another system's results.

@@ -61,11 +61,12 @@ pub fn run(arguments: &BenchArguments, watchers: u16) -> io::Result<()> {
     }
     watching.end()?;
     progress.finish_and_clear();
-    let rows = [(0, &alone), (watchers, &beside)].map(|it| row(it, inflight, &alone));
+    let rows = [(0, &alone), (watchers, &beside)]
+        .map(|(watchers, load)| row(watchers, load, inflight, &alone));
     print_all(&rows, arguments.json)
 }
 
-fn row((watchers, load): (u16, &Driven<Sessions>), inflight: u16, alone: &Driven<Sessions>) -> Row {
+fn row(watchers: u16, load: &Driven<Sessions>, inflight: u16, alone: &Driven<Sessions>) -> Row {
     let pairs = load.measured.rates.iter().zip(&alone.measured.rates);
     let left: Vec<f64> = pairs.map(|(ours, theirs)| 100.0 * ours / theirs).collect();
     Row {

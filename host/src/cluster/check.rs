@@ -22,9 +22,9 @@ impl Cluster {
             let answers = self.answers();
             let is_late = |(id, status): &Answer| {
                 self.network.are_connected(leader, *id)
-                    && !status.as_ref().is_some_and(|status| follows(status, (leader, term)))
+                    && !status.as_ref().is_some_and(|status| follows(status, leader, term))
             };
-            let judged = judge((leader, term), &answers, &self.ids());
+            let judged = judge(leader, term, &answers, &self.ids());
             if (judged.is_ok() && !answers.iter().any(is_late)) || Instant::now() >= deadline {
                 return judged.map_err(|why| format!("failed: {why}"));
             }
@@ -33,16 +33,12 @@ impl Cluster {
     }
 }
 
-fn follows(status: &Status, (leader, term): (NodeId, Term)) -> bool {
+fn follows(status: &Status, leader: NodeId, term: Term) -> bool {
     status.term == term && status.leader == Some(leader)
 }
 
 /// Looks for rivals of the majority's leader, and reports which nodes follow it.
-fn judge(
-    (leader, term): (NodeId, Term),
-    answers: &[Answer],
-    all: &[NodeId],
-) -> Result<String, String> {
+fn judge(leader: NodeId, term: Term, answers: &[Answer], all: &[NodeId]) -> Result<String, String> {
     let statuses = || answers.iter().filter_map(|(id, status)| Some((*id, status.as_ref()?)));
     let leads = |status: &Status| status.role == RoleName::Leader;
     if let Some((other, status)) = statuses().find(|(id, status)| *id != leader && leads(status)) {
@@ -53,10 +49,8 @@ fn judge(
             format!("node {other} leads in term {of}, beside node {leader} in term {term}")
         });
     }
-    let following: Vec<NodeId> = statuses()
-        .filter(|(_, status)| follows(status, (leader, term)))
-        .map(|(id, _)| id)
-        .collect();
+    let following: Vec<NodeId> =
+        statuses().filter(|(_, status)| follows(status, leader, term)).map(|(id, _)| id).collect();
     if !following.contains(&leader) {
         return Err(format!("node {leader} leads no longer"));
     }
@@ -76,7 +70,7 @@ mod tests {
     use super::*;
 
     fn judged(answers: &[Answer]) -> Result<String, String> {
-        judge((NodeId(1), Term(4)), answers, &[1, 2, 3].map(NodeId))
+        judge(NodeId(1), Term(4), answers, &[1, 2, 3].map(NodeId))
     }
 
     #[test]

@@ -156,7 +156,7 @@ impl Nodes {
         let (Some(input), Some(output)) = (input, output) else {
             return Err(StartError::Other("it has no input or output".to_owned()));
         };
-        let replies = listen(output, (member.id, self.children.clone()));
+        let replies = listen(output, member.id, self.children.clone());
         self.links[place] = Some(Link { input, replies, is_up: true });
         Ok(())
     }
@@ -257,7 +257,7 @@ impl Drop for Nodes {
 }
 
 /// Forwards a node's output until it exits.
-fn listen(output: ChildStdout, (id, children): (NodeId, Children)) -> Receiver<String> {
+fn listen(output: ChildStdout, id: NodeId, children: Children) -> Receiver<String> {
     let (sender, replies) = channel();
     thread::spawn(move || {
         for line in BufReader::new(output).lines().map_while(Result::ok) {

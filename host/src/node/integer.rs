@@ -20,11 +20,7 @@ use crate::commands::{Encoded, IntegerLine, decode, parse_integer_line, refusal,
 ///
 /// # Errors
 /// When the port stays in use.
-pub fn serve(
-    port: u16,
-    member: &Member,
-    (roster, init): (&Roster, &BigInt),
-) -> io::Result<Gateway> {
+pub fn serve(port: u16, member: &Member, roster: &Roster, init: &BigInt) -> io::Result<Gateway> {
     let integer: Arc<dyn Integer> = Arc::new(Replica(member.clone()));
     let deadline = Instant::now() + BIND_PATIENCE;
     let gateway = loop {

@@ -53,7 +53,7 @@ impl Requests {
         let answering = thread::spawn(move || {
             let _open_on_drop = OpenOnDrop(end);
             let answer = match reach {
-                Reach::Servers(servers) => answer(&request, &servers, (asked, before)),
+                Reach::Servers(servers) => answer(&request, &servers, asked, before),
                 Reach::Nothing(why) => Err(why),
             };
             // The script loop notices a closed output.
@@ -72,7 +72,8 @@ impl Requests {
 fn answer(
     request: &Request,
     servers: &[Server<SocketAddr>],
-    (asked, before): (Instant, Option<Gate>),
+    asked: Instant,
+    before: Option<Gate>,
 ) -> Result<String, String> {
     let (limit, turn) = match request {
         Request::Get { .. } => (GET_LIMIT, GET_TURN),
