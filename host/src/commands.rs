@@ -16,11 +16,11 @@ pub use coracle_store::integer::{to_number, value};
 pub use describe::{describe, describe_bytes, operations, printable};
 pub use words::{split_word, unquoted};
 
-/// A command to the cluster, in the bytes that travel.
+/// A command in its wire encoding.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encoded(pub Vec<u8>);
 
-/// A line about the integer.
+/// A parsed command for the integer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum IntegerLine {
     /// `add N`, `sub N` or `mul N`.
@@ -29,10 +29,10 @@ pub enum IntegerLine {
     Get,
 }
 
-/// Understands `add N`, `sub N`, `mul N` and `get`.
+/// Parses `add N`, `sub N`, `mul N` or `get`.
 ///
 /// # Errors
-/// `LineError` for everything else.
+/// If the line is anything else.
 pub fn parse_integer_line(line: &str) -> Result<IntegerLine, LineError> {
     let (verb, rest) = split_verb(line);
     match verb {
@@ -45,21 +45,20 @@ pub fn parse_integer_line(line: &str) -> Result<IntegerLine, LineError> {
     }
 }
 
-/// Understands `KEY VALUE`; the value is everything behind the key. Both may stand in quotes, as in a
-/// shell.
+/// Parses `KEY VALUE`, where the value is the rest of the line. Both may be quoted as in a shell.
 ///
 /// # Errors
-/// `LineError` when one is missing or too long, or a quote is not closed.
+/// If one is missing or too long, or a quote is not closed.
 pub fn parse_set(rest: &str) -> Result<Encoded, LineError> {
     let (key, value) = split_set(rest)?;
     check_short(&key, &value)?;
     Ok(encode(&Command::Set { key: key.as_bytes(), value: value.as_bytes() }))
 }
 
-/// The same, with a key and a value of any length.
+/// Splits `KEY VALUE` like [`parse_set`], but does not check their lengths.
 ///
 /// # Errors
-/// `LineError` when one is missing, or a quote is not closed.
+/// If one is missing, or a quote is not closed.
 pub fn split_set(rest: &str) -> Result<(String, String), LineError> {
     let (key, value) = split_word(rest).map_err(LineError::OpenQuote)?;
     if key.is_empty() || value.is_empty() {
@@ -68,7 +67,7 @@ pub fn split_set(rest: &str) -> Result<(String, String), LineError> {
     Ok((key, unquoted(value).into_owned()))
 }
 
-/// Whether the stores of all versions take such a key with such a value.
+/// Checks the length limits that every version of the store accepts.
 fn check_short(key: &str, value: &str) -> Result<(), LineError> {
     if key.len() > MAX_KEY_BYTES {
         return Err(LineError::KeyTooLong { most: MAX_KEY_BYTES });
@@ -79,30 +78,29 @@ fn check_short(key: &str, value: &str) -> Result<(), LineError> {
     Ok(())
 }
 
-/// Understands `KEY`, which may stand in quotes, and gives it without them. `form` is that of the whole
-/// command.
+/// Parses one key and strips its quotes. `form` is the command's usage, for the error message.
 ///
 /// # Errors
-/// `LineError` when it is missing, more than one or too long, or a quote is not closed.
+/// If there is not exactly one word, it is too long, or a quote is not closed.
 pub fn parse_key(rest: &str, form: &'static str) -> Result<String, LineError> {
     let key = only_word(rest, form)?;
     check_short(&key, "")?;
     Ok(key)
 }
 
-/// The same, with a key of any length.
+/// Like [`parse_key`], but does not check the length.
 ///
 /// # Errors
-/// `LineError` when it is missing or more than one, or a quote is not closed.
+/// If there is not exactly one word, or a quote is not closed.
 pub fn only_word(rest: &str, form: &'static str) -> Result<String, LineError> {
     let (key, more) = split_word(rest).map_err(LineError::OpenQuote)?;
     if key.is_empty() || !more.is_empty() { Err(LineError::Usage(form)) } else { Ok(key) }
 }
 
-/// Understands two integers to be added up.
+/// Parses the two operands of a sum.
 ///
 /// # Errors
-/// `LineError` when one is not an integer, or does not fit 64 bits.
+/// If one is not an integer, or does not fit 64 bits.
 pub fn parse_sum(left: &str, right: &str) -> Result<(i64, i64), LineError> {
     let operand = |text| {
         parse_integer(text)?.try_into().map_err(|_| LineError::OutOfRange { bits: i64::BITS })
@@ -110,37 +108,37 @@ pub fn parse_sum(left: &str, right: &str) -> Result<(i64, i64), LineError> {
     Ok((operand(left)?, operand(right)?))
 }
 
-/// Whether a word begins as an integer does.
+/// Whether a word starts with a digit, after an optional sign.
 pub fn is_numeric(word: &str) -> bool {
     let digits = word.strip_prefix(SIGNS).unwrap_or(word);
     digits.starts_with(|digit: char| digit.is_ascii_digit())
 }
 
-/// The first word, and the rest without the spaces around it. Those that cannot be seen come with text that
-/// is copied from elsewhere.
+/// Splits off the first word and trims the rest, including the invisible characters that come with
+/// pasted text.
 pub fn split_verb(line: &str) -> (&str, &str) {
     let line = line.trim_matches(|it: char| it.is_whitespace() || UNSEEN.contains(&it));
     let (verb, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     (verb, rest.trim_start())
 }
 
-/// Understands a node's initial value.
+/// Parses a node's initial value.
 ///
 /// # Errors
-/// `LineError` when it is not an integer, or too large for a datagram.
+/// If it is not an integer, or too large for a datagram.
 pub fn parse_init(text: &str) -> Result<BigInt, LineError> {
     let init = parse_integer(text)?;
     to_number::<INIT_BYTES>(&init).ok_or(LineError::TooLarge { bits: INIT_BYTES * 8 })?;
     Ok(init)
 }
 
-/// Reads a value and nothing behind it.
+/// Decodes a value, rejecting trailing bytes.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
 }
 
-/// Why the state machine changed nothing.
+/// Describes why the state machine refused a command.
 pub fn refusal(why: Refusal) -> String {
     match why {
         Refusal::TooLarge => format!("the integer would go past {} bits", LIMIT_BYTES * 8),
@@ -152,16 +150,16 @@ pub fn refusal(why: Refusal) -> String {
     }
 }
 
-/// Why a line is not a command; nothing happened.
+/// The reason a line is not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LineError {
     /// Its first word is unknown.
     Unknown(String),
-    /// It is not of this form.
+    /// It does not match this usage.
     Usage(&'static str),
-    /// It begins with an integer, and these are not the two words that a sum has.
+    /// It starts with an integer, but a sum needs exactly two words.
     NotASum {
-        /// How many words there are.
+        /// The number of words given.
         words: usize,
     },
     /// This word is not an integer.
@@ -173,12 +171,12 @@ pub enum LineError {
     },
     /// The integer does not fit `bits` bits with its sign.
     OutOfRange {
-        /// How many there are.
+        /// The limit.
         bits: u32,
     },
-    /// A value has several words, and on a shell's command line they are not in quotes.
+    /// A value of several words was not quoted on the command line.
     LooseValue,
-    /// This quote begins a word, and nothing ends it.
+    /// A word starts with this quote, which is never closed.
     OpenQuote(char),
     /// The key has too many bytes.
     KeyTooLong {
@@ -217,7 +215,7 @@ impl fmt::Display for LineError {
 
 impl std::error::Error for LineError {}
 
-/// A word as it was typed: shortened, and without characters that would make a second line of it.
+/// Displays user input truncated and escaped, so that it stays on one line.
 struct Quoted<'a>(&'a str);
 
 impl fmt::Display for Quoted<'_> {
@@ -246,19 +244,19 @@ fn parse_integer(text: &str) -> Result<BigInt, LineError> {
     parse(&text.replace(MINUS_SIGNS, "-")).ok_or_else(wrong)
 }
 
-/// A command in the bytes that travel.
+/// Encodes a command for the wire.
 pub fn encode(command: &Command<'_>) -> Encoded {
     let mut buffer = [0; MAX_COMMAND_BYTES];
     let used = postcard::to_slice(command, &mut buffer).map_or(&[] as &[u8], |used| used);
     Encoded(used.to_vec())
 }
 
-/// Room for the largest command: a key, a value and what frames them.
+/// The largest encoded command: a key, a value and their framing.
 const MAX_COMMAND_BYTES: usize = MAX_KEY_BYTES + MAX_VALUE_BYTES + 16;
 const QUOTED_CHARACTERS: usize = 40;
 const UNSEEN: [char; 2] = ['\u{feff}', '\u{200b}'];
 const SIGNS: [char; 4] = ['-', '+', '\u{2212}', '\u{2013}'];
-/// What pages and word processors make of a hyphen before a number.
+/// The characters that web pages and word processors substitute for a minus sign.
 const MINUS_SIGNS: [char; 2] = ['\u{2212}', '\u{2013}'];
 
 #[cfg(test)]

@@ -9,35 +9,35 @@ use num_bigint::BigInt;
 use crate::commands::{Encoded, IntegerLine, LineError, parse_integer_line, split_verb};
 use crate::lines::Line;
 
-/// What the console asks of its node.
+/// A request from the console to its node.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Have this command committed.
+    /// Commit this command.
     Change(Encoded),
-    /// Tell the value of the integer, with all that is committed by now.
+    /// Read the integer, including everything committed so far.
     Get,
 }
 
-/// What the node answers.
+/// The node's answer.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The command is committed and applied.
     Committed,
     /// The value of the integer on this node.
     Value(BigInt),
-    /// It will not be done, and nothing happened.
+    /// The request was refused and had no effect.
     Refused(String),
-    /// It is not known whether the command took effect.
+    /// The command may or may not have taken effect.
     Unknown(String),
 }
 
-/// Serves the console until an empty line, the end of the lines that `next` gives, or the end of the
-/// node, which is when `ask` gives none.
+/// Serves the console until an empty line, the end of input, or the node's exit, which `ask`
+/// signals with `None`.
 ///
-/// Everything it writes starts with `*`, but for the bare value.
+/// Every output line starts with `*`, except for the bare value.
 ///
 /// # Errors
-/// Those of `next` and `output`.
+/// If `next` or `output` fails.
 pub fn serve(
     roster: &Roster,
     init: &BigInt,

@@ -1,13 +1,13 @@
-//! Tells on request what a process has sent, received and synced, for `coracle bench`.
+//! Reports a process's traffic and sync counters to `coracle bench`.
 
 use std::io::{self, BufRead, Write};
 
 use coracle_server::Traffic;
 
-/// Answers each line of input with the counters, until it ends.
+/// Answers each input line with the counters, until the input ends.
 ///
 /// # Errors
-/// Those of `input` and `output`.
+/// If reading or writing fails.
 pub fn serve(traffic: &Traffic, input: impl BufRead, mut output: impl Write) -> io::Result<()> {
     for line in input.lines() {
         line?;

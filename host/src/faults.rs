@@ -1,12 +1,11 @@
-//! Faults of the network, injected where a node sends and receives.
+//! Injects network faults between a node and its socket.
 //!
-//! Each direction of the link to each peer can be cut, and can lose, duplicate or delay datagrams.
-//! All senders whose address is not a peer's count as clients and share one link. A seed determines
-//! what happens to which datagram. In a node without faults this costs one branch for each
-//! datagram.
+//! Each direction of each peer link can be cut, and can drop, duplicate or delay datagrams. All
+//! other addresses count as clients and share one link. A seed determines the fate of each
+//! datagram. A node without faults pays one branch per datagram.
 //!
-//! Faults are set by [`Order`]s: on the command line, or line by line while the node runs
-//! ([`Control`]). The same way the node reports what it sends and receives.
+//! Faults are set on the command line, or by [`Order`]s while the node runs ([`Control`]). The same
+//! channel carries the node's traffic reports.
 
 mod arguments;
 mod control;
@@ -30,11 +29,11 @@ pub use order::{Delay, Fault, Order, OrderError, Probability, Targets, to_line};
 #[cfg(feature = "http")]
 pub use report::read_report;
 
-/// The faults of one node: it filters its datagrams by them while others change them.
+/// A node's faults, shared between its datagram filter and the code that changes them.
 #[derive(Clone)]
 pub struct SharedFaults {
     faults: Arc<Mutex<Faults>>,
-    /// Where its datagrams are looked at, if that is ordered.
+    /// Observes datagrams while reporting is on.
     #[cfg(feature = "http")]
     tap: coracle_http::Tap,
 }
@@ -55,7 +54,7 @@ impl SharedFaults {
     #[cfg(not(feature = "http"))]
     const fn report(&self, _is_wanted: bool) {}
 
-    /// Puts them between a node and its socket.
+    /// Installs the faults between a node and its socket.
     pub fn stand_before<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
         #[cfg(feature = "http")]
         let server = server.observe(self.tap.observer());
@@ -84,36 +83,36 @@ pub struct Faults {
     random: ChaCha8Rng,
     incoming: BinaryHeap<Held>,
     outgoing: BinaryHeap<Held>,
-    /// Of the next datagram that is held.
+    /// The sequence number of the next held datagram.
     number: u64,
 }
 
-/// Another node, by the address that its datagrams come from.
+/// Another node, identified by its source address.
 #[derive(Clone, Copy)]
 pub struct Peer {
     id: NodeId,
     address: SocketAddr,
 }
 
-/// A datagram that waits for its time.
+/// A delayed datagram.
 #[derive(Debug, PartialEq, Eq)]
 struct Held {
     due: Ticks,
-    /// Keeps those that are due together in the order in which they came.
+    /// Preserves arrival order among datagrams that are due together.
     number: u64,
-    /// Where it goes, or where it comes from.
+    /// The destination or the source.
     other: SocketAddr,
     datagram: Vec<u8>,
 }
 
-/// Both directions of the way to another.
+/// Both directions of a link.
 #[derive(Clone, Copy, Default)]
 struct Link {
     incoming: Rule,
     outgoing: Rule,
 }
 
-/// What happens to datagrams in one direction.
+/// The faults in one direction.
 #[derive(Clone, Copy, Default)]
 struct Rule {
     is_cut: bool,
@@ -123,7 +122,7 @@ struct Rule {
 }
 
 impl Faults {
-    /// No fault yet, on the ways to these peers.
+    /// Creates fault-free links to these peers.
     pub fn new(seed: u64, peers: &[Peer]) -> Self {
         let link = Link::default();
         let peers = peers.iter().map(|peer| (*peer, link)).collect();
@@ -132,10 +131,10 @@ impl Faults {
         Self { peers, clients: link, random, incoming, outgoing, number: 0 }
     }
 
-    /// Makes or ends faults. Orders about the node itself change nothing here.
+    /// Sets or clears faults. Orders that concern the node itself are ignored.
     ///
     /// # Errors
-    /// When one of the orders names a node that is no peer. Then none has been followed.
+    /// If an order names an unknown peer. No order is applied then.
     pub fn apply(&mut self, orders: &[Order]) -> Result<(), OrderError> {
         let mut met = Vec::new();
         for order in orders {
@@ -164,7 +163,7 @@ impl Faults {
         Ok(())
     }
 
-    /// A peer that was at this address before is there no longer.
+    /// Adds or moves a peer, replacing any other peer at its address.
     fn meet(&mut self, met: Peer) {
         self.peers.retain(|(peer, _)| peer.address != met.address || peer.id == met.id);
         match self.peers.iter_mut().find(|(peer, _)| peer.id == met.id) {
@@ -189,8 +188,8 @@ impl Faults {
         }
     }
 
-    /// Whether a datagram passes now. If not, it is lost, or held until it is due; a second copy of
-    /// it may be held either way.
+    /// Whether a datagram passes now. If not, it is dropped or held until it is due. A duplicate
+    /// may be held in either case.
     pub fn admits(&mut self, way: Way, other: SocketAddr, datagram: &[u8], now: Ticks) -> bool {
         let rule = *self.rule(way, other);
         if rule.is_cut || self.happens(rule.loss) {
@@ -207,7 +206,7 @@ impl Faults {
         delay == Ticks(0)
     }
 
-    /// Takes out a held datagram that is due. One whose way has been cut meanwhile is lost.
+    /// Removes the next held datagram that is due, dropping those whose link has since been cut.
     fn next_due(&mut self, way: Way, now: Ticks) -> Option<Held> {
         loop {
             let held = match way {
@@ -240,7 +239,7 @@ impl Faults {
     }
 
     fn happens(&mut self, probability: Probability) -> bool {
-        // What cannot happen draws nothing: one fault does not change the course of another.
+        // A disabled fault draws no random number, so it does not shift the others' sequence.
         !probability.is_zero() && probability.covers(self.random.next_u32())
     }
 
@@ -256,7 +255,7 @@ impl Faults {
             Way::In => &mut self.incoming,
             Way::Out => &mut self.outgoing,
         };
-        // A full queue loses what comes, as any queue on a network does.
+        // A full queue drops new datagrams, as a router's would.
         if held.len() < MAX_HELD {
             let number = self.number;
             self.number = self.number.wrapping_add(1);
@@ -290,7 +289,7 @@ impl Rule {
     }
 }
 
-/// The greatest is the one that is due first.
+/// Reversed, so that the heap yields the earliest datagram first.
 impl Ord for Held {
     fn cmp(&self, other: &Self) -> Ordering {
         (other.due, other.number).cmp(&(self.due, self.number))
@@ -303,7 +302,7 @@ impl PartialOrd for Held {
     }
 }
 
-/// In each direction.
+/// The capacity of each direction's queue.
 const MAX_HELD: usize = 4096;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The log: on standard error, through the `log` facade, with the time in UTC.
+//! Logging to standard error through the `log` facade, with UTC timestamps.
 //!
-//! All that this process writes there goes through one queue, in order. A node goes on when it is not
-//! read.
+//! Everything that this process writes there passes through one queue, in order, so a node keeps
+//! running when nobody reads it.
 
 mod queue;
 
@@ -16,7 +16,7 @@ use log::LevelFilter;
 
 use queue::Queue;
 
-/// Starts it at `level` if that is given, or else as `RUST_LOG` says, or else at `usual`.
+/// Starts logging at `level` if given, otherwise as `RUST_LOG` says, otherwise at `usual`.
 pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
     let mut builder = match level {
         Some(level) => {
@@ -31,7 +31,7 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
         writeln!(out, "[{}] - {} - {}", readable(&time), record.level(), record.args())
     });
     builder.init();
-    // The usual hook writes by itself, and would wait for a reader without end.
+    // The default hook writes directly, and could block forever on a stalled reader.
     let usual = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if settle() {
@@ -40,12 +40,12 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
     }));
 }
 
-/// From now on nothing that this process says waits for its reader for long: others wait for the process.
+/// Bounds every later wait for the reader of standard error, because others depend on this process.
 pub fn hurry() {
     HURRIES.store(true, Ordering::Relaxed);
 }
 
-/// Writes a line behind the log, and waits until it is written.
+/// Queues a line after the pending log lines, and waits until it is written.
 pub fn say(line: String) {
     enqueue(line, HURRIES.load(Ordering::Relaxed).then_some(LIMIT));
 }
@@ -59,17 +59,17 @@ pub fn say_within(line: String, limit: Duration) {
 fn enqueue(line: String, limit: Option<Duration>) {
     match queue() {
         Some(queue) => queue.say(line.into_bytes(), limit),
-        // Without standard error it is lost.
+        // If standard error is closed, there is nowhere to report that.
         None => drop(io::stderr().write_all(line.as_bytes())),
     }
 }
 
-/// Waits a moment for what was logged to be written. Whether it is.
+/// Waits briefly for the queue to drain, and returns whether it did.
 pub fn settle() -> bool {
     QUEUE.get().and_then(Option::as_ref).is_none_or(|queue| queue.settle(LIMIT))
 }
 
-/// Where the logger writes: one line at a time.
+/// The logger's output, which receives one line per write.
 struct Log;
 
 impl Write for Log {
@@ -86,7 +86,7 @@ impl Write for Log {
     }
 }
 
-/// The queue, which begins with the first line; none where the system has no thread for it.
+/// The queue, created on first use, or `None` if its thread could not be spawned.
 fn queue() -> Option<&'static Queue> {
     QUEUE.get_or_init(|| Queue::new(io::stderr()).ok()).as_ref()
 }

@@ -6,7 +6,7 @@ use num_bigint::BigInt;
 
 use crate::commands::to_number;
 
-/// An empty one, with this initial value, and with room for this much.
+/// Creates an empty store with this initial value and capacity.
 pub fn machine(init: &BigInt, capacity: Capacity) -> Store {
     Store::new(to_number(init).unwrap_or_default(), capacity)
 }

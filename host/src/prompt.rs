@@ -21,27 +21,27 @@ use crate::print::{complain, print};
 use editor::Source;
 use request::{FORMS, Form, Request};
 
-/// A prompt to a cluster, for the terminal and for browsers.
+/// A cluster's prompt, shared by the terminal and browsers.
 pub struct Prompt {
     interpreter: Arc<Mutex<Interpreter>>,
     children: Children,
 }
 
-/// Answers one line after the other, wherever they come from.
+/// Executes one line at a time, from any source.
 struct Interpreter {
     cluster: Cluster,
-    /// The last command, as it was typed and as it was understood.
+    /// The last command, as typed and as parsed.
     last: Option<(String, Request)>,
 }
 
 impl Prompt {
-    /// A prompt to this cluster.
+    /// Creates a prompt for this cluster.
     pub fn new(cluster: Cluster) -> Self {
         let children = cluster.children().clone();
         let interpreter = Arc::new(Mutex::new(Interpreter { cluster, last: None }));
         #[cfg(feature = "http")]
         {
-            // The cluster knows it, so it must not keep the cluster.
+            // The cluster owns this closure, so a strong reference would form a cycle.
             let known = Arc::downgrade(&interpreter);
             let answer = move |line: &str| {
                 let gone = || "refused: the cluster ends; nothing happened".to_owned();
@@ -53,26 +53,26 @@ impl Prompt {
         Self { interpreter, children }
     }
 
-    /// Says that it is ready and which node leads. Then answers lines, in order, until `quit` or the end of input.
+    /// Announces the leader, then answers lines in order until `quit` or the end of input.
     ///
-    /// Answers go to standard output, and whatever was not done to standard error.
+    /// Answers go to standard output, and refusals and errors to standard error.
     ///
     /// # Errors
-    /// When lines cannot be read, or answers not be written.
+    /// If reading or writing fails.
     pub fn serve(self, leader: NodeId) -> io::Result<()> {
         let result = self.serve_terminal(leader);
         #[cfg(feature = "http")]
         crate::http::end();
-        // A browser's command may still be under way, and does not hold up the end.
+        // Do not wait for a browser's command that may still be running.
         self.children.end_all();
         self.children.forget_key();
         result
     }
 
     fn serve_terminal(&self, leader: NodeId) -> io::Result<()> {
-        // Not sooner: until there is a prompt, lines from browsers are refused.
+        // Announce this only now, because browsers' lines are refused until the prompt exists.
         print(&format_args!("ready: node {leader} leads; help lists the commands"))?;
-        // A pipe is waited for, and browsers are answered meanwhile.
+        // Opening a pipe may block, so release the lock first to keep serving browsers.
         let ids = lock(&self.interpreter).cluster.ids();
         let mut source = Source::open(&ids)?;
         loop {
@@ -106,8 +106,8 @@ fn lock(interpreter: &Mutex<Interpreter>) -> MutexGuard<'_, Interpreter> {
 }
 
 impl Interpreter {
-    /// Answers a line that a page has sent. What ends the cluster, or removes what it has stored, is for those at
-    /// the terminal.
+    /// Answers a line from a browser. Commands that stop the cluster or delete its data are
+    /// reserved for the terminal.
     #[cfg(feature = "http")]
     fn answer_browser(&mut self, line: &str) -> Result<String, String> {
         match Request::parse(line) {
@@ -156,7 +156,7 @@ impl Interpreter {
         Ok(if lines.is_empty() { "no keys".to_owned() } else { lines.join("\n") })
     }
 
-    /// What has come of the last command.
+    /// Describes the result of the last command.
     fn committed(&self, (entry, response): (EntryId, Response)) -> Result<String, String> {
         let EntryId { term, index } = entry;
         let (line, request) = match &self.last {

@@ -163,7 +163,7 @@ mod tests {
         thread::sleep(Duration::from_millis(100));
         let rate = flood.end().unwrap();
         assert!((1.0..2001.0).contains(&rate), "{rate}");
-        // From now on it takes datagrams from one other socket only, as if it were gone.
+        // The socket now accepts only another peer, so to the flood the node is gone.
         let (_other, elsewhere) = node();
         socket.connect(elsewhere).unwrap();
         let flood = Flood::start(address, 2000, Garbage::Random, 1).unwrap();

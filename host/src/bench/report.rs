@@ -273,7 +273,7 @@ fn row(
     print(&format_args!("{name:28}{ours:>12.digits$}{theirs:>12.digits$}{ratio:>8.3}"))
 }
 
-/// In microseconds.
+/// A quantile of the latencies, in microseconds.
 pub fn quantile(latencies: &Histogram<u64>, quantile: f64) -> f64 {
     as_float(latencies.value_at_quantile(quantile)) / 1000.0
 }

@@ -63,7 +63,7 @@ fn member(id: NodeId) -> MemberId {
 
 /// The size of each node's log, which the first entry states.
 pub const LOG_BYTES: usize = 16 << 20;
-/// The same in entries.
+/// The size of each node's log in entries.
 pub const LOG_ENTRIES: usize = 1 << 19;
 const FIRST_TERM: u8 = 1;
 const CONFIGURATION: u8 = 1;

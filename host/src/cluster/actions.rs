@@ -29,13 +29,13 @@ pub enum Action {
     Partition(Vec<Vec<NodeRef>>),
     /// Cut a single link.
     Cut(Link),
-    /// Undo that.
+    /// Restore a link that was cut.
     Mend(Link),
-    /// Lose datagrams between nodes.
+    /// Drop datagrams between nodes.
     Loss(Probability),
-    /// Duplicate them.
+    /// Duplicate datagrams between nodes.
     Duplicate(Probability),
-    /// Delay them.
+    /// Delay datagrams between nodes.
     Delay(Delay),
     /// End all network faults.
     Heal,

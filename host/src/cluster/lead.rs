@@ -25,7 +25,7 @@ pub enum Leadership {
         together: usize,
         /// The voters needed for an election.
         needed: usize,
-        /// The size of the configuration half that lacks most.
+        /// The number of voters in the configuration half that is furthest from a quorum.
         voters: usize,
     },
     /// No leader yet.
@@ -43,7 +43,7 @@ struct Voter {
     incarnation: Option<Incarnation>,
 }
 
-/// The connected share of one half.
+/// How many voters of one configuration half are connected.
 struct Share {
     together: usize,
     needed: usize,
@@ -137,7 +137,7 @@ fn count(
 }
 
 impl Voters {
-    /// The half that lacks most voters.
+    /// The half that is furthest from a quorum.
     fn worst(&self, together: impl Fn(&[Voter]) -> usize) -> Share {
         let share = |half: &Vec<Voter>| {
             let (together, voters) = (together(half), half.len());

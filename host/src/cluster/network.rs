@@ -180,12 +180,12 @@ impl Network {
     }
 }
 
-/// `1,2 | 3`.
+/// Formats groups as `1,2 | 3`.
 pub fn shown(groups: &[Vec<NodeId>]) -> String {
     groups.iter().map(|group| list(group)).collect::<Vec<_>>().join(" | ")
 }
 
-/// `1,2`.
+/// Formats ids as `1,2`.
 pub fn list(ids: &[NodeId]) -> String {
     ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
 }

@@ -1,4 +1,4 @@
-//! Commands as people read them, in the log and in answers.
+//! Formats commands for the log and for answers.
 
 use coracle_machines::store::{
     Command, Condition, Expected, LeaseId, Life, List, Operation, Value,
@@ -9,24 +9,24 @@ use log::{Level, log_enabled};
 use super::decode;
 use crate::timing::Span;
 
-/// A command as it is typed; an addition in the form that the log has always shown.
+/// Formats a command as a user would type it. A sum keeps the log's established form, `Add(5, 3)`.
 pub fn describe(command: &Command<'_>) -> String {
     render(command, true)
 }
 
-/// The same for the log, of a command in the bytes that travel; none if they are not understood. What
-/// clients store may be secret, so values are shown at the level trace only.
+/// Formats an encoded command for the log, or returns `None` if it does not decode. Values may be
+/// secret, so they appear only at trace level.
 pub fn describe_bytes(bytes: &[u8]) -> Option<String> {
     Some(render(&decode(bytes)?, log_enabled!(Level::Trace)))
 }
 
-/// What a change does, without its conditions.
+/// Formats the operations of a change, without its conditions.
 pub fn operations(operations: List<'_, Operation<'_>>) -> String {
     let render: Vec<String> = operations.iter().map(|it| operation(it, true)).collect();
     render.join("; ")
 }
 
-/// Text from outside, on one line whatever is in it.
+/// Escapes control characters, so that untrusted text stays on one line.
 pub fn printable(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     if !text.contains(char::is_control) {
@@ -38,7 +38,7 @@ pub fn printable(bytes: &[u8]) -> String {
     text.chars().map(shown).collect()
 }
 
-/// With the values that it has, or without them.
+/// Formats a command, with or without its values.
 fn render(command: &Command<'_>, has_values: bool) -> String {
     match *command {
         Command::Add(operand) => format!("add {}", to_big(operand)),
@@ -82,7 +82,7 @@ fn render(command: &Command<'_>, has_values: bool) -> String {
     }
 }
 
-/// In the form of a line of `coracle client txn`.
+/// Formats a condition as a line of `coracle client txn`.
 fn condition(Condition { key, is }: &Condition<'_>, has_values: bool) -> String {
     let key = printable(key);
     match is {
@@ -110,7 +110,7 @@ fn operation(operation: Operation<'_>, has_values: bool) -> String {
     }
 }
 
-/// A span in milliseconds.
+/// Formats a duration given in milliseconds.
 pub fn in_words(span: u64) -> String {
     Span(span.saturating_mul(1000)).to_string()
 }

@@ -1,12 +1,12 @@
-//! Words in quotes, as a shell reads them.
+//! Shell-style quoting.
 
 use std::borrow::Cow;
 
-/// The first word without the quotes that a shell strips, and the rest without the spaces around it. An
-/// apostrophe within a word is one, and so is a quote there that nothing closes.
+/// Splits off the first word, unquoted, and trims the rest. Inside a word, an apostrophe or an
+/// unmatched quote is literal.
 ///
 /// # Errors
-/// The quote that begins the word, if nothing closes it.
+/// The word's opening quote, if it is never closed.
 pub fn split_word(text: &str) -> Result<(String, &str), char> {
     let (mut word, mut rest) = (String::new(), text.trim());
     let mut may_open = true;
@@ -31,7 +31,7 @@ pub fn split_word(text: &str) -> Result<(String, &str), char> {
     Ok((word, rest.trim_start()))
 }
 
-/// A text that is one quoted word, without its quotes; any other as it is.
+/// Strips the quotes from a single quoted word, and returns any other text unchanged.
 pub fn unquoted(text: &str) -> Cow<'_, str> {
     match split_word(text) {
         Ok((word, "")) if text.starts_with(QUOTES) => word.into(),
@@ -39,7 +39,7 @@ pub fn unquoted(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// What stands before the quote that closes, and what stands behind it.
+/// Splits at the closing quote.
 fn split_quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let mut quoted = String::new();
     let mut letters = text.chars();
@@ -54,7 +54,7 @@ fn split_quoted(text: &str, quote: char) -> Option<(String, &str)> {
 }
 
 const QUOTES: [char; 2] = ['"', '\''];
-/// What loses the backslash before it within double quotes.
+/// The characters that a backslash escapes inside double quotes.
 const ESCAPED: [char; 4] = ['"', '\\', '$', '`'];
 
 #[cfg(test)]

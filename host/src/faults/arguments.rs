@@ -1,26 +1,26 @@
-//! What a node is told of faults on its command line.
+//! Command-line options for fault injection.
 
 use clap::Args;
 use coracle_server::{Roster, Way};
 
 use super::{Fault, Faults, Peer, Probability, SharedFaults, Targets};
 
-/// What a test bench makes of a node that it starts. People have no use for it.
+/// Hidden options for programs that start nodes under test.
 #[derive(Args, Debug, Default)]
 pub struct FaultArguments {
-    /// Take orders about faults on standard input in place of commands
+    /// Read fault orders instead of commands from standard input
     #[arg(long, hide = true)]
     pub controlled: bool,
-    /// Lose each datagram to another node with this probability
+    /// Drop each datagram to another node with this probability
     #[arg(long, hide = true, value_name = "P")]
     pub loss: Option<Probability>,
-    /// What is drawn for faults follows from this number and the node's id
+    /// Seed for faults, combined with the node's id
     #[arg(long, hide = true, value_name = "SEED", default_value_t = 0)]
     pub fault_seed: u64,
 }
 
 impl FaultArguments {
-    /// The faults that a node starts with; none if there can never be any.
+    /// The node's initial faults, or `None` if it can never have any.
     pub fn of(&self, roster: &Roster) -> Option<SharedFaults> {
         let Self { controlled, loss, fault_seed } = self;
         if !controlled && loss.is_none() {

@@ -1,10 +1,10 @@
-//! Orders to a running node: one line each on its standard input, one line of answer each on its
+//! The control channel of a running node: orders on standard input, and one reply line each on
 //! standard output.
 //!
-//! The first line of a node's output says that it listens, or that it cannot since its port is in
-//! use. A line that is followed is answered `ok LINE`, any other one `error: WHY; nothing has
-//! changed`. The end of input ends the node, a paused one too. Between the answers may stand lines that begin
-//! with `saw`: see `report`.
+//! The node's first line says that it is listening, or that its port is in use. It answers an
+//! applied line with `ok LINE`, and any other with `error: WHY; nothing has changed`. The end of
+//! input stops the node, even if it is paused. Traffic reports, which start with `saw`, may appear
+//! between replies: see `report`.
 
 use std::io::{self, ErrorKind, Write};
 use std::net::{SocketAddr, UdpSocket};
@@ -17,30 +17,30 @@ use super::SharedFaults;
 use super::order::{Order, OrderError, parse_line};
 use crate::lines::{Line, read_line};
 
-/// The loop's side: what was ordered and is not followed yet.
+/// The event loop's end of the channel, which applies pending orders.
 pub struct Control {
     lines: Receiver<Line>,
     faults: SharedFaults,
     is_paused: bool,
 }
 
-/// The other side: what reads the lines.
+/// The reader's end of the channel.
 pub struct Orders {
     lines: SyncSender<Line>,
 }
 
 impl Control {
-    /// Both sides of a node with these faults; it is not paused.
+    /// Creates both ends for a running node with these faults.
     pub fn new(faults: SharedFaults) -> (Orders, Self) {
         let (sender, lines) = sync_channel(QUEUE_CAPACITY);
         (Orders { lines: sender }, Self { lines, faults, is_paused: false })
     }
 
-    /// Follows the orders that have arrived, and while the node is paused those that will. `leave` has the node
-    /// end in an orderly way.
+    /// Applies pending orders, and blocks for more while the node is paused. `leave` starts a
+    /// graceful shutdown.
     ///
     /// # Errors
-    /// When they cannot be answered.
+    /// If a reply cannot be written.
     pub fn follow(&mut self, leave: impl Fn()) -> io::Result<ControlFlow<()>> {
         loop {
             let line = if self.is_paused {
@@ -88,10 +88,11 @@ impl Control {
 }
 
 impl Orders {
-    /// Reads standard input to its end. `wake` has the loop look. The end of this value ends the node.
+    /// Forwards standard input, calling `wake` to wake the event loop. The node stops when this
+    /// returns.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If reading fails.
     pub fn read(self, wake: impl Fn()) -> io::Result<()> {
         let mut input = io::stdin().lock();
         let result = loop {
@@ -112,14 +113,15 @@ impl Orders {
     }
 }
 
-/// Takes the address for a node under control, and says whether it got it: none when it is in use.
+/// Binds a controlled node's socket and reports the result. Returns `None` if the address is in
+/// use.
 ///
-/// From then on the node ends when its parent does, however that ends. The end of its input is
-/// enough for that, unless a signal has stopped the node, which then notices nothing: where the
-/// system has a signal for the death of a parent, it is asked for.
+/// The node exits with its parent from then on. It normally notices the end of its input, but not
+/// while a signal has stopped it, so this also requests a parent-death signal where the system has
+/// one.
 ///
 /// # Errors
-/// When the address cannot be had for another reason, or the answer cannot be written.
+/// If binding fails for another reason, or the reply cannot be written.
 pub fn bind_controlled(address: SocketAddr) -> io::Result<Option<UdpSocket>> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
@@ -136,21 +138,21 @@ pub fn bind_controlled(address: SocketAddr) -> io::Result<Option<UdpSocket>> {
     }
 }
 
-/// What a node tells the process that started it.
+/// A line from a node to the process that started it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NodeReply<'a> {
-    /// It listens.
+    /// It is listening.
     Listening,
-    /// It does not, since its address is in use, and has ended.
+    /// Its address is in use, and it has exited.
     InUse,
-    /// It has followed this line.
+    /// It applied this line.
     Followed(&'a str),
-    /// It has not followed a line, for this reason.
+    /// It rejected a line, for this reason.
     NotFollowed(&'a str),
 }
 
 impl<'a> NodeReply<'a> {
-    /// Understands a line of a node's output; none is of another form.
+    /// Parses a line of a node's output, or returns `None` if it is not a reply.
     pub fn parse(line: &'a str) -> Option<Self> {
         if line.starts_with(LISTENING) {
             Some(Self::Listening)

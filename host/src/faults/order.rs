@@ -1,25 +1,24 @@
-//! Orders to a node about its faults, as they are written in a line and read from one.
+//! The syntax of orders to a controlled node.
 //!
-//! A line has one order or several, with `;` between them, which are followed together or not at
-//! all:
+//! A line holds one or more orders, separated by `;`. Either all are applied or none:
 //!
 //! ```text
-//! heal                               no faults any more
-//! cut TARGETS [in|out]               no datagram passes
-//! join TARGETS [in|out]              they pass again
-//! loss P TARGETS [in|out]            each is lost with probability P
-//! duplicate P TARGETS [in|out]       each comes twice with probability P
-//! delay SPAN[..SPAN] TARGETS [in|out]  each comes that much later, drawn anew for each
-//! meet ID=HOST:PORT                  this is a peer too, and is there from now on
-//! pause                              the node does nothing at all, but for orders
-//! resume                             it goes on
-//! leave                              it ends in an orderly way: a leader hands over first
-//! report on|off                      it tells what it sends and receives, in lines that begin with `saw`
+//! heal                                 clear all faults
+//! cut TARGETS [in|out]                 drop every datagram
+//! join TARGETS [in|out]                undo a cut
+//! loss P TARGETS [in|out]              drop each datagram with probability P
+//! duplicate P TARGETS [in|out]         duplicate each datagram with probability P
+//! delay TIME[..TIME] TARGETS [in|out]  delay each datagram by a random time in this range
+//! meet ID=HOST:PORT                    add a peer, or change its address
+//! pause                                do nothing except read orders
+//! resume                               continue
+//! leave                                shut down gracefully; a leader hands over first
+//! report on|off                        report traffic, in lines that start with `saw`
 //! ```
 //!
-//! `TARGETS` are `peers`, `clients` or the ids of peers (`2,3`); without `in` or `out` both
-//! directions are meant. A probability is `0.3` or `30%`, a span `20ms`, `500us` or `1s`. Zero ends
-//! a fault.
+//! `TARGETS` is `peers`, `clients` or a list of peer ids (`2,3`). Without `in` or `out`, an order
+//! applies to both directions. A probability is `0.3` or `30%`, and a time is `20ms`, `500us` or
+//! `1s`. Zero clears a fault.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -30,53 +29,53 @@ use coracle_server::Way;
 
 use crate::timing::Span;
 
-/// One order.
+/// An order to a controlled node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Order {
-    /// End all faults.
+    /// Clear all faults.
     Heal,
-    /// Do nothing at all until `Resume`.
+    /// Do nothing until `Resume`.
     Pause,
-    /// Go on.
+    /// Continue after `Pause`.
     Resume,
-    /// End in an orderly way.
+    /// Shut down gracefully.
     Leave,
-    /// Tell what is sent and received, or stop that.
+    /// Start or stop reporting traffic.
     Report(bool),
-    /// Count this node among the peers, at this address.
+    /// Add a peer at this address, or move it there.
     Meet(NodeId, SocketAddr),
-    /// Make or end a fault.
+    /// Set or clear a fault.
     Set {
-        /// Which one.
+        /// The fault.
         fault: Fault,
-        /// On which links.
+        /// The affected links.
         targets: Targets,
-        /// In one direction; both without it.
+        /// The affected direction, or `None` for both.
         way: Option<Way>,
     },
 }
 
-/// What happens to datagrams.
+/// A fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
-    /// None passes.
+    /// Drop every datagram.
     Cut,
-    /// They pass.
+    /// Undo a cut.
     Join,
-    /// Each may be lost.
+    /// Drop datagrams at random.
     Loss(Probability),
-    /// Each may come twice.
+    /// Duplicate datagrams at random.
     Duplicate(Probability),
-    /// Each comes later.
+    /// Delay every datagram.
     Delay(Delay),
 }
 
-/// The others whose datagrams are meant.
+/// The links that a fault applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Targets {
     /// All peers.
     Peers,
-    /// All that are not peers.
+    /// Every address that is not a peer's.
     Clients,
     /// These peers.
     Nodes(Vec<NodeId>),
@@ -86,42 +85,42 @@ pub enum Targets {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Probability(f64);
 
-/// A span drawn between two, both included.
+/// An inclusive range of random delays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
-    /// The shortest.
+    /// The lower bound.
     pub shortest: Span,
-    /// The longest; not below the shortest.
+    /// The upper bound; never below `shortest`.
     pub longest: Span,
 }
 
-/// Why a line is not an order; nothing has changed.
+/// The reason a line of orders was rejected. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OrderError {
-    /// It has none of the forms.
+    /// The order is unknown or malformed.
     Unknown,
-    /// This is not a probability.
+    /// A probability is invalid.
     NotAProbability,
-    /// This is not a duration, or longer than an hour.
+    /// A duration is invalid, or longer than an hour.
     NotASpan,
-    /// This is not a list of ids.
+    /// The targets are invalid.
     NotATarget,
-    /// This is not an id with an address.
+    /// A peer is not an id with an address.
     NotAPeer,
     /// There is no such peer.
     NoPeer(NodeId),
 }
 
-/// Understands a line of orders.
+/// Parses a line of orders.
 ///
 /// # Errors
-/// When one of them is not an order, or the line is empty.
+/// If one of them is invalid, or the line is empty.
 pub fn parse_line(line: &str) -> Result<Vec<Order>, OrderError> {
     line.split(';').map(str::parse).collect()
 }
 
-/// Writes orders as one line.
+/// Formats orders as one line.
 pub fn to_line(orders: &[Order]) -> String {
     let orders: Vec<String> = orders.iter().map(Order::to_string).collect();
     orders.join("; ")
@@ -208,7 +207,7 @@ fn parse_id(text: &str) -> Option<NodeId> {
     parse_digits(text).and_then(|id| u32::try_from(id).ok()).map(NodeId)
 }
 
-/// Decimal digits and nothing else; the library would also take a sign.
+/// Parses decimal digits only; `str::parse` would also accept a sign.
 fn parse_digits(text: &str) -> Option<u64> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if is_number { text.parse().ok() } else { None }
@@ -233,7 +232,7 @@ impl Probability {
         self.0 <= 0.0
     }
 
-    /// Whether it happens, for a number that was drawn from all 32-bit ones.
+    /// Whether the event happens, given a uniformly random `u32`.
     pub fn covers(self, drawn: u32) -> bool {
         f64::from(drawn) < self.0 * TWO_TO_32
     }
@@ -254,7 +253,7 @@ impl FromStr for Probability {
     }
 }
 
-/// As a percentage, for people.
+/// Formats it as a percentage.
 impl fmt::Display for Probability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let percent = format!("{:.4}", self.0 * 100.0);

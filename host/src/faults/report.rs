@@ -1,5 +1,5 @@
-//! What a node under control reports of its datagrams: lines on its standard output that begin with `saw`, each
-//! with an object in JSON. Programs that do not know them ignore them.
+//! Traffic reports of a controlled node: lines on standard output that hold `saw` and a JSON
+//! object. Programs that do not know them ignore them.
 
 use coracle_http::Report;
 use log::debug;
@@ -8,13 +8,13 @@ use super::SharedFaults;
 use super::control::answer;
 
 impl SharedFaults {
-    /// Reports from now on, or no longer.
+    /// Starts or stops reporting.
     pub(super) fn report(&self, is_wanted: bool) {
         if !is_wanted {
             return self.tap.close();
         }
         let tell = |report: Report| {
-            // The process that started this one may have ended, and then this one does too.
+            // This fails if the parent has exited, in which case this process exits too.
             let told = serde_json::to_string(&report)
                 .map_err(Into::into)
                 .and_then(|report| answer(&format!("{SAW}{report}")));
@@ -28,7 +28,7 @@ impl SharedFaults {
     }
 }
 
-/// Understands a line of a node's output as a report; none is of another form.
+/// Parses a line of a node's output, or returns `None` if it is not a report.
 pub fn read_report(line: &str) -> Option<Report> {
     serde_json::from_str(line.strip_prefix(SAW)?).ok()
 }

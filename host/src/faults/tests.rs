@@ -7,7 +7,7 @@ fn address(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// A node with the peers 2 and 3 on ports of these numbers; port 9 is a client's.
+/// A node with peers 2 and 3 on ports 2 and 3. Port 9 is a client.
 fn faults(line: &str) -> Faults {
     let mut faults =
         Faults::new(7, &[2, 3].map(|id| Peer { id: NodeId(id.into()), address: address(id) }));
@@ -128,7 +128,7 @@ fn a_peer_that_is_met_later_is_one_and_whoever_was_at_its_address_is_none() {
     let mut met = faults("cut peers; meet 4=127.0.0.1:9; cut 4 out");
     assert_eq!(passing(&mut met, Way::Out, 9), 0);
     assert_eq!(passing(&mut met, Way::In, 9), 1000);
-    // It has moved, and then another one has its address.
+    // The peer moves, and then another takes over its address.
     met.apply(&parse_line("meet 4=127.0.0.1:8").unwrap()).unwrap();
     assert_eq!((passing(&mut met, Way::Out, 9), passing(&mut met, Way::Out, 8)), (1000, 0));
     let late = met.apply(&parse_line("cut 5; meet 5=127.0.0.1:8").unwrap());

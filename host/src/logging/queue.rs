@@ -1,5 +1,5 @@
-//! Lines on their way to standard error, written by a thread of their own: a reader that stops reading
-//! holds nothing up but that thread.
+//! Writes lines to standard error on a separate thread, so that a stalled reader blocks only that
+//! thread.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -7,42 +7,42 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-/// A queue of bounded length, and the thread that empties it.
+/// A bounded queue, and the thread that drains it.
 pub struct Queue(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    /// Told when there is something to write.
+    /// Signalled when a line is queued.
     arrived: Condvar,
-    /// Told when something was written.
+    /// Signalled when a line has been written.
     written: Condvar,
 }
 
 #[derive(Default)]
 struct State {
     lines: VecDeque<Vec<u8>>,
-    /// Those of the lines that wait.
+    /// The total size of the queued lines.
     bytes: usize,
-    /// What is missing behind the lines that wait.
+    /// Lines dropped after the queued ones.
     gap: Option<Gap>,
-    /// How many lines were taken in, and how many of them are dealt with.
+    /// The number of lines ever queued. `done` counts those written, successfully or not.
     accepted: u64,
     done: u64,
 }
 
-/// Lines that had no room.
+/// A run of lines dropped because the queue was full.
 struct Gap {
-    /// When the first one was logged, in brackets.
+    /// The bracketed timestamp of the first one.
     since: String,
     lines: u64,
 }
 
 impl Queue {
-    /// An empty one, whose lines go to `output`.
+    /// Creates an empty queue that drains into `output`.
     ///
     /// # Errors
-    /// When there is no thread for it.
+    /// If the thread cannot be spawned.
     pub fn new(output: impl Write + Send + 'static) -> io::Result<Self> {
         let shared = Arc::<Shared>::default();
         let emptied = Arc::clone(&shared);
@@ -50,9 +50,9 @@ impl Queue {
         Ok(Self(shared))
     }
 
-    /// Takes a line of the log, which begins with its time in brackets. Where there is no room it is
-    /// counted, as are those behind it until everything before them is written: so there is one gap
-    /// rather than many.
+    /// Queues a log line, which starts with a bracketed timestamp. If the queue is full, this and
+    /// all later lines are dropped and counted until it has drained, which leaves one gap instead
+    /// of many.
     pub fn log(&self, line: &[u8]) {
         let state = &mut *self.0.lock();
         if state.gap.is_none() && state.bytes + line.len() <= MAX_BYTES {
@@ -63,8 +63,7 @@ impl Queue {
         self.0.arrived.notify_one();
     }
 
-    /// Takes a line that has room in any case, and waits until it is written, but not for longer than
-    /// `limit` if there is one.
+    /// Queues a line even if the queue is full, and waits until it is written or `limit` expires.
     pub fn say(&self, line: Vec<u8>, limit: Option<Duration>) {
         let mut state = self.0.lock();
         if let Some(gap) = state.gap.take() {
@@ -76,7 +75,7 @@ impl Queue {
         self.0.wait_until(state, limit, |state| state.done >= number);
     }
 
-    /// Waits until everything is written, but not for longer than `limit`. Whether it is.
+    /// Waits up to `limit` for the queue to drain, and returns whether it did.
     pub fn settle(&self, limit: Duration) -> bool {
         let is_empty = |state: &State| state.done == state.accepted && state.gap.is_none();
         self.0.wait_until(self.0.lock(), Some(limit), is_empty)
@@ -92,8 +91,8 @@ impl Shared {
                 continue;
             };
             drop(state);
-            // In one piece, since other processes may write to the same place. If it is closed or full
-            // there is nobody to tell.
+            // Use one write, since other processes may share the stream. If it fails, there is
+            // nowhere to report that.
             let _written = output.write_all(&line);
             state = self.lock();
             state.done += 1;
@@ -145,13 +144,13 @@ impl Gap {
     }
 }
 
-/// The time in brackets that a line begins with.
+/// The bracketed timestamp at the start of a line.
 fn time_of(line: &[u8]) -> String {
     let end = line.iter().position(|byte| *byte == b']').map_or(0, |at| at + 1);
     String::from_utf8_lossy(&line[..end]).into_owned()
 }
 
-/// More than is logged in a moment, and less than a small machine misses.
+/// Large enough for a burst, yet negligible on a small machine.
 const MAX_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
@@ -160,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// A place that takes a line when its reader does.
+    /// An output that blocks until its reader takes the line.
     struct Pipe(SyncSender<String>);
 
     impl Write for Pipe {

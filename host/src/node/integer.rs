@@ -1,4 +1,4 @@
-//! The node's integer over HTTP.
+//! Serves the node's integer over HTTP.
 
 use std::io::{self, ErrorKind, Write as _};
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use num_bigint::BigInt;
 use super::{BIND_PATIENCE, Member};
 use crate::commands::{Encoded, IntegerLine, decode, parse_integer_line, refusal, value};
 
-/// Answers at this port until the gateway is dropped. As with the node's own port, a process that is about to end
-/// may still have it.
+/// Serves this port until the gateway is dropped. As with the node's UDP port, binding is retried,
+/// because an exiting process may still hold it.
 ///
 /// # Errors
-/// When the port stays in use.
+/// If the port stays in use.
 pub fn serve(port: u16, member: &Member, roster: &Roster, init: &BigInt) -> io::Result<Gateway> {
     let integer: Arc<dyn Integer> = Arc::new(Replica(member.clone()));
     let deadline = Instant::now() + BIND_PATIENCE;
@@ -40,7 +40,7 @@ pub fn serve(port: u16, member: &Member, roster: &Roster, init: &BigInt) -> io::
     Ok(gateway)
 }
 
-/// The node's own copy.
+/// The local replica of the integer.
 struct Replica(Member);
 
 impl Integer for Replica {

@@ -1,4 +1,4 @@
-//! Where the prompt's lines come from: a pipe, or a terminal with a line editor.
+//! The prompt's input: a pipe, or a terminal with a line editor.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -16,19 +16,19 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use super::request::{FORMS, LEADER};
 use crate::lines::{Line, in_utf8, read_line};
 
-/// Where lines come from.
+/// A source of lines.
 pub enum Source {
-    /// A terminal: lines are edited.
+    /// A terminal with line editing.
     Terminal(Box<Editor<LineHelper, MemHistory>>),
-    /// Anything else.
+    /// Any other input.
     Pipe(Box<dyn BufRead>),
 }
 
 impl Source {
-    /// Standard input, for commands about these nodes.
+    /// Opens standard input, with these node ids for completion.
     ///
     /// # Errors
-    /// When the terminal cannot be used, or the pipe cannot be read.
+    /// If the terminal cannot be set up, or the pipe cannot be read.
     pub fn open(nodes: &[NodeId]) -> io::Result<Self> {
         if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
             return in_utf8(io::stdin().lock()).map(Self::Pipe);
@@ -40,7 +40,7 @@ impl Source {
         Ok(Self::Terminal(Box::new(editor)))
     }
 
-    /// From now on there are these nodes.
+    /// Updates the node ids for completion.
     pub fn know(&mut self, nodes: &[NodeId]) {
         if let Self::Terminal(editor) = self
             && let Some(helper) = editor.helper_mut()
@@ -49,10 +49,10 @@ impl Source {
         }
     }
 
-    /// The next line.
+    /// Reads the next line.
     ///
     /// # Errors
-    /// When there is no telling.
+    /// If reading fails.
     pub fn next(&mut self) -> io::Result<Line> {
         match self {
             Self::Pipe(input) => read_line(input),
@@ -74,11 +74,11 @@ impl Source {
     }
 }
 
-/// What helps with typing a line.
+/// Completion and hints for the line editor.
 pub struct LineHelper {
-    /// What may stand where an id is expected.
+    /// The completions for a node id.
     ids: Vec<String>,
-    /// Whether nothing was typed when the line was last looked at.
+    /// Whether the line was empty when it was last drawn.
     is_empty: Cell<bool>,
 }
 
@@ -88,7 +88,7 @@ impl LineHelper {
         Self { ids, is_empty: Cell::new(true) }
     }
 
-    /// Where the word before the cursor begins, and what it may become.
+    /// The start of the word before the cursor, and its completions.
     fn candidates(&self, line: &str) -> (usize, Vec<String>) {
         let start = line.rfind([' ', '\t', ',', '|', '>']).map_or(0, |at| at + 1);
         let (before, word) = line.split_at(start);
@@ -127,8 +127,8 @@ impl Completer for LineHelper {
     }
 }
 
-/// The operands of the command that is being typed. They stand for others, so that they cannot be
-/// taken over into the line.
+/// A hint that shows the current command's operands. They are placeholders, so it cannot be
+/// accepted as a completion.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Operands(String);
 

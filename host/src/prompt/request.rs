@@ -13,7 +13,7 @@ use crate::commands::{
 use crate::config::parse_number;
 use crate::faults::OrderError;
 
-/// What a line asks for.
+/// A parsed line.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     /// Change the state.
@@ -26,52 +26,52 @@ pub enum Request {
     Value {
         /// The key, without its quotes.
         key: String,
-        /// The same for the nodes.
+        /// The query that reads it.
         query: Query,
     },
     /// Show the keys that begin with this prefix.
     List(String),
-    /// Ask for the last command again.
+    /// Resend the last command.
     Retry,
-    /// Do something to nodes or to the network.
+    /// Act on nodes or on the network.
     Act(Action),
     /// Show all nodes.
     Status,
     /// Explain these commands.
     Help(Vec<&'static Form>),
-    /// End.
+    /// Stop the cluster and exit.
     Quit,
     /// The line is empty.
     Nothing,
 }
 
-/// A command that there is.
+/// The syntax and help text of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Form {
     /// Its first word.
     pub verb: &'static str,
-    /// What follows it.
+    /// Its operands.
     pub operands: &'static str,
-    /// What it does.
+    /// Its description.
     pub does: &'static str,
 }
 
-/// Why a line asks for nothing; nothing happened.
+/// The reason a line is invalid.
 #[derive(Debug, PartialEq, Eq)]
 pub enum RequestError {
     /// There is no such command, or its operands are wrong.
     Line(LineError),
-    /// Its operands are wrong.
+    /// A probability or a delay is invalid.
     Operand(OrderError),
-    /// This is not the id of a node.
+    /// This word is not a node id.
     NotAnId(String),
 }
 
 impl Request {
-    /// Understands a line.
+    /// Parses a line.
     ///
     /// # Errors
-    /// When it has none of the [`FORMS`].
+    /// If it matches none of the [`FORMS`].
     pub fn parse(line: &str) -> Result<Self, RequestError> {
         let (verb, rest) = split_verb(line);
         let alone = |request: Self, form| {
@@ -209,7 +209,7 @@ impl fmt::Display for RequestError {
     }
 }
 
-/// Every command that there is.
+/// All commands, in the order of the help.
 pub const FORMS: [Form; 33] = [
     form("add", "N", "add N to the integer"),
     form("sub", "N", "subtract N from it"),
@@ -250,7 +250,7 @@ pub const FORMS: [Form; 33] = [
     form("quit", "", "end the nodes and the prompt"),
 ];
 
-/// Stands for the id of the leader.
+/// The word that refers to the current leader in place of an id.
 pub const LEADER: &str = "leader";
 
 const fn form(verb: &'static str, operands: &'static str, does: &'static str) -> Form {
