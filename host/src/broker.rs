@@ -142,7 +142,7 @@ async fn next(own: &str, published: &mut SubSocket) -> ZmqResult<Message> {
         }
         match serde_json::from_slice(text) {
             Ok(message) => return Ok(message),
-            Err(error) => log::warn!("a message of the broker is not understood: {error}"),
+            Err(error) => log::warn!("cannot parse a message from the broker: {error}"),
         }
     }
 }

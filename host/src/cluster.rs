@@ -193,12 +193,12 @@ impl Cluster {
             for place in places {
                 if let Some(status) = self.nodes.ended(place) {
                     let id = self.nodes.members()[place].id;
-                    return Err(io::Error::other(format!("node {id} has ended ({status})")));
+                    return Err(io::Error::other(format!("node {id} exited ({status})")));
                 }
             }
             if Instant::now() >= deadline {
                 let limit = START_LIMIT.as_secs();
-                let why = format!("the nodes have not found a leader within {limit} s");
+                let why = format!("the nodes elected no leader within {limit} s");
                 return Err(io::Error::other(why));
             }
             thread::sleep(POLL_INTERVAL);
@@ -236,12 +236,12 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
         match nodes.start_all() {
             Ok(()) => return Ok(nodes),
             Err(StartError::InUse(address)) => last = Some(address),
-            Err(why) => return Err(io::Error::other(format!("a node does not start: {why}"))),
+            Err(why) => return Err(io::Error::other(format!("a node failed to start: {why}"))),
         }
         drop(nodes);
         thread::sleep(pause_before(attempt));
     }
-    let taken = last.map_or_else(String::new, |address| format!(" ({address}, lately)"));
+    let taken = last.map_or_else(String::new, |address| format!(" (most recently {address})"));
     Err(io::Error::other(format!(
         "not started: in {MAX_ATTEMPTS} attempts other programs took one of the ports{taken}; \
          try again, or try another --base-port"
@@ -260,7 +260,7 @@ fn free_ports(count: usize, base: u16, but: &[u16]) -> io::Result<Vec<u16>> {
     let sockets = ports.filter_map(|port| UdpSocket::bind(loopback(port)).ok());
     let held: Vec<UdpSocket> = sockets.take(count).collect();
     if held.len() < count {
-        let why = format!("not started: fewer than {count} UDP ports are free from {base} on");
+        let why = format!("not started: fewer than {count} UDP ports are free at or above {base}");
         return Err(io::Error::other(why));
     }
     held.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()

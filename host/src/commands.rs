@@ -141,7 +141,7 @@ pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
 /// Describes why the state machine refused a command.
 pub fn refusal(why: Refusal) -> String {
     match why {
-        Refusal::TooLarge => format!("the integer would go past {} bits", LIMIT_BYTES * 8),
+        Refusal::TooLarge => format!("the integer would exceed {} bits", LIMIT_BYTES * 8),
         Refusal::KeyTooLong => LineError::KeyTooLong { most: MAX_KEY_BYTES }.to_string(),
         Refusal::ValueTooLong => LineError::ValueTooLong { most: MAX_VALUE_BYTES }.to_string(),
         Refusal::TooManyKeys => "there is no room for another key".to_owned(),

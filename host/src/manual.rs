@@ -93,9 +93,9 @@ fn page(man: &Man, command: &Command) -> io::Result<Vec<u8>> {
 /// The files used by the packaged systemd unit (`host/package`).
 const FILES: [(&str, &str); 4] = [
     ("/etc/coracle/nodes", "The nodes of the cluster. `systemctl start coracle@1` starts node1"),
-    ("/etc/coracle/cluster.key", "The key of the cluster: the same one on all of its machines"),
-    ("/etc/default/coracle", "Further options of this machine's nodes"),
-    ("/var/lib/coracle", "What the nodes store, each in a directory with its number"),
+    ("/etc/coracle/cluster.key", "The cluster's key, identical on all of its machines"),
+    ("/etc/default/coracle", "Extra options for this machine's nodes"),
+    ("/var/lib/coracle", "The nodes' data, in one directory per node id"),
 ];
 
 #[cfg(test)]

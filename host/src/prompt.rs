@@ -44,7 +44,7 @@ impl Prompt {
             // The cluster owns this closure, so a strong reference would form a cycle.
             let known = Arc::downgrade(&interpreter);
             let answer = move |line: &str| {
-                let gone = || "refused: the cluster ends; nothing happened".to_owned();
+                let gone = || "refused: the cluster is shutting down; nothing happened".to_owned();
                 let interpreter = known.upgrade().ok_or_else(gone)?;
                 lock(&interpreter).answer_browser(line)
             };
@@ -113,7 +113,7 @@ impl Interpreter {
         match Request::parse(line) {
             Ok(Request::Quit | Request::Act(Action::Remove(_) | Action::Recover(_))) => {
                 let verb = line.split_whitespace().next().unwrap_or_default();
-                Err(format!("refused: {verb} is for the terminal alone; nothing happened"))
+                Err(format!("refused: {verb} is only allowed at the terminal; nothing happened"))
             }
             Ok(request) => self.answer(request, line.trim()),
             Err(why) => Err(format!("error: {why}; nothing happened")),

@@ -91,7 +91,7 @@ impl Folder {
             removed.and_then(|()| if self.is_made { fs::remove_dir(&self.path) } else { Ok(()) });
         removed.map_err(|error| {
             let path = self.path.display();
-            Error::new(error.kind(), format!("something is left in {path}: {error}"))
+            Error::new(error.kind(), format!("cannot clean up {path}: {error}"))
         })
     }
 }

@@ -99,7 +99,7 @@ impl FromStr for Sizes {
             Ok(&[request, reply, append, entry, answer, longest]) => {
                 Ok(Self { request, reply, append, entry, answer, longest })
             }
-            _ => Err("six numbers of bytes are wanted".to_owned()),
+            _ => Err("expected six sizes in bytes".to_owned()),
         }
     }
 }
@@ -143,7 +143,7 @@ impl CountedSocket {
         self.traffic.called(1);
         self.traffic.sent(datagram.len());
         if let Err(error) = self.socket.send_to(datagram, to) {
-            log::debug!("a datagram to {to} is lost: {error}");
+            log::debug!("cannot send a datagram to {to}: {error}");
         }
     }
 }

@@ -234,7 +234,7 @@ pub fn large_buffer_socket(port: u16) -> io::Result<UdpSocket> {
 }
 
 fn lose(to: Endpoint, error: io::Error) {
-    log::debug!("a datagram to {to} is lost: {error}");
+    log::debug!("cannot send a datagram to {to}: {error}");
 }
 
 /// A histogram of nanoseconds with three significant digits.

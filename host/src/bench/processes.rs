@@ -94,7 +94,7 @@ impl Process {
         }
         let mut child = command.spawn()?;
         let (Some(input), Some(output)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err(io::Error::other("a process without pipes"));
+            return Err(io::Error::other("the process has no pipes"));
         };
         Ok(Self { program, arguments, child, input, output: BufReader::new(output) })
     }
@@ -133,7 +133,7 @@ fn processor_time(process: u32) -> io::Result<Duration> {
     for thread in fs::read_dir(format!("/proc/{process}/task"))? {
         let text = fs::read_to_string(thread?.path().join("schedstat"))?;
         let nanos = text.split_whitespace().next().and_then(|word| word.parse::<u64>().ok());
-        sum += nanos.ok_or_else(|| io::Error::other(format!("not understood: {text}")))?;
+        sum += nanos.ok_or_else(|| io::Error::other(format!("cannot parse schedstat: {text}")))?;
     }
     Ok(Duration::from_nanos(sum))
 }

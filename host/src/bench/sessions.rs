@@ -41,7 +41,7 @@ impl Sessions {
     ///
     /// # Errors
     /// If no command has that size.
-    #[allow(clippy::vec_box, reason = "a client is too large to be moved about")]
+    #[allow(clippy::vec_box, reason = "a client is too large to move")]
     pub fn new(clients: Vec<Box<HostClient>>, size: usize) -> io::Result<Self> {
         let slots = clients.iter().enumerate().map(|(slot, client)| (client.id().0, slot));
         let slots = slots.collect();

@@ -15,7 +15,7 @@ pub fn per_second(count: u64, span: Duration) -> f64 {
 }
 
 /// Exact up to 2^53.
-#[allow(clippy::cast_precision_loss, reason = "nobody counts that far")]
+#[allow(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 pub const fn as_float(count: u64) -> f64 {
     count as f64
 }

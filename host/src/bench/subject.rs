@@ -221,7 +221,7 @@ impl Cluster {
         let follows = |status: Status| status.leader.is_some() && status.commit >= leader.commit;
         while !self.status(place).is_ok_and(follows) {
             if Instant::now() >= deadline {
-                return Err(io::Error::other("a node that was restarted does not come back"));
+                return Err(io::Error::other("a restarted node did not rejoin"));
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -245,7 +245,7 @@ impl Cluster {
             }
             thread::sleep(POLL_INTERVAL);
         }
-        Err(io::Error::other(format!("no node leads within {} s", START_LIMIT.as_secs())))
+        Err(io::Error::other(format!("no leader was elected within {} s", START_LIMIT.as_secs())))
     }
 }
 
@@ -314,7 +314,7 @@ impl Driven<Sessions> {
     ///
     /// # Errors
     /// If no command has that size.
-    #[allow(clippy::vec_box, reason = "a client is too large to be moved about")]
+    #[allow(clippy::vec_box, reason = "a client is too large to move")]
     pub fn of_clients(
         clients: Vec<Box<HostClient>>,
         arguments: &BenchArguments,

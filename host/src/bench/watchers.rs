@@ -123,7 +123,7 @@ impl Watching {
 
 /// Clients that each watch their own unchanging key.
 struct Watchers {
-    #[allow(clippy::vec_box, reason = "a client is too large to be moved about")]
+    #[allow(clippy::vec_box, reason = "a client is too large to move")]
     clients: Vec<Box<HostClient>>,
     clocks: Vec<Ticks>,
     /// When their clocks were last updated.
@@ -201,7 +201,7 @@ impl Flow for Watchers {
         if let Some(client) = self.clients.get_mut(slot)
             && let Err(error) = client.receive(from, datagram)
         {
-            log::debug!("a datagram from {from} is of no use: {error:?}");
+            log::debug!("ignored a datagram from {from}: {error:?}");
         }
         Ok(self.poll(slot, wire)?.then_some(slot))
     }

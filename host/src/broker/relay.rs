@@ -139,7 +139,7 @@ impl Arrivals {
         let place = self.names.iter().position(|name| name == source);
         let port = place.and_then(|place| u16::try_from(place + 1).ok());
         let (Some(port), Ok(datagram)) = (port, BASE64.decode(data)) else {
-            log::warn!("a datagram of {source:?} is of no use");
+            log::warn!("ignored an invalid datagram from {source:?}");
             return false;
         };
         self.arriving.try_send((loopback(port), datagram)).is_ok()

@@ -82,7 +82,7 @@ impl Node {
         let (member, outgoing) = (self.member.clone(), self.outgoing.clone());
         tokio::spawn(async move {
             let value = tokio::time::timeout(GET_LIMIT, read(&member, &text(&key))).await;
-            let late = || Err("no majority of the nodes has answered in time".to_owned());
+            let late = || Err("no majority answered in time".to_owned());
             let answer = match value.unwrap_or_else(|_| late()) {
                 Ok(value) => json!({ "type": "getResponse", "id": id, "key": key, "value": value }),
                 Err(error) => json!({ "type": "getResponse", "id": id, "error": error }),
@@ -115,7 +115,7 @@ impl Node {
 
 async fn say(outgoing: &Sender<Value>, message: Value) {
     if outgoing.send(message).await.is_err() {
-        log::debug!("an answer is lost, since the node ends");
+        log::debug!("dropped a reply because the node is shutting down");
     }
 }
 

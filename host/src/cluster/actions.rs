@@ -94,15 +94,15 @@ impl Cluster {
             Action::Mend(link) => self.set_link(link, false),
             Action::Loss(loss) => {
                 self.network.loss = loss;
-                self.apply_faults("no datagram between nodes is lost on purpose any more")
+                self.apply_faults("datagrams between nodes are no longer dropped")
             }
             Action::Duplicate(duplicate) => {
                 self.network.duplicate = duplicate;
-                self.apply_faults("no datagram between nodes is doubled any more")
+                self.apply_faults("datagrams between nodes are no longer duplicated")
             }
             Action::Delay(delay) => {
                 self.network.delay = delay;
-                self.apply_faults("no datagram between nodes is delayed any more")
+                self.apply_faults("datagrams between nodes are no longer delayed")
             }
             Action::Heal => self.heal(),
             Action::Check => self.check(),
@@ -133,7 +133,7 @@ impl Cluster {
         let has_ended = self.await_end(place, id);
         self.nodes.kill(place);
         self.show();
-        let late = if has_ended { "" } else { ", which did not end in time and was killed" };
+        let late = if has_ended { "" } else { ", which did not exit in time and was killed" };
         Ok(format!("stopped node {id}{late}; {}", self.lead()))
     }
 
@@ -143,7 +143,7 @@ impl Cluster {
         self.paused.retain(|paused| *paused != id);
         let must_rejoin = self.nodes.must_rejoin(id);
         if let Err(why) = self.nodes.start(place) {
-            return Err(format!("failed: node {id} did not start again, and is down: {why}"));
+            return Err(format!("failed: node {id} did not restart, and is down: {why}"));
         }
         self.send_faults([place])?;
         self.await_status(place, |_| true);
@@ -165,7 +165,7 @@ impl Cluster {
     fn pause(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         if self.paused.contains(&id) {
-            return Err(refused(format_args!("node {id} is paused already")));
+            return Err(refused(format_args!("node {id} is already paused")));
         }
         let confirmed = self.nodes.order(place, &[Order::Pause]);
         // An unconfirmed pause may still take effect, so `resume` must remain possible.
@@ -265,7 +265,7 @@ impl Cluster {
         if failures.is_empty() {
             return Ok(());
         }
-        Err(format!("failed in part: {}; all others have followed", failures.join(", ")))
+        Err(format!("failed in part: {}; all other nodes applied the change", failures.join(", ")))
     }
 
     pub(super) fn running(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {

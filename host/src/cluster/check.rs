@@ -46,13 +46,13 @@ fn judge(leader: NodeId, term: Term, answers: &[Answer], all: &[NodeId]) -> Resu
             format!("split brain: nodes {leader} and {other} both lead in term {term}")
         } else {
             let of = status.term;
-            format!("node {other} leads in term {of}, beside node {leader} in term {term}")
+            format!("node {other} leads in term {of}, while node {leader} leads in term {term}")
         });
     }
     let following: Vec<NodeId> =
         statuses().filter(|(_, status)| follows(status, leader, term)).map(|(id, _)| id).collect();
     if !following.contains(&leader) {
-        return Err(format!("node {leader} leads no longer"));
+        return Err(format!("node {leader} no longer leads"));
     }
     let missing: Vec<NodeId> = all.iter().filter(|id| !following.contains(id)).copied().collect();
     let others = all.len().saturating_sub(1);
@@ -89,8 +89,8 @@ mod tests {
     fn a_second_leader_is_wrong_in_whatever_term() {
         let beside = |other| judged(&[leader(1, 4), other, follower(3, (4, Some(1)))]).unwrap_err();
         assert_eq!(beside(leader(2, 4)), "split brain: nodes 1 and 2 both lead in term 4");
-        assert_eq!(beside(leader(2, 3)), "node 2 leads in term 3, beside node 1 in term 4");
+        assert_eq!(beside(leader(2, 3)), "node 2 leads in term 3, while node 1 leads in term 4");
         let gone = [follower(1, (5, None)), follower(2, (4, Some(1)))];
-        assert_eq!(judged(&gone).unwrap_err(), "node 1 leads no longer");
+        assert_eq!(judged(&gone).unwrap_err(), "node 1 no longer leads");
     }
 }

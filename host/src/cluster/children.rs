@@ -35,7 +35,7 @@ struct Running {
 struct Process {
     id: NodeId,
     child: Child,
-    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "it is for reports"))]
+    #[cfg_attr(not(feature = "http"), allow(dead_code, reason = "only reports use it"))]
     input: Option<Input>,
     /// Whether it was told to report.
     #[cfg(feature = "http")]
@@ -146,7 +146,7 @@ impl Children {
     }
 
     #[cfg(not(feature = "http"))]
-    #[allow(clippy::unused_self, reason = "with HTTP they report")]
+    #[allow(clippy::unused_self, reason = "the HTTP variant needs self")]
     pub fn take_report(&self, _id: NodeId, _line: &str) -> bool {
         false
     }

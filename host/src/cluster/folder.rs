@@ -40,7 +40,7 @@ impl Folder {
         let made = tempfile::Builder::new().prefix("coracle-").tempdir();
         made.map(Self::Temporary).map_err(|error| {
             let why = format!(
-                "not started: a temporary directory cannot be made ({error}); try --memory"
+                "not started: cannot create a temporary directory ({error}); try --memory"
             );
             Error::new(error.kind(), why)
         })
@@ -116,7 +116,7 @@ pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
 pub fn witness(arguments: &ClusterArguments, ids: &[NodeId]) -> io::Result<Option<NodeId>> {
     if arguments.witness && ids.len() < 3 {
         return Err(Error::other(
-            "not started: a witness needs two servers beside it, so three nodes",
+            "not started: a witness needs two servers, so use at least three nodes",
         ));
     }
     let is_witness = |id: &&NodeId| {

@@ -36,7 +36,7 @@ impl Cluster {
         let lead = self.wait_for_lead();
         let Leadership::By { leader, .. } = lead else { return Err(refused(lead)) };
         if self.nodes.members().len() >= MAX_NODES {
-            return Err(refused(format_args!("there are {MAX_NODES} nodes already")));
+            return Err(refused(format_args!("there are already {MAX_NODES} nodes")));
         }
         let part = if self.nodes.are_durable() { Part::Voter } else { Part::Learner };
         let (id, address) = self.start_another()?;
@@ -54,7 +54,7 @@ impl Cluster {
             Ok(_) => self.nodes.mark_added(id),
             Err(Failure::Refused(why)) => return Err(self.abandon_join(id, &why)),
             Err(failure @ Failure::Unknown(_)) => {
-                return Err(format!("{failure}; node {id} runs, and waits to be added"));
+                return Err(format!("{failure}; node {id} is running and waiting to be added"));
             }
         }
         let version = newcomer.await_part(&mut self.observer, part, JOIN_LIMIT);
@@ -103,11 +103,11 @@ impl Cluster {
                 // Another program took the port first.
                 StartError::InUse(_) => taken.push(port),
                 StartError::Other(why) => {
-                    return Err(refused(format_args!("node {id} does not start: {why}")));
+                    return Err(refused(format_args!("node {id} failed to start: {why}")));
                 }
             }
         }
-        Err(refused("other programs took each free port"))
+        Err(refused("other programs took every free port"))
     }
 
     /// Removes a node that could not be added, and returns the reason.
@@ -188,7 +188,7 @@ impl Cluster {
     pub(super) fn recover(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.running(who)?;
         if self.nodes.are_durable() {
-            let why = "the nodes have stored their state: restart those that are down";
+            let why = "the nodes have data directories: restart those that are down";
             return Err(refused(why));
         }
         let session = key::session(&[server(self.nodes.members()[place].address)]);

@@ -184,11 +184,11 @@ impl Nodes {
                 Some(NodeReply::Listening) => return Ok(()),
                 Some(NodeReply::InUse) => StartError::InUse(address),
                 Some(NodeReply::Followed(_) | NodeReply::NotFollowed(_)) | None => {
-                    StartError::Other(format!("it says {line:?}"))
+                    StartError::Other(format!("it printed {line:?}"))
                 }
             },
             Some(Err(RecvTimeoutError::Timeout)) => {
-                StartError::Other(format!("it has printed nothing for {} s", START_LIMIT.as_secs()))
+                StartError::Other(format!("it printed nothing for {} s", START_LIMIT.as_secs()))
             }
             Some(Err(RecvTimeoutError::Disconnected)) | None => {
                 StartError::Other("it has ended".to_owned())
@@ -284,9 +284,9 @@ impl fmt::Display for OrderFailure {
             Self::Ended => f.write_str("has ended"),
             Self::Silent(limit) => {
                 let limit = limit.as_secs();
-                write!(f, "has not confirmed it within {limit} s and may still follow it")
+                write!(f, "did not confirm the order within {limit} s and may still apply it")
             }
-            Self::NotFollowed(why) => write!(f, "does not follow it ({why})"),
+            Self::NotFollowed(why) => write!(f, "rejected the order ({why})"),
         }
     }
 }

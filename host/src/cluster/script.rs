@@ -80,7 +80,7 @@ impl Player {
         #[cfg(feature = "http")]
         {
             cluster.open_page(arguments)?;
-            let refused = "refused: a script gives the orders; nothing happened";
+            let refused = "refused: a script controls this cluster; nothing happened";
             cluster.stage.set_prompt(Box::new(move |_| Err(refused.to_owned())));
         }
         cluster.wait_for_all()?;

@@ -59,18 +59,18 @@ fn render(command: &Command<'_>, has_values: bool) -> String {
         Command::Lease { span } => format!("lease grant {}", in_words(span)),
         Command::Release(LeaseId(id)) => format!("lease revoke {id}"),
         Command::Piece { offset, bytes, .. } => {
-            format!("{} bytes of a value, from byte {offset} on", bytes.len())
+            format!("{} bytes of a value, at offset {offset}", bytes.len())
         }
         Command::End { leases } => {
             let leases: Vec<String> = leases.iter().map(|LeaseId(id)| id.to_string()).collect();
             if leases.is_empty() {
-                "end keys whose time has come".to_owned()
+                "delete expired keys".to_owned()
             } else {
                 format!("end leases that were not kept alive: {}", leases.join(" "))
             }
         }
         Command::Limit(capacity) => {
-            format!("room for {} keys and {} bytes", capacity.keys, capacity.bytes)
+            format!("limit the store to {} keys and {} bytes", capacity.keys, capacity.bytes)
         }
         Command::LockLease { span } => format!("lease grant {} for a lock", in_words(span)),
         Command::Doubt => "limit all leases until they are renewed".to_owned(),
@@ -91,7 +91,7 @@ fn condition(Condition { key, is }: &Condition<'_>, has_values: bool) -> String 
         Expected::Version(version) => format!("if-version {key} {version}"),
         Expected::Value(value) if has_values => format!("if-value {key} {}", printable(value)),
         Expected::Value(_) => format!("if-value {key}"),
-        _ => format!("if something of a later version holds for {key}"),
+        _ => format!("a condition of a later version on {key}"),
     }
 }
 
@@ -106,7 +106,7 @@ fn operation(operation: Operation<'_>, has_values: bool) -> String {
             }
         }
         Operation::Delete { key } => format!("del {}", printable(key)),
-        _ => "something of a later version".to_owned(),
+        _ => "an operation of a later version".to_owned(),
     }
 }
 

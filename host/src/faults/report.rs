@@ -19,11 +19,11 @@ impl SharedFaults {
                 .map_err(Into::into)
                 .and_then(|report| answer(&format!("{SAW}{report}")));
             if let Err(error) = told {
-                debug!("a report is lost: {error}");
+                debug!("dropped a report: {error}");
             }
         };
         if let Err(error) = self.tap.open(tell) {
-            debug!("nothing is reported: {error}");
+            debug!("cannot start reporting: {error}");
         }
     }
 }

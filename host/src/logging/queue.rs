@@ -139,7 +139,7 @@ impl Gap {
     fn notice(&self) -> Vec<u8> {
         let Self { since, lines } = self;
         let why = "standard error was not read in time";
-        format!("{since} - WARN - lines of the log that are missing here: {lines}; {why}\n")
+        format!("{since} - WARN - log lines dropped here: {lines}; {why}\n")
             .into_bytes()
     }
 }
@@ -201,7 +201,7 @@ mod tests {
             kept += 1;
         };
         let expected = format!(
-            "[{kept}] - WARN - lines of the log that are missing here: {}; standard error was not read \
+            "[{kept}] - WARN - log lines dropped here: {}; standard error was not read \
              in time\n",
             10 - kept
         );
@@ -218,7 +218,7 @@ mod tests {
         assert_eq!(lines.recv().unwrap(), "[1] a");
         assert!(queue.settle(LONG));
         queue.log(&vec![b'x'; MAX_BYTES + 1]);
-        assert!(lines.recv().unwrap().contains("missing here: 1;"));
+        assert!(lines.recv().unwrap().contains("dropped here: 1;"));
         assert!(queue.settle(LONG));
     }
 

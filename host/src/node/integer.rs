@@ -47,9 +47,9 @@ impl Integer for Replica {
     fn change(&self, verb: &'static str, operand: &str) -> Result<Waiting<Changed>, String> {
         let line = parse_integer_line(&format!("{verb} {operand}"));
         let IntegerLine::Change(Encoded(bytes)) = line.map_err(|error| error.to_string())? else {
-            return Err("this is no change".to_owned());
+            return Err("this command changes nothing".to_owned());
         };
-        let command: Command<'_> = decode(&bytes).ok_or("the command is not understood")?;
+        let command: Command<'_> = decode(&bytes).ok_or("the command cannot be decoded")?;
         let pending = self.0.begin_command(&command);
         Ok(Box::pin(async {
             Ok(match pending.await? {
@@ -61,7 +61,7 @@ impl Integer for Replica {
 
     fn value(&self) -> Waiting<String> {
         let pending = self.0.begin_read(|machine| value(&machine.query(&Query::Integer)));
-        let other = || Failure::Refused("the answer is to another question".to_owned());
+        let other = || Failure::Refused("the answer does not match the query".to_owned());
         Box::pin(async move { Ok(pending.await?.ok_or_else(other)?.to_string()) })
     }
 

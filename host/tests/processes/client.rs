@@ -206,7 +206,7 @@ fn a_product_past_the_limit_is_refused() {
     trio.done(&["mul", &factor]);
     let ended = trio.client(&["mul", &factor]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""));
-    assert_eq!(ended.errors, "refused: the integer would go past 4096 bits; nothing happened\n");
+    assert_eq!(ended.errors, "refused: the integer would exceed 4096 bits; nothing happened\n");
 }
 
 #[test]

@@ -93,7 +93,7 @@ fn a_wrong_script_names_its_lines_and_starts_nothing() {
     assert!(started.elapsed() < Duration::from_secs(5));
     let empty = Scratch::new("empty.chi", "# start -n node-1\n");
     let Ended { code, errors, .. } = run(&["cluster", "--script", empty.path()]);
-    assert!(code == Some(2) && errors.contains("there is no command in it"), "{errors}");
+    assert!(code == Some(2) && errors.contains("the script has no commands"), "{errors}");
     for missing in [["--script", "/nowhere/a.chi"], ["--script=-", "--config=/nowhere/a.conf"]] {
         let ended = run(&[&["cluster"], &missing[..]].concat());
         assert!(ended.code == Some(2) && ended.errors.starts_with("/nowhere/a."), "{ended:?}");
@@ -107,7 +107,7 @@ fn block_comments_and_repeated_failures_are_accepted_as_by_the_original() {
     let script = Scratch::new("lenient.chi", text);
     let ended = run(&["cluster", "--script", script.path(), "--base-port", &base_port()]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(0), "No partitions.\n"), "{ended:?}");
-    assert_eq!(ended.errors, "node-1 has not failed\nnode-1 has failed already\n");
+    assert_eq!(ended.errors, "node-1 has not failed\nnode-1 has already failed\n");
     let open = Scratch::new("open.chi", "start -n node-1 /* and\nstart -n node-2\n");
     let ended = run(&["cluster", "--script", open.path()]);
     assert!(ended.code == Some(2) && ended.errors.contains("/* and never ends"), "{ended:?}");

@@ -137,7 +137,7 @@ fn words(line: &str) -> Result<Vec<String>, String> {
     let (mut words, mut rest) = (Vec::new(), line);
     while !rest.is_empty() && !rest.starts_with('#') {
         let (word, tail) = split_word(rest)
-            .map_err(|quote| format!("nothing closes the quote that begins with {quote}"))?;
+            .map_err(|quote| format!("the quote {quote} is not closed"))?;
         // Word processors turn two hyphens into a dash.
         let dashed = word.strip_prefix(['\u{2013}', '\u{2014}']).map(|name| {
             if name.chars().nth(1).is_some() { format!("--{name}") } else { format!("-{name}") }
@@ -172,7 +172,7 @@ fn message(text: &str) -> Result<Map<String, Value>, String> {
     let message = first.map_err(|error| format!("it is not a JSON object: {error}"))?;
     let tail = text.get(values.byte_offset()..).unwrap_or_default().trim_start();
     if !(tail.is_empty() || tail.starts_with('#')) {
-        return Err(format!("{tail:?} stands behind the JSON object"));
+        return Err(format!("unexpected {tail:?} after the JSON object"));
     }
     Ok(message)
 }
@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(parse(line), Command::SendMsg { message: message.as_object().unwrap().clone() });
         assert!(error("send_msg {\"type\": }").contains("it is not a JSON object: expected value"));
         assert!(error("send_msg").contains("a JSON object is missing"), "{}", error("send_msg"));
-        assert!(error("send_msg {} {}").contains("stands behind the JSON object"));
+        assert!(error("send_msg {} {}").contains("after the JSON object"));
     }
 
     #[test]
@@ -267,7 +267,7 @@ mod tests {
             ("set -n node-1 -k A -v", "a value is required for '--value <VALUE>'"),
             ("wait -t soon", "it must be a number of seconds, such as 1.5"),
             ("wait -t -1", "'-1'"),
-            ("set -n node-1 -k 'A -v 1", "nothing closes the quote that begins with '"),
+            ("set -n node-1 -k 'A -v 1", "the quote ' is not closed"),
             ("Start -n node-1", "'Start'"),
         ] {
             let said = error(line);

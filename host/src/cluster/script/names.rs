@@ -60,7 +60,7 @@ fn parse(lines: &[String]) -> Result<Vec<String>, String> {
         }
     }
     if names.is_empty() {
-        return Err(": it names no nodes: a line has the form nodes: node-1 node-2 node-3".into());
+        return Err(": no nodes are listed: add a line such as nodes: node-1 node-2 node-3".into());
     }
     Ok(names)
 }
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn an_error_names_its_line_or_the_form() {
         assert_eq!(names("\nnodes: a b\n  a"), Err(":3: a is named twice".to_owned()));
-        let none = ": it names no nodes: a line has the form nodes: node-1 node-2 node-3";
+        let none = ": no nodes are listed: add a line such as nodes: node-1 node-2 node-3";
         for text in ["", "nodes:", "node: node-1", "node-1 node-2"] {
             assert_eq!(names(text), Err(none.to_owned()), "{text}");
         }

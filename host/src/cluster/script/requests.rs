@@ -126,7 +126,7 @@ fn line(number: u64, request: &Request, answer: Result<String, String>) -> Strin
 
 fn finish(answering: JoinHandle<()>) {
     if answering.join().is_err() {
-        log::error!("a question was not answered: its thread has panicked");
+        log::error!("a request was not answered: its thread panicked");
     }
 }
 

@@ -101,7 +101,7 @@ fn check(name: &str, lines: &[String], mut state: State) -> Result<(), String> {
     if state.is_in_comment() && !has_quit {
         wrong.push(format!("{name} a comment begins with /* and never ends"));
     } else if is_empty {
-        return Err(format!("{name} there is no command in it"));
+        return Err(format!("{name} the script has no commands"));
     }
     if wrong.is_empty() {
         return Ok(());

@@ -99,7 +99,7 @@ impl State {
             Command::Start { node, no_wait } => {
                 let place = self.place(&node)?;
                 if std::mem::replace(&mut self.are_started[place], true) {
-                    return Err(format!("{node} is started already"));
+                    return Err(format!("{node} is already started"));
                 }
                 Step::Start(place, !no_wait)
             }
@@ -117,7 +117,7 @@ impl State {
                 }
                 let others = (0..self.names.len()).filter(|other| *other != place).collect();
                 self.part(failure_partition(&node), [vec![place], others])
-                    .unwrap_or_else(|_| Step::Note(format!("{node} has failed already")))
+                    .unwrap_or_else(|_| Step::Note(format!("{node} has already failed")))
             }
             Command::RecoverNode { node, .. } => {
                 self.place(&node)?;
@@ -183,7 +183,7 @@ impl State {
 
     fn part(&mut self, name: String, sides: [Vec<usize>; 2]) -> Result<Step, String> {
         if self.partitions.iter().any(|other| other.name == name) {
-            return Err(format!("there is a partition {name} already"));
+            return Err(format!("partition {name} already exists"));
         }
         self.partitions.push(Partition { name, sides });
         Ok(Step::Cut)
@@ -214,7 +214,7 @@ impl State {
         let text = |name: &str| match message.get(name) {
             Some(Value::String(text)) => Ok(text.clone()),
             Some(Value::Number(number)) => Ok(number.to_string()),
-            Some(_) => Err(format!("{name:?} is not a text")),
+            Some(_) => Err(format!("{name:?} is not a string")),
             None => Err(format!("the message has no {name:?}")),
         };
         let (node, kind) = (text("destination")?, text("type")?);
@@ -293,11 +293,11 @@ mod tests {
         take(&mut state, "create_partition -n P -p node-1").unwrap();
         let before = reached(&state);
         for (line, why) in [
-            ("start -n node-1", "node-1 is started already"),
+            ("start -n node-1", "node-1 is already started"),
             ("start -n node-10", "there is no node \"node-10\", only node-1, node-2, "),
             ("get -n Node-1 -k A", "there is no node \"Node-1\""),
             ("fail_node -n node-2", "node-2 cannot fail, since it is not started"),
-            ("create_partition -n P -p node-2", "there is a partition P already"),
+            ("create_partition -n P -p node-2", "partition P already exists"),
             ("create_partition -n Q -p node-2 -2 node-1,node-2", "node-2 is on both sides"),
             ("create_partition -n Q -p node-1,node-2,node-3,node-4,node-5", "that leaves all"),
             ("create_partition -n Q -p node-1,", "there is no node \"\""),
@@ -322,7 +322,7 @@ mod tests {
         let note = |text: &str| Ok(Step::Note(text.to_owned()));
         assert_eq!(take(&mut state, "recover_node -n node-1"), note("node-1 has not failed"));
         assert_eq!(take(&mut state, "fail_node -n node-1"), Ok(Step::Cut));
-        assert_eq!(take(&mut state, "fail_node -n node-1"), note("node-1 has failed already"));
+        assert_eq!(take(&mut state, "fail_node -n node-1"), note("node-1 has already failed"));
         assert_eq!(take(&mut state, "recover_node -n node-1"), Ok(Step::Cut));
         assert_eq!(reached(&state), healthy);
     }

@@ -123,7 +123,7 @@ fn a_leader_that_is_paused_is_replaced_and_follows_when_it_goes_on() {
     assert_eq!(role(&table(&mut cluster, 3)[place(old)]), "paused");
     answer(&mut cluster, "add 4", "committed: add 4 ");
     cluster.send(&format!("pause {old}"));
-    cluster.expect_error(&format!("refused: node {old} is paused already; nothing happened\n"));
+    cluster.expect_error(&format!("refused: node {old} is already paused; nothing happened\n"));
     // What is done to the network reaches a paused node too.
     answer(&mut cluster, &format!("partition {old}"), &format!("cut: {old} | "));
     let healed = "healed: nothing is cut, lost, doubled or delayed; still paused: ";
@@ -153,7 +153,7 @@ fn commands_keep_flowing_when_three_of_ten_datagrams_are_lost() {
     answer(&mut cluster, "get", "100");
     table(&mut cluster, 3);
     cluster.expect(lost);
-    answer(&mut cluster, "loss 0", "no datagram between nodes is lost on purpose any more");
+    answer(&mut cluster, "loss 0", "datagrams between nodes are no longer dropped");
     cluster.send("quit");
     assert!(cluster.status().success());
     assert_eq!(cluster.errors(), "");
@@ -194,13 +194,13 @@ fn a_node_that_does_not_confirm_an_order_is_named_and_catches_up_later() {
     let start = Instant::now();
     cluster.send("loss 5%");
     cluster.expect_error(
-        "failed in part: node 3 has not confirmed it within 1 s and may still follow it; \
-         all others have followed\n",
+        "failed in part: node 3 did not confirm the order within 1 s and may still apply it; \
+         all other nodes applied the change\n",
     );
     assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
     cluster.send("pause 3");
     cluster
-        .expect_error("failed: node 3 has not confirmed it within 1 s and may still follow it\n");
+        .expect_error("failed: node 3 did not confirm the order within 1 s and may still apply it\n");
     signal(nodes[2], Signal::CONT);
     // It has two answers to give before this one.
     let healed = "healed: nothing is cut, lost, doubled or delayed; still paused: 3; node ";

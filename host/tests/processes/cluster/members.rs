@@ -201,7 +201,7 @@ fn a_survivor_is_recovered_where_the_others_have_forgotten_everything() {
     answer(&mut cluster, "get", "6");
     let (mut durable, _) = self::cluster(&[]);
     durable.send("recover 1");
-    durable.expect_error("refused: the nodes have stored their state: restart those that are down");
+    durable.expect_error("refused: the nodes have data directories: restart those that are down");
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn clusters_that_start_in_the_same_instant_come_to_different_ports() {
 fn too_few_ports_are_an_error_and_no_node_runs() {
     let mut cluster = Process::start(&["cluster", "--base-port", "65535", "-n", "2"]);
     assert_eq!(cluster.status().code(), Some(1));
-    let why = "error: not started: fewer than 2 UDP ports are free from 65535 on\n";
+    let why = "error: not started: fewer than 2 UDP ports are free at or above 65535\n";
     assert_eq!(cluster.errors(), why);
     assert_eq!(cluster.rest(), "");
 }
