@@ -5,10 +5,10 @@ use core::mem::MaybeUninit;
 
 use coracle::{Caller, Checksum, Dropped, MachineEvent, NodeError, Outcome, StartError, Ticks};
 
-use crate::capacities::{ADDRESS_BYTES, COMMAND_BYTES, RESPONSE_BYTES};
+use crate::capacities::{ADDRESS_BYTES, COMMAND_BYTES};
 use crate::errors::Error;
-use crate::event::CoreEvent;
-use crate::memory::{Member, NodeMemory, Parts};
+use crate::member::{Beside, Calls, CoreEvent, Ended, Member, Parts};
+use crate::memory::NodeMemory;
 use crate::options::Random;
 use crate::store::Failure;
 use crate::values::{Command, Short};
@@ -17,31 +17,6 @@ use crate::values::{Command, Short};
 pub struct CallerMemory(MaybeUninit<Inner>);
 
 type Inner = Caller<Parts, Random, COMMAND_BYTES>;
-
-/// The outcome of a command.
-pub(crate) enum Ended {
-    Applied { term: u64, index: u64, response: Short<RESPONSE_BYTES> },
-    Failed(Error),
-}
-
-/// The layer between the program and a node. The node uses it only through this trait, so programs
-/// without a caller do not link its code.
-pub(crate) trait Calls {
-    fn command(&mut self, command: &[u8]) -> Result<(), Error>;
-    fn receive(
-        &mut self,
-        member: &mut Member,
-        from: Short<ADDRESS_BYTES>,
-        datagram: &[u8],
-    ) -> Result<(), Dropped>;
-    fn poll<'b>(
-        &mut self,
-        member: &mut Member,
-        buffer: &'b mut [u8],
-    ) -> Result<Option<CoreEvent<'b>>, NodeError<Failure>>;
-    fn ended(&mut self, buffer: &mut [u8]) -> Option<Ended>;
-    fn next_timeout(&self, member: &Member) -> Option<Ticks>;
-}
 
 impl Calls for Inner {
     fn command(&mut self, command: &[u8]) -> Result<(), Error> {
@@ -106,12 +81,6 @@ pub(crate) unsafe fn start(
     };
     // SAFETY: as for this function.
     unsafe { NodeMemory::enter(node, act) }
-}
-
-/// Per-node state outside the `Node` itself.
-pub(crate) struct Beside {
-    pub(crate) random: Random,
-    pub(crate) caller: Option<&'static mut dyn Calls>,
 }
 
 /// The caller's address at its own node. It matches no network address.

@@ -4,12 +4,13 @@ use core::ffi::{c_char, c_int, c_void};
 
 use coracle::{EntryId, Index, NodeId, ProposalFate, Sink, Source, Term, Ticks};
 
-use crate::caller::{self, Beside};
+use crate::caller;
 use crate::errors::Error;
 use crate::event::{Event, Kind};
 use crate::flash::FlashOptions;
 use crate::machine::{SnapshotSink, SnapshotSource};
-use crate::memory::{Member, NodeMemory};
+use crate::member::{Beside, Member};
+use crate::memory::NodeMemory;
 use crate::options::Options;
 use crate::sized::{self, Shared, give};
 use crate::start;

@@ -1,11 +1,6 @@
-//! Build-time capacities, and their export to the header.
+//! Build-time capacities.
 
-use crate::caller::CallerMemory;
-use crate::event::Event;
-use crate::flash::FlashOptions;
-use crate::memory::NodeMemory;
-use crate::options::Options;
-use crate::status::Status;
+use crate::text::Text;
 
 macro_rules! capacities {
     ($($(#[$doc:meta])* $name:ident = $default:literal, $variable:literal;)*) => {
@@ -25,7 +20,7 @@ macro_rules! capacities {
             (sum >> 1) as usize
         };
 
-        const fn with_capacities(text: Text) -> Text {
+        pub(crate) const fn with_capacities(text: Text) -> Text {
             $( let text = text.define($variable, $name); )*
             text
         }
@@ -59,61 +54,6 @@ capacities! {
     FLASH_PAGE_BYTES = 4096, "CORACLE_FLASH_PAGE_BYTES";
     /// The flash's write size.
     FLASH_WORD_BYTES = 8, "CORACLE_FLASH_WORD_BYTES";
-}
-
-/// The build-dependent header lines, embedded in the library so that they always match it.
-/// `grep -a '^#define CORACLE_'` extracts them.
-#[unsafe(no_mangle)]
-pub(crate) static CORACLE_DEFINES: [u8; TEXT_BYTES] = with_capacities(Text::EMPTY)
-    .define("CORACLE_NODE_SIZE", size_of::<NodeMemory>())
-    .define("CORACLE_NODE_ALIGN", align_of::<NodeMemory>())
-    .define("CORACLE_CALLER_SIZE", size_of::<CallerMemory>())
-    .define("CORACLE_OPTIONS_SIZE", size_of::<Options>())
-    .define("CORACLE_FLASH_SIZE", size_of::<FlashOptions>())
-    .define("CORACLE_EVENT_SIZE", size_of::<Event>())
-    .define("CORACLE_STATUS_SIZE", size_of::<Status>())
-    .define("CORACLE_BUILD", BUILD)
-    .bytes;
-
-const TEXT_BYTES: usize = 1024;
-
-/// A string built at compile time.
-struct Text {
-    bytes: [u8; TEXT_BYTES],
-    length: usize,
-}
-
-#[allow(clippy::indexing_slicing, reason = "it runs in the compiler, which would refuse the crate")]
-impl Text {
-    /// Starts with a newline, so that `grep` sees the first line on its own.
-    const EMPTY: Self = Self { bytes: [b'\n'; TEXT_BYTES], length: 1 };
-
-    const fn define(self, name: &str, value: usize) -> Self {
-        let mut text = self.add(b"#define ").add(name.as_bytes()).add(b" ");
-        #[allow(clippy::cast_possible_truncation, reason = "a digit")]
-        const fn digit(value: usize) -> u8 {
-            b'0' + (value % 10) as u8
-        }
-        let mut scale = 1;
-        while value / scale >= 10 {
-            scale *= 10;
-        }
-        while scale > 0 {
-            text = text.add(&[digit(value / scale)]);
-            scale /= 10;
-        }
-        text.add(b"\n")
-    }
-
-    const fn add(mut self, bytes: &[u8]) -> Self {
-        let mut at = 0;
-        while at < bytes.len() {
-            self.bytes[self.length + at] = bytes[at];
-            at += 1;
-        }
-        self.length += bytes.len();
-        self
-    }
 }
 
 #[allow(clippy::indexing_slicing, reason = "it runs in the compiler, which would refuse the crate")]

@@ -4,8 +4,7 @@ use core::ffi::{CStr, c_int};
 
 use coracle::{Dropped, NodeError, ProposeError, ReadError, RecoverError, SetupError, Violation};
 use coracle_flash::{FlashError, StartError};
-
-use crate::flash::DriverFailed;
+use embedded_storage::nor_flash::{NorFlashError, NorFlashErrorKind};
 
 macro_rules! errors {
     ($($name:ident = $number:literal, $text:literal;)*) => {
@@ -75,6 +74,16 @@ errors! {
     BadSnapshot = -51, "the node has stopped: a snapshot of the leader cannot be restored here";
     TooFewSessions = -52, "the node has stopped: other members have a larger CORACLE_SESSIONS";
     Fault = -53, "the node has stopped, since one of its invariants was broken";
+}
+
+/// A flash callback returned nonzero.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DriverFailed;
+
+impl NorFlashError for DriverFailed {
+    fn kind(&self) -> NorFlashErrorKind {
+        NorFlashErrorKind::Other
+    }
 }
 
 const fn terminated(text: &'static str) -> &'static CStr {

@@ -5,8 +5,8 @@ use core::ptr;
 
 use coracle::{Destination, EntryId};
 
-use crate::caller::Ended;
-use crate::capacities::{ADDRESS_BYTES, RESPONSE_BYTES};
+use crate::capacities::ADDRESS_BYTES;
+use crate::member::{CoreEvent, Ended};
 use crate::memory::{NodeMemory, Told};
 use crate::sized::Shared;
 use crate::values::Short;
@@ -59,8 +59,6 @@ pub struct Event {
 unsafe impl Shared for Event {
     const FIRST_SIZE: usize = size_of::<Self>();
 }
-
-pub(crate) type CoreEvent<'b> = coracle::Event<'b, Short<ADDRESS_BYTES>, Short<RESPONSE_BYTES>>;
 
 impl Event {
     /// Converts a core event. Its owned data is kept in the node's memory, where C may read it

@@ -4,12 +4,10 @@ use core::ffi::{c_int, c_void};
 
 use coracle::{ClusterId, NodeId};
 use coracle_flash::{Identity, Layout};
-use embedded_storage::nor_flash::{
-    ErrorType, NorFlash, NorFlashError, NorFlashErrorKind, ReadNorFlash,
-};
+use embedded_storage::nor_flash::{ErrorType, NorFlash, ReadNorFlash};
 
 use crate::capacities::{FLASH_PAGE_BYTES, FLASH_WORD_BYTES, LOG_BYTES};
-use crate::errors::Error;
+use crate::errors::{DriverFailed, Error};
 use crate::sized::Shared;
 
 type ReadCall = unsafe extern "C" fn(*mut c_void, u32, *mut c_void, usize) -> c_int;
@@ -80,16 +78,6 @@ pub(crate) struct Driver {
     write: WriteCall,
     erase: EraseCall,
     capacity: usize,
-}
-
-/// A callback returned nonzero.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DriverFailed;
-
-impl NorFlashError for DriverFailed {
-    fn kind(&self) -> NorFlashErrorKind {
-        NorFlashErrorKind::Other
-    }
 }
 
 const fn done(status: c_int) -> Result<(), DriverFailed> {

@@ -18,10 +18,12 @@
 mod caller;
 pub mod calls;
 mod capacities;
+mod defines;
 mod errors;
 mod event;
 mod flash;
 mod machine;
+mod member;
 mod memory;
 mod options;
 #[cfg(all(feature = "panic-handler", panic = "abort"))]
@@ -30,6 +32,7 @@ mod sized;
 mod start;
 mod status;
 mod store;
+mod text;
 mod values;
 
 pub use caller::CallerMemory;

@@ -2,36 +2,14 @@
 
 use core::mem::MaybeUninit;
 
-use coracle::{Address, Array, Checksum, Node, Platform};
+use coracle::Address;
 use coracle_flash::Flash;
 
-use crate::caller::Beside;
-use crate::capacities::{
-    ADDRESS_BYTES, LOG_BYTES, LOG_SLOTS, MEMBERS, PENDING, RESPONSE_BYTES, SESSIONS,
-};
+use crate::capacities::{ADDRESS_BYTES, RESPONSE_BYTES};
 use crate::errors::Error;
 use crate::flash::Driver;
-use crate::machine::Machine;
-use crate::options::Random;
-use crate::store::Store;
+use crate::member::{Beside, Log, Member};
 use crate::values::Short;
-
-/// The types of a node's parts.
-pub(crate) struct Parts;
-
-pub(crate) type Log = Array<LOG_BYTES, LOG_SLOTS>;
-
-impl Platform for Parts {
-    /// The log lives next to the node, and never passes through the stack.
-    type Memory = &'static mut Log;
-    type Random = Random;
-    type Seal = Checksum;
-    type Storage = Store;
-    type Machine = Machine;
-    type Address = Short<ADDRESS_BYTES>;
-}
-
-pub(crate) type Member = Node<Parts, MEMBERS, SESSIONS, PENDING>;
 
 /// `coracle_node`. It is self-referential, so never take a reference to the whole.
 #[repr(C)]

@@ -6,12 +6,12 @@ use core::mem::MaybeUninit;
 use coracle::{Checksum, NodeId, Raft, RaftOf, VolatileSnapshots};
 use coracle_flash::Flash;
 
-use crate::caller::Beside;
 use crate::capacities::MEMBERS;
 use crate::errors::Error;
 use crate::flash::{FlashOptions, identity};
 use crate::machine::Machine;
-use crate::memory::{Log, Member, NodeMemory, Parts, Told};
+use crate::member::{Beside, Log, Member, Parts};
+use crate::memory::{NodeMemory, Told};
 use crate::options::{Options, Random};
 use crate::sized::{self, take};
 use crate::store::Store;

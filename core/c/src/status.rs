@@ -2,7 +2,7 @@
 
 use coracle::{Condition, RoleName};
 
-use crate::memory::Member;
+use crate::member::Member;
 use crate::sized::Shared;
 
 /// `coracle_status`. The header documents the fields.

@@ -6,7 +6,7 @@ use coracle::{
 };
 use coracle_flash::FlashError;
 
-use crate::flash::DriverFailed;
+use crate::errors::DriverFailed;
 
 /// A node's storage.
 pub(crate) enum Store {

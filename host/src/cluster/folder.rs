@@ -39,9 +39,8 @@ impl Folder {
         }
         let made = tempfile::Builder::new().prefix("coracle-").tempdir();
         made.map(Self::Temporary).map_err(|error| {
-            let why = format!(
-                "not started: cannot create a temporary directory ({error}); try --memory"
-            );
+            let why =
+                format!("not started: cannot create a temporary directory ({error}); try --memory");
             Error::new(error.kind(), why)
         })
     }

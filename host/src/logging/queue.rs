@@ -139,8 +139,7 @@ impl Gap {
     fn notice(&self) -> Vec<u8> {
         let Self { since, lines } = self;
         let why = "standard error was not read in time";
-        format!("{since} - WARN - log lines dropped here: {lines}; {why}\n")
-            .into_bytes()
+        format!("{since} - WARN - log lines dropped here: {lines}; {why}\n").into_bytes()
     }
 }
 

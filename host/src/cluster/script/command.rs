@@ -136,8 +136,8 @@ impl Command {
 fn words(line: &str) -> Result<Vec<String>, String> {
     let (mut words, mut rest) = (Vec::new(), line);
     while !rest.is_empty() && !rest.starts_with('#') {
-        let (word, tail) = split_word(rest)
-            .map_err(|quote| format!("the quote {quote} is not closed"))?;
+        let (word, tail) =
+            split_word(rest).map_err(|quote| format!("the quote {quote} is not closed"))?;
         // Word processors turn two hyphens into a dash.
         let dashed = word.strip_prefix(['\u{2013}', '\u{2014}']).map(|name| {
             if name.chars().nth(1).is_some() { format!("--{name}") } else { format!("-{name}") }

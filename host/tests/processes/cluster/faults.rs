@@ -199,8 +199,9 @@ fn a_node_that_does_not_confirm_an_order_is_named_and_catches_up_later() {
     );
     assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
     cluster.send("pause 3");
-    cluster
-        .expect_error("failed: node 3 did not confirm the order within 1 s and may still apply it\n");
+    cluster.expect_error(
+        "failed: node 3 did not confirm the order within 1 s and may still apply it\n",
+    );
     signal(nodes[2], Signal::CONT);
     // It has two answers to give before this one.
     let healed = "healed: nothing is cut, lost, doubled or delayed; still paused: 3; node ";
