@@ -7,11 +7,11 @@ use coracle::{Caller, Checksum, Dropped, MachineEvent, NodeError, Outcome, Start
 
 use crate::capacities::{ADDRESS_BYTES, COMMAND_BYTES};
 use crate::errors::Error;
-use crate::member::{Beside, Calls, CoreEvent, Ended, Member, Parts};
+use crate::member::{Auxiliary, Calls, CommandEnd, CoreEvent, Member, Parts};
 use crate::memory::NodeMemory;
 use crate::options::Random;
 use crate::store::Failure;
-use crate::values::{Command, Short};
+use crate::values::{Command, InlineBytes};
 
 /// `coracle_caller`.
 pub struct CallerMemory(MaybeUninit<Inner>);
@@ -29,7 +29,7 @@ impl Calls for Inner {
     fn receive(
         &mut self,
         member: &mut Member,
-        from: Short<ADDRESS_BYTES>,
+        from: InlineBytes<ADDRESS_BYTES>,
         datagram: &[u8],
     ) -> Result<(), Dropped> {
         self.receive(member, from, datagram)
@@ -43,13 +43,13 @@ impl Calls for Inner {
         self.poll(member, buffer)
     }
 
-    fn ended(&mut self, buffer: &mut [u8]) -> Option<Ended> {
+    fn ended(&mut self, buffer: &mut [u8]) -> Option<CommandEnd> {
         Some(match self.finished(buffer)? {
             MachineEvent::Applied { entry, response } => {
-                Ended::Applied { term: entry.term.0, index: entry.index.0, response }
+                CommandEnd::Applied { term: entry.term.0, index: entry.index.0, response }
             }
-            MachineEvent::Ended(Outcome::Refused { .. }) => Ended::Failed(Error::TooLarge),
-            _ => Ended::Failed(Error::NotKnown),
+            MachineEvent::Ended(Outcome::Refused { .. }) => CommandEnd::Failed(Error::TooLarge),
+            _ => CommandEnd::Failed(Error::NotKnown),
         })
     }
 
@@ -72,11 +72,11 @@ pub(crate) unsafe fn start(
     if caller.is_null() || size < size_of::<CallerMemory>() || !caller.is_aligned() {
         return Err(Error::NodeMemory);
     }
-    let act = |member: &mut Member, beside: &mut Beside| {
-        let made = Inner::new(member, OWN, Checksum, beside.random, repeat_after);
+    let act = |member: &mut Member, auxiliary: &mut Auxiliary| {
+        let made = Inner::new(member, OWN, Checksum, auxiliary.random, repeat_after);
         let made = made.map_err(|_| Error::Heartbeat)?;
         // SAFETY: it is large enough, aligned, and exclusively ours for the node's lifetime.
-        beside.caller = Some(unsafe { (*caller).0.write(made) });
+        auxiliary.caller = Some(unsafe { (*caller).0.write(made) });
         Ok(())
     };
     // SAFETY: as for this function.
@@ -84,4 +84,4 @@ pub(crate) unsafe fn start(
 }
 
 /// The caller's address at its own node. It matches no network address.
-const OWN: Short<ADDRESS_BYTES> = Short::full(0xff);
+const OWN: InlineBytes<ADDRESS_BYTES> = InlineBytes::full(0xff);

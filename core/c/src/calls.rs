@@ -9,13 +9,13 @@ use crate::errors::Error;
 use crate::event::{Event, Kind};
 use crate::flash::FlashOptions;
 use crate::machine::{SnapshotSink, SnapshotSource};
-use crate::member::{Beside, Member};
+use crate::member::{Auxiliary, Member};
 use crate::memory::NodeMemory;
 use crate::options::Options;
-use crate::sized::{self, Shared, give};
+use crate::sized::{self, Shared, write_struct};
 use crate::start;
 use crate::status::Status;
-use crate::values::{Command, Short};
+use crate::values::{Command, InlineBytes};
 
 /// Converts a result to zero or an error code.
 fn code(result: Result<(), Error>) -> c_int {
@@ -47,7 +47,7 @@ pub extern "C" fn coracle_error_text(error: c_int) -> *const c_char {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_options_fill(options: *mut Options, size: usize, build: usize) {
     // SAFETY: as for this function. An undersized struct is left unchanged, and refused later.
-    let _refused = unsafe { give(&Options::new(size, build), options, size) };
+    let _refused = unsafe { write_struct(&Options::new(size, build), options, size) };
 }
 
 /// Writes the default flash options.
@@ -57,7 +57,7 @@ pub unsafe extern "C" fn coracle_options_fill(options: *mut Options, size: usize
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_flash_fill(flash: *mut FlashOptions, size: usize) {
     // SAFETY: as above.
-    let _refused = unsafe { give(&FlashOptions::new(size), flash, size) };
+    let _refused = unsafe { write_struct(&FlashOptions::new(size), flash, size) };
 }
 
 /// Starts a node without storage.
@@ -96,7 +96,7 @@ pub unsafe extern "C" fn coracle_start_with_flash(
 /// `node` must be null or a node's memory, and no other thread may use it.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_tell_time(node: *mut NodeMemory, now: u64) -> c_int {
-    let act = |member: &mut Member, _: &mut Beside| {
+    let act = |member: &mut Member, _: &mut Auxiliary| {
         member.tell_time(Ticks(now));
         Ok(())
     };
@@ -112,8 +112,8 @@ pub unsafe extern "C" fn coracle_tell_time(node: *mut NodeMemory, now: u64) -> c
 pub unsafe extern "C" fn coracle_next_timeout(node: *mut NodeMemory) -> u64 {
     // SAFETY: as for this function.
     let timeout = unsafe {
-        NodeMemory::enter(node, |member, beside| {
-            Ok(match &beside.caller {
+        NodeMemory::enter(node, |member, auxiliary| {
+            Ok(match &auxiliary.caller {
                 Some(caller) => caller.next_timeout(member),
                 None => member.next_timeout(),
             })
@@ -138,9 +138,9 @@ pub unsafe extern "C" fn coracle_receive(
         // SAFETY: as for this function.
         let (from, datagram) =
             unsafe { (sized::bytes(from, from_length)?, sized::bytes(datagram, length)?) };
-        let from = Short::new(from).ok_or(Error::Argument)?;
-        let act = |member: &mut Member, beside: &mut Beside| {
-            Ok(match &mut beside.caller {
+        let from = InlineBytes::new(from).ok_or(Error::Argument)?;
+        let act = |member: &mut Member, auxiliary: &mut Auxiliary| {
+            Ok(match &mut auxiliary.caller {
                 Some(caller) => caller.receive(member, from, datagram),
                 None => member.receive(from, datagram),
             }?)
@@ -169,11 +169,12 @@ pub unsafe extern "C" fn coracle_poll_into(
         }
         // SAFETY: as for this function.
         let buffer = unsafe { sized::space(buffer, size) }?;
-        let act = |member: &mut Member, beside: &mut Beside| next(member, beside, buffer, node);
+        let act =
+            |member: &mut Member, auxiliary: &mut Auxiliary| next(member, auxiliary, buffer, node);
         // SAFETY: as for this function.
-        let Some(told) = unsafe { NodeMemory::enter(node, act) }? else { return Ok(false) };
+        let Some(polled) = unsafe { NodeMemory::enter(node, act) }? else { return Ok(false) };
         // SAFETY: as for this function.
-        unsafe { give(&told, event, event_size) }.map(|()| true)
+        unsafe { write_struct(&polled, event, event_size) }.map(|()| true)
     };
     poll().map_or_else(Error::code, c_int::from)
 }
@@ -181,11 +182,11 @@ pub unsafe extern "C" fn coracle_poll_into(
 /// The next event, or a change since the last call.
 fn next(
     member: &mut Member,
-    beside: &mut Beside,
+    auxiliary: &mut Auxiliary,
     buffer: &mut [u8],
     node: *mut NodeMemory,
 ) -> Result<Option<Event>, Error> {
-    let polled = match &mut beside.caller {
+    let polled = match &mut auxiliary.caller {
         Some(caller) => caller.poll(member, buffer),
         None => member.poll(buffer),
     }?;
@@ -193,7 +194,7 @@ fn next(
         // SAFETY: we are inside a call to this node, and nothing refers to its event buffer.
         return Ok(Some(unsafe { Event::of(&polled, node) }));
     }
-    if let Some(ended) = beside.caller.as_mut().and_then(|caller| caller.ended(buffer)) {
+    if let Some(ended) = auxiliary.caller.as_mut().and_then(|caller| caller.ended(buffer)) {
         // SAFETY: as above.
         return Ok(Some(unsafe { Event::ended(&ended, node) }));
     }
@@ -229,8 +230,8 @@ pub unsafe extern "C" fn coracle_command(
     let call = || {
         // SAFETY: as for this function.
         let command = unsafe { sized::bytes(command, length) }?;
-        let act = |_: &mut Member, beside: &mut Beside| {
-            beside.caller.as_mut().ok_or(Error::NotStarted)?.command(command)
+        let act = |_: &mut Member, auxiliary: &mut Auxiliary| {
+            auxiliary.caller.as_mut().ok_or(Error::NotStarted)?.command(command)
         };
         // SAFETY: as for this function.
         unsafe { NodeMemory::enter(node, act) }
@@ -257,8 +258,8 @@ pub unsafe extern "C" fn coracle_propose(
         let entry = unsafe { NodeMemory::enter(node, |member, _| Ok(member.propose(&command)?)) }?;
         // SAFETY: as for this function.
         unsafe {
-            tell(entry.term.0, term);
-            tell(entry.index.0, index);
+            write_if_wanted(entry.term.0, term);
+            write_if_wanted(entry.index.0, index);
         }
         Ok(())
     };
@@ -291,12 +292,12 @@ pub unsafe extern "C" fn coracle_read(node: *mut NodeMemory, read: *mut u64) -> 
     // SAFETY: as for this function.
     let begun = unsafe { NodeMemory::enter(node, |member, _| Ok(member.read()?)) };
     // SAFETY: as for this function.
-    code(begun.map(|id| unsafe { tell(id.0, read) }))
+    code(begun.map(|id| unsafe { write_if_wanted(id.0, read) }))
 }
 
 /// # Safety
 /// `to` must be null or writable.
-unsafe fn tell(value: u64, to: *mut u64) {
+unsafe fn write_if_wanted(value: u64, to: *mut u64) {
     if !to.is_null() {
         // SAFETY: as for this function.
         unsafe { to.write(value) };
@@ -316,7 +317,7 @@ pub unsafe extern "C" fn coracle_status_into(
     // SAFETY: as for this function.
     let seen = unsafe { NodeMemory::enter(node, |member, _| Ok(Status::of(member))) };
     // SAFETY: as for this function.
-    code(seen.and_then(|seen| unsafe { give(&seen, status, size) }))
+    code(seen.and_then(|seen| unsafe { write_struct(&seen, status, size) }))
 }
 
 /// Transfers leadership.
@@ -325,7 +326,7 @@ pub unsafe extern "C" fn coracle_status_into(
 /// As for [`coracle_tell_time`].
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_transfer(node: *mut NodeMemory, to: u32) -> c_int {
-    let act = |member: &mut Member, _: &mut Beside| {
+    let act = |member: &mut Member, _: &mut Auxiliary| {
         member.transfer(Some(NodeId(to))).map(|_| ()).map_err(|_| Error::NotReady)
     };
     // SAFETY: as for this function.

@@ -6,10 +6,10 @@ use core::ptr;
 use coracle::{Destination, EntryId};
 
 use crate::capacities::ADDRESS_BYTES;
-use crate::member::{CoreEvent, Ended};
-use crate::memory::{NodeMemory, Told};
+use crate::member::{CommandEnd, CoreEvent};
+use crate::memory::{EventData, NodeMemory};
 use crate::sized::Shared;
-use crate::values::Short;
+use crate::values::InlineBytes;
 
 /// The kind of an event. Programs must ignore unknown kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,12 +68,12 @@ impl Event {
     /// `node` must hold a node.
     pub(crate) unsafe fn of(event: &CoreEvent<'_>, node: *mut NodeMemory) -> Self {
         // SAFETY: it is part of the node's memory, and only C refers to it, between calls.
-        let told = unsafe { &mut (*node).told };
+        let event_data = unsafe { &mut (*node).event_data };
         match *event {
-            coracle::Event::Send { to, datagram } => told.send(to).with(datagram),
+            coracle::Event::Send { to, datagram } => event_data.send(to).with(datagram),
             coracle::Event::Applied { entry, response } => {
-                told.response = response;
-                Self::at(Kind::Applied, entry).with(told.response.as_bytes())
+                event_data.response = response;
+                Self::at(Kind::Applied, entry).with(event_data.response.as_bytes())
             }
             coracle::Event::Reads(reads) => {
                 let kind = if reads.is_ready { Kind::ReadsReady } else { Kind::ReadsFailed };
@@ -88,14 +88,14 @@ impl Event {
     ///
     /// # Safety
     /// As for [`of`](Self::of).
-    pub(crate) unsafe fn ended(ended: &Ended, node: *mut NodeMemory) -> Self {
+    pub(crate) unsafe fn ended(ended: &CommandEnd, node: *mut NodeMemory) -> Self {
         match *ended {
-            Ended::Failed(error) => Self { error: error.code(), ..Self::new(Kind::Failed) },
-            Ended::Applied { term, index, response } => {
+            CommandEnd::Failed(error) => Self { error: error.code(), ..Self::new(Kind::Failed) },
+            CommandEnd::Applied { term, index, response } => {
                 // SAFETY: as for `of`.
-                let told = unsafe { &mut (*node).told };
-                told.response = response;
-                Self { term, index, ..Self::new(Kind::Done) }.with(told.response.as_bytes())
+                let event_data = unsafe { &mut (*node).event_data };
+                event_data.response = response;
+                Self { term, index, ..Self::new(Kind::Done) }.with(event_data.response.as_bytes())
             }
         }
     }
@@ -117,8 +117,8 @@ impl Event {
     }
 }
 
-impl Told {
-    fn send(&mut self, to: Destination<Short<ADDRESS_BYTES>>) -> Event {
+impl EventData {
+    fn send(&mut self, to: Destination<InlineBytes<ADDRESS_BYTES>>) -> Event {
         match to {
             Destination::Peer(id, address) => {
                 self.peer = address;

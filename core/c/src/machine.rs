@@ -5,7 +5,7 @@ use core::ffi::{c_int, c_void};
 use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 
 use crate::capacities::{ANSWER_BYTES, QUERY_BYTES, RESPONSE_BYTES};
-use crate::values::{Command, Short};
+use crate::values::{Command, InlineBytes};
 
 /// Applies a command. Takes the context, the command and its length, and the response buffer and
 /// its capacity. Returns the response's length.
@@ -34,8 +34,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    fn call<const N: usize>(&self, function: ApplyCall, bytes: &[u8]) -> Short<N> {
-        Short::filled(|into| {
+    fn call<const N: usize>(&self, function: ApplyCall, bytes: &[u8]) -> InlineBytes<N> {
+        InlineBytes::filled(|into| {
             let (from, to) = (bytes.as_ptr().cast(), into.as_mut_ptr().cast());
             // SAFETY: the callback and its context come from the options, and both buffers are
             // valid.
@@ -46,16 +46,16 @@ impl Machine {
 
 impl StateMachine for Machine {
     type Command<'a> = Command<'a>;
-    type Response = Short<RESPONSE_BYTES>;
-    type Query = Short<QUERY_BYTES>;
-    type Answer<'a> = Short<ANSWER_BYTES>;
+    type Response = InlineBytes<RESPONSE_BYTES>;
+    type Query = InlineBytes<QUERY_BYTES>;
+    type Answer<'a> = InlineBytes<ANSWER_BYTES>;
 
     fn apply(&mut self, Command(command): Command<'_>) -> Self::Response {
         self.call(self.apply, command)
     }
 
     fn query<'a>(&'a self, query: &Self::Query) -> Self::Answer<'a> {
-        self.query.map_or(Short::EMPTY, |function| self.call(function, query.as_bytes()))
+        self.query.map_or(InlineBytes::EMPTY, |function| self.call(function, query.as_bytes()))
     }
 
     fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {

@@ -9,7 +9,7 @@ use crate::errors::Error;
 use crate::machine::Machine;
 use crate::options::Random;
 use crate::store::{Failure, Store};
-use crate::values::Short;
+use crate::values::InlineBytes;
 
 /// The types of a node's parts.
 pub(crate) struct Parts;
@@ -23,22 +23,23 @@ impl Platform for Parts {
     type Seal = Checksum;
     type Storage = Store;
     type Machine = Machine;
-    type Address = Short<ADDRESS_BYTES>;
+    type Address = InlineBytes<ADDRESS_BYTES>;
 }
 
 pub(crate) type Member = Node<Parts, MEMBERS, SESSIONS, PENDING>;
 
-pub(crate) type CoreEvent<'b> = coracle::Event<'b, Short<ADDRESS_BYTES>, Short<RESPONSE_BYTES>>;
+pub(crate) type CoreEvent<'b> =
+    coracle::Event<'b, InlineBytes<ADDRESS_BYTES>, InlineBytes<RESPONSE_BYTES>>;
 
 /// Per-node state outside the `Node` itself.
-pub(crate) struct Beside {
+pub(crate) struct Auxiliary {
     pub(crate) random: Random,
     pub(crate) caller: Option<&'static mut dyn Calls>,
 }
 
 /// The outcome of a command.
-pub(crate) enum Ended {
-    Applied { term: u64, index: u64, response: Short<RESPONSE_BYTES> },
+pub(crate) enum CommandEnd {
+    Applied { term: u64, index: u64, response: InlineBytes<RESPONSE_BYTES> },
     Failed(Error),
 }
 
@@ -49,7 +50,7 @@ pub(crate) trait Calls {
     fn receive(
         &mut self,
         member: &mut Member,
-        from: Short<ADDRESS_BYTES>,
+        from: InlineBytes<ADDRESS_BYTES>,
         datagram: &[u8],
     ) -> Result<(), Dropped>;
     fn poll<'b>(
@@ -57,6 +58,6 @@ pub(crate) trait Calls {
         member: &mut Member,
         buffer: &'b mut [u8],
     ) -> Result<Option<CoreEvent<'b>>, NodeError<Failure>>;
-    fn ended(&mut self, buffer: &mut [u8]) -> Option<Ended>;
+    fn ended(&mut self, buffer: &mut [u8]) -> Option<CommandEnd>;
     fn next_timeout(&self, member: &Member) -> Option<Ticks>;
 }

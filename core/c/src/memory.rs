@@ -8,8 +8,8 @@ use coracle_flash::Flash;
 use crate::capacities::{ADDRESS_BYTES, RESPONSE_BYTES};
 use crate::errors::Error;
 use crate::flash::Driver;
-use crate::member::{Beside, Log, Member};
-use crate::values::Short;
+use crate::member::{Auxiliary, Log, Member};
+use crate::values::InlineBytes;
 
 /// `coracle_node`. It is self-referential, so never take a reference to the whole.
 #[repr(C)]
@@ -18,14 +18,14 @@ pub struct NodeMemory {
     pub(crate) log: Log,
     pub(crate) flash: MaybeUninit<Flash<Driver>>,
     pub(crate) member: MaybeUninit<Member>,
-    pub(crate) told: Told,
-    pub(crate) beside: MaybeUninit<Beside>,
+    pub(crate) event_data: EventData,
+    pub(crate) auxiliary: MaybeUninit<Auxiliary>,
 }
 
 /// The data of the last polled event.
-pub(crate) struct Told {
-    pub(crate) response: Short<RESPONSE_BYTES>,
-    pub(crate) client: Short<ADDRESS_BYTES>,
+pub(crate) struct EventData {
+    pub(crate) response: InlineBytes<RESPONSE_BYTES>,
+    pub(crate) client: InlineBytes<ADDRESS_BYTES>,
     pub(crate) peer: Address,
 }
 
@@ -47,7 +47,7 @@ impl NodeMemory {
     /// Marks the memory as holding a node.
     ///
     /// # Safety
-    /// `log`, `member`, `told` and `beside` must be initialised.
+    /// `log`, `member`, `event_data` and `auxiliary` must be initialised.
     pub(crate) unsafe fn set(node: *mut Self) {
         // SAFETY: guaranteed by the caller.
         unsafe { (&raw mut (*node).state).write(IDLE) };
@@ -59,14 +59,15 @@ impl NodeMemory {
     /// `node` must be null, or aligned memory of this size that no other thread uses.
     pub(crate) unsafe fn enter<T>(
         node: *mut Self,
-        act: impl FnOnce(&mut Member, &mut Beside) -> Result<T, Error>,
+        act: impl FnOnce(&mut Member, &mut Auxiliary) -> Result<T, Error>,
     ) -> Result<T, Error> {
         if node.is_null() {
             return Err(Error::Argument);
         }
         // SAFETY: guaranteed by the caller. The pointers are to different fields.
-        let (state, member, beside) =
-            unsafe { (&raw mut (*node).state, &raw mut (*node).member, &raw mut (*node).beside) };
+        let (state, member, auxiliary) = unsafe {
+            (&raw mut (*node).state, &raw mut (*node).member, &raw mut (*node).auxiliary)
+        };
         // SAFETY: any bit pattern is a valid number.
         match unsafe { state.read() } {
             IDLE => {}
@@ -76,9 +77,9 @@ impl NodeMemory {
         // SAFETY: as above. Re-entrant callbacks will find the node in use.
         unsafe { state.write(IN_USE) };
         // SAFETY: the node is initialised, and no other reference exists while it is in use.
-        let (member, beside) =
-            unsafe { ((*member).assume_init_mut(), (*beside).assume_init_mut()) };
-        let acted = act(member, beside);
+        let (member, auxiliary) =
+            unsafe { ((*member).assume_init_mut(), (*auxiliary).assume_init_mut()) };
+        let acted = act(member, auxiliary);
         // SAFETY: as above.
         unsafe { state.write(IDLE) };
         acted

@@ -24,7 +24,11 @@ pub(crate) unsafe trait Shared: Sized {
 ///
 /// # Safety
 /// `to` must be null, or writable for `size` bytes.
-pub(crate) unsafe fn give<T: Shared>(value: &T, to: *mut T, size: usize) -> Result<(), Error> {
+pub(crate) unsafe fn write_struct<T: Shared>(
+    value: &T,
+    to: *mut T,
+    size: usize,
+) -> Result<(), Error> {
     if to.is_null() || size < T::FIRST_SIZE {
         return Err(Error::Argument);
     }
@@ -42,7 +46,7 @@ pub(crate) unsafe fn give<T: Shared>(value: &T, to: *mut T, size: usize) -> Resu
 ///
 /// # Safety
 /// `from` must be null, or a struct that starts with its own size as a `size_t`.
-pub(crate) unsafe fn take<T: Shared>(from: *const T) -> Result<T, Error> {
+pub(crate) unsafe fn read_struct<T: Shared>(from: *const T) -> Result<T, Error> {
     if from.is_null() {
         return Err(Error::Argument);
     }

@@ -10,12 +10,12 @@ use crate::capacities::MEMBERS;
 use crate::errors::Error;
 use crate::flash::{FlashOptions, identity};
 use crate::machine::Machine;
-use crate::member::{Beside, Log, Member, Parts};
-use crate::memory::{NodeMemory, Told};
+use crate::member::{Auxiliary, Log, Member, Parts};
+use crate::memory::{EventData, NodeMemory};
 use crate::options::{Options, Random};
-use crate::sized::{self, take};
+use crate::sized::{self, read_struct};
 use crate::store::Store;
-use crate::values::Short;
+use crate::values::InlineBytes;
 
 /// Starts a node without durable storage.
 ///
@@ -28,7 +28,7 @@ pub(crate) unsafe fn start(
     options: *const Options,
 ) -> Result<(), Error> {
     // SAFETY: as for this function.
-    let (node, options) = unsafe { (empty(memory, size)?, take(options)?) };
+    let (node, options) = unsafe { (empty(memory, size)?, read_struct(options)?) };
     let core = options.for_core()?;
     let (random, machine) = (options.random()?, options.machine()?);
     let mut space = [NodeId(0); MEMBERS];
@@ -64,7 +64,8 @@ pub(crate) unsafe fn start_with_flash(
     flash: *const FlashOptions,
 ) -> Result<(), Error> {
     // SAFETY: as for this function.
-    let (node, options, flash) = unsafe { (empty(memory, size)?, take(options)?, take(flash)?) };
+    let (node, options, flash) =
+        unsafe { (empty(memory, size)?, read_struct(options)?, read_struct(flash)?) };
     let core = options.for_core()?;
     let (random, machine) = (options.random()?, options.machine()?);
     let mut space = [NodeId(0); MEMBERS];
@@ -124,11 +125,15 @@ unsafe fn clean_log(node: *mut NodeMemory) -> &'static mut Log {
 /// # Safety
 /// As for `clean_log`, except that the log and the flash may be borrowed.
 unsafe fn place<'m>(node: *mut NodeMemory, random: Random) -> &'m mut MaybeUninit<Member> {
-    let told = Told { response: Short::EMPTY, client: Short::EMPTY, peer: coracle::Address::EMPTY };
+    let event_data = EventData {
+        response: InlineBytes::EMPTY,
+        client: InlineBytes::EMPTY,
+        peer: coracle::Address::EMPTY,
+    };
     // SAFETY: both are within the memory, and nothing refers to them.
     unsafe {
-        (&raw mut (*node).told).write(told);
-        (*node).beside.write(Beside { random, caller: None });
+        (&raw mut (*node).event_data).write(event_data);
+        (*node).auxiliary.write(Auxiliary { random, caller: None });
         &mut (*node).member
     }
 }

@@ -24,13 +24,13 @@ impl<'de: 'a, 'a> Deserialize<'de> for Command<'a> {
 /// Up to `N` bytes, aligned so that C can read a socket address from them.
 #[derive(Clone, Copy, Debug)]
 #[repr(C, align(4))]
-pub(crate) struct Short<const N: usize> {
+pub(crate) struct InlineBytes<const N: usize> {
     bytes: [u8; N],
     /// Never above `N`.
     length: u16,
 }
 
-impl<const N: usize> Short<N> {
+impl<const N: usize> InlineBytes<N> {
     pub(crate) const EMPTY: Self = Self { bytes: [0; N], length: 0 };
 
     /// `N` copies of one byte.
@@ -41,19 +41,19 @@ impl<const N: usize> Short<N> {
 
     /// Lets `fill` write the bytes and return their length.
     pub(crate) fn filled(fill: impl FnOnce(&mut [u8; N]) -> usize) -> Self {
-        let mut short = Self::EMPTY;
-        let length = fill(&mut short.bytes).min(N);
-        short.length = u16::try_from(length).unwrap_or(0);
-        short
+        let mut inline = Self::EMPTY;
+        let length = fill(&mut inline.bytes).min(N);
+        inline.length = u16::try_from(length).unwrap_or(0);
+        inline
     }
 
     /// Returns `None` if there are more than `N` bytes.
     pub(crate) fn new(bytes: &[u8]) -> Option<Self> {
-        let mut short = Self::EMPTY;
-        short.length = u16::try_from(bytes.len()).ok()?;
-        let to = short.bytes.get_mut(..bytes.len())?;
+        let mut inline = Self::EMPTY;
+        inline.length = u16::try_from(bytes.len()).ok()?;
+        let to = inline.bytes.get_mut(..bytes.len())?;
         to.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
-        Some(short)
+        Some(inline)
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
@@ -61,13 +61,13 @@ impl<const N: usize> Short<N> {
     }
 }
 
-impl<const N: usize> PartialEq for Short<N> {
+impl<const N: usize> PartialEq for InlineBytes<N> {
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()
     }
 }
 
-impl<const N: usize> Serialize for Short<N> {
+impl<const N: usize> Serialize for InlineBytes<N> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.as_bytes())
     }
@@ -75,7 +75,7 @@ impl<const N: usize> Serialize for Short<N> {
 
 /// Deserialises as a sequence, which has the same encoding, because snapshots are read byte by
 /// byte.
-impl<'de, const N: usize> Deserialize<'de> for Short<N> {
+impl<'de, const N: usize> Deserialize<'de> for InlineBytes<N> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(Reader::<N>)
     }
@@ -84,19 +84,19 @@ impl<'de, const N: usize> Deserialize<'de> for Short<N> {
 struct Reader<const N: usize>;
 
 impl<'de, const N: usize> Visitor<'de> for Reader<N> {
-    type Value = Short<N>;
+    type Value = InlineBytes<N>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("bytes")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Short<N>, A::Error> {
-        let mut short = Short::EMPTY;
+    fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<InlineBytes<N>, A::Error> {
+        let mut inline = InlineBytes::EMPTY;
         while let Some(byte) = sequence.next_element()? {
-            let place = short.bytes.get_mut(usize::from(short.length));
+            let place = inline.bytes.get_mut(usize::from(inline.length));
             *place.ok_or_else(|| A::Error::custom("there are too many bytes"))? = byte;
-            short.length = short.length.saturating_add(1);
+            inline.length = inline.length.saturating_add(1);
         }
-        Ok(short)
+        Ok(inline)
     }
 }

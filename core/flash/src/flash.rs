@@ -172,7 +172,7 @@ impl<F: NorFlash> Flash<F> {
     }
 
     fn save(&mut self, snapshot: &Snapshot<'_>, contents: Contents<'_>) -> Result<SaveOutcome, F> {
-        let Ok(summary) = Summary::of(contents, &mut Nowhere) else {
+        let Ok(summary) = Summary::of(contents, &mut Discard) else {
             return Ok(SaveOutcome::NoRoom);
         };
         let from = self.log.layout.area(self.free_area());
@@ -191,9 +191,9 @@ impl<F: NorFlash> Flash<F> {
         erase_pages(&mut self.flash, from, self.log.layout.snapshot_bytes)?;
         let mut writer = Writer::new(from);
         writer.put(&mut self.flash, &encode_piece(0, length))?;
-        let mut writing = Writing { flash: &mut self.flash, writer, left: length, error: None };
+        let mut writing = AreaSink { flash: &mut self.flash, writer, left: length, error: None };
         let written = Summary::of(contents, &mut writing);
-        let Writing { writer, error, .. } = writing;
+        let AreaSink { writer, error, .. } = writing;
         if let Some(error) = error {
             return Err(error);
         }
@@ -334,16 +334,16 @@ impl<F: NorFlash> Storage for Flash<F> {
 }
 
 /// Takes everything and keeps nothing.
-struct Nowhere;
+struct Discard;
 
-impl Sink for Nowhere {
+impl Sink for Discard {
     fn write(&mut self, _: &[u8]) -> core::result::Result<(), Full> {
         Ok(())
     }
 }
 
 /// Writes contents into the free area.
-struct Writing<'f, F: NorFlash> {
+struct AreaSink<'f, F: NorFlash> {
     flash: &'f mut F,
     writer: Writer,
     /// How many bytes there may be more.
@@ -351,7 +351,7 @@ struct Writing<'f, F: NorFlash> {
     error: Option<FlashError<F::Error>>,
 }
 
-impl<F: NorFlash> Sink for Writing<'_, F> {
+impl<F: NorFlash> Sink for AreaSink<'_, F> {
     fn write(&mut self, bytes: &[u8]) -> core::result::Result<(), Full> {
         self.left = self.left.checked_sub(bytes_of(bytes.len())).ok_or(Full)?;
         if let Err(error) = self.writer.put(self.flash, bytes) {

@@ -85,7 +85,7 @@ pub(crate) struct Plan<'p> {
 
 /// What a log looks like from outside.
 #[derive(Clone, Copy)]
-struct Look {
+struct LogHeader {
     generation: Option<(u64, Identity)>,
     mark: Mark,
     void: Mark,
@@ -112,12 +112,12 @@ impl Log {
             live: 0,
             has_replaced: false,
         };
-        let looks = [log.look(flash, 0), log.look(flash, 1)];
-        let generations = looks.map(|look| look.generation.map(|(generation, _)| generation));
+        let headers = [log.header(flash, 0), log.header(flash, 1)];
+        let generations = headers.map(|header| header.generation.map(|(generation, _)| generation));
         let current = u32::from(generations[1] > generations[0]);
-        let [here, other] = if current == 0 { looks } else { [looks[1], looks[0]] };
+        let [here, other] = if current == 0 { headers } else { [headers[1], headers[0]] };
         let Some((generation, found)) = here.generation else {
-            log.check_unused(flash, looks)?;
+            log.check_unused(flash, headers)?;
             return Ok(log);
         };
         if found != identity {
@@ -147,14 +147,16 @@ impl Log {
     }
 
     /// Checks that nothing was ever acknowledged, when neither log has a head.
-    fn check_unused<F: NorFlash>(&self, flash: &mut F, looks: [Look; 2]) -> Result<(), F> {
+    fn check_unused<F: NorFlash>(&self, flash: &mut F, headers: [LogHeader; 2]) -> Result<(), F> {
         if notice::is_there(flash, &self.layout) {
             return Ok(());
         }
         // A log is never left before the other one is whole, so that one which is void, too, is the
         // rest of an erase.
-        let counts = |look: &Look| look.mark.is_set && !(look.void.is_set && look.void.is_readable);
-        if let Some(which) = looks.iter().position(counts) {
+        let counts = |header: &LogHeader| {
+            header.mark.is_set && !(header.void.is_set && header.void.is_readable)
+        };
+        if let Some(which) = headers.iter().position(counts) {
             return Err(self.damage(flash, bytes_of(which)));
         }
         // Something else was stored here, or the part erases to 0x00.
@@ -171,11 +173,11 @@ impl Log {
         all.err().unwrap_or(FlashError::Damaged(at))
     }
 
-    fn look<F: NorFlash>(&self, flash: &mut F, which: u32) -> Look {
+    fn header<F: NorFlash>(&self, flash: &mut F, which: u32) -> LogHeader {
         let at = self.layout.log(which);
         let mark = read_mark(flash, at);
         let void = read_mark(flash, at + mark_bytes::<F>());
-        Look { generation: read_head(flash, at + mark_bytes::<F>() * 2), mark, void }
+        LogHeader { generation: read_head(flash, at + mark_bytes::<F>() * 2), mark, void }
     }
 
     fn base(&self) -> Index {

@@ -72,7 +72,7 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         pages: Range<u32>,
         identity: Identity,
     ) -> Result<(Self, Option<[u8; BYTES]>), F> {
-        const { assert!(BYTES <= MOST_BYTES, "a record and its sum are written at once") };
+        const { assert!(BYTES <= MAX_BYTES, "a record and its sum are written at once") };
         check_range(&flash, &pages).map_err(FlashError::Layout)?;
         let page = bytes_of(F::ERASE_SIZE);
         let needed = records_at::<F>() + Self::slot();
@@ -244,5 +244,5 @@ fn head_at<F: NorFlash>(page: u32) -> u32 {
 }
 
 const SUM_BYTES: usize = 4;
-const MOST_BYTES: usize = BLOCK - SUM_BYTES;
+const MAX_BYTES: usize = BLOCK - SUM_BYTES;
 const KIND: u64 = u64::from_le_bytes(*b"lastrec\0");

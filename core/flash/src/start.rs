@@ -75,12 +75,12 @@ impl<F: NorFlash> Flash<F> {
     ) -> Started<Raft<M, R, S, N>, F> {
         match self.recovered() {
             None => begin(options, others, parts),
-            Some(found) => self.go_on(&found, (options, others), parts, buffer),
+            Some(found) => self.resume(&found, (options, others), parts, buffer),
         }
     }
 
     #[inline(never)]
-    fn go_on<M: Memory, R: Rng, S: Seal, const N: usize>(
+    fn resume<M: Memory, R: Rng, S: Seal, const N: usize>(
         &mut self,
         found: &Recovered,
         (options, others): (&Options, &[NodeId]),
