@@ -4,22 +4,22 @@
 #   cmake --build build
 #   cmake --install build --prefix /usr/local
 #
-# In a project of your own, add_subdirectory() of this folder gives the target coracle::coracle too.
+# In your own project, add_subdirectory() on this folder also provides the target coracle::coracle.
 cmake_minimum_required(VERSION 3.16)
 project(coracle VERSION 0.1.0 LANGUAGES NONE)
 
 set(CORACLE_TARGET "" CACHE STRING
     "The Rust target, such as thumbv7em-none-eabihf; empty for this machine")
-set(CORACLE_OPTIMISE "" CACHE STRING "The level: 3 for speed, s or z for size; empty for the usual")
-set(CORACLE_CARGO cargo CACHE STRING "The program cargo")
+set(CORACLE_OPTIMISE "" CACHE STRING "Optimisation level: 3 for speed, s or z for size; empty for the default")
+set(CORACLE_CARGO cargo CACHE STRING "The cargo executable")
 
-# Each is a #define of the header too. Empty is the default in src/capacities.rs.
+# Each also becomes a #define in the header. An empty value selects the default in src/capacities.rs.
 set(capacities
     MEMBERS LOG_BYTES LOG_SLOTS SESSIONS PENDING COMMAND_BYTES RESPONSE_BYTES QUERY_BYTES ANSWER_BYTES
     DATAGRAM_BYTES ADDRESS_BYTES FLASH_PAGE_BYTES FLASH_WORD_BYTES)
 set(environment "")
 foreach(name IN LISTS capacities)
-    set(CORACLE_${name} "" CACHE STRING "A capacity: docs/embed/c.md says what it is for")
+    set(CORACLE_${name} "" CACHE STRING "A capacity; see docs/embed/c.md")
     if(CORACLE_${name} STREQUAL "")
         list(APPEND environment --unset=CORACLE_${name})
     else()
@@ -44,7 +44,7 @@ if(NOT CORACLE_TARGET STREQUAL "")
     set(target_option --target ${CORACLE_TARGET})
 endif()
 
-# Cargo decides what is to be built again.
+# Cargo decides what to rebuild.
 add_custom_target(coracle_build ALL
     COMMAND ${CMAKE_COMMAND} -E env ${environment}
         CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_PANIC=abort
@@ -58,7 +58,7 @@ add_custom_target(coracle_build ALL
     COMMENT "coracle: building the library with cargo"
     VERBATIM)
 
-# For add_subdirectory(). The folder must be there when the target is used, before anything is built.
+# For add_subdirectory(). The folder must exist as soon as the target is used, before any build.
 file(MAKE_DIRECTORY ${include_dir})
 add_library(coracle::coracle STATIC IMPORTED GLOBAL)
 set_target_properties(coracle::coracle PROPERTIES
@@ -66,7 +66,7 @@ set_target_properties(coracle::coracle PROPERTIES
     INTERFACE_INCLUDE_DIRECTORIES ${include_dir})
 add_dependencies(coracle::coracle coracle_build)
 
-# A project that has this in a subdirectory installs its own program.
+# A parent project installs its own program instead.
 if(NOT CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
     return()
 endif()

@@ -1,4 +1,4 @@
-//! Tells the linker what memory the board has, and the logs where their texts are.
+//! Passes the board's memory layout and the defmt linker script to the linker.
 
 use std::{
     env, fs,
@@ -27,7 +27,8 @@ fn main() {
     println!("cargo:rerun-if-changed=memory");
 }
 
-/// The program of the Pico's Wi-Fi chip is not free software, so it is not here. Without it the image says so and stops.
+/// Copies the firmware of the Pico's Wi-Fi chip, which is not free software and so is not included.
+/// An image built without it logs an error and stops.
 fn copy_wifi_program(out: &Path) {
     println!("cargo:rerun-if-env-changed=CYW43_FIRMWARE");
     let folder = env::var_os("CYW43_FIRMWARE").map(PathBuf::from);
@@ -45,7 +46,7 @@ fn copy_wifi_program(out: &Path) {
     }
 }
 
-/// The stack lies below the variables. One that grows too long runs into nothing then, and ends in a fault.
+/// Places the stack below the statics, so that an overflow faults instead of corrupting them.
 const STACK: &str = "
 _stack_start = ORIGIN(STACK) + LENGTH(STACK);
 _stack_end = ORIGIN(STACK);

@@ -1,5 +1,5 @@
-# Copies the library, and writes the part of its header that the library itself holds. What has not changed
-# stays as it is, so that nothing is compiled again.
+# Copies the library, and extracts the header lines embedded in it. Unchanged files are left alone,
+# so that nothing is recompiled.
 get_filename_component(source ${CMAKE_CURRENT_LIST_DIR}/../include/coracle.h ABSOLUTE)
 file(STRINGS ${built} lines REGEX "^#define CORACLE_")
 if(NOT lines)

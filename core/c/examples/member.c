@@ -1,10 +1,10 @@
-/* A member of a cluster on one machine, which keeps its state in a file. Start three, each in a terminal:
+/* A member of a local cluster that keeps its state in a file. Start three, in separate terminals:
  *
  *     member 1 9001 9002 9003
  *     member 2 9001 9002 9003
  *     member 3 9001 9002 9003
  *
- * Each line that is typed at one of them is printed by all. Kill any member, and start it again. */
+ * A line typed into one member is printed by all. Try killing and restarting any of them. */
 #define _POSIX_C_SOURCE 200809L
 
 #include <arpa/inet.h>
@@ -21,7 +21,7 @@
 
 static coracle_node node;
 static coracle_caller caller;
-static int is_calling; /* whether a line is on its way */
+static int is_calling; /* whether a command is in progress */
 static unsigned char buffer[CORACLE_DATAGRAM_BYTES];
 
 static void check(int is_good, const char *what) {
@@ -51,7 +51,7 @@ static uint64_t random_number(void *context) {
     return number;
 }
 
-/* ---- The state machine: how many lines there were ---- */
+/* ---- The state machine: a line counter ---- */
 
 static uint32_t lines;
 
@@ -74,7 +74,7 @@ static int restore(void *context, coracle_source *source) {
     return coracle_take(source, &lines, sizeof lines);
 }
 
-/* ---- The file, which is used like flash ---- */
+/* ---- A file used as flash ---- */
 
 static int file_read(void *context, uint32_t from, void *into, size_t length) {
     return pread(*(int *)context, into, length, from) != (ssize_t)length;
@@ -94,7 +94,7 @@ static int file_erase(void *context, uint32_t from, uint32_t length) {
     return 0;
 }
 
-/* A new file is as flash that was erased. */
+/* A new file looks like erased flash. */
 static int file_open(const char *name, uint32_t length) {
     int file = open(name, O_RDWR | O_CREAT, 0666);
     check(file >= 0, name);
@@ -160,7 +160,7 @@ static void tell_leader(void) {
     if (status.has_leader) fprintf(stderr, "member %u leads\n", status.leader);
 }
 
-/* Does what the node wants, until nothing is left. The ports are those of the members, by their ids. */
+/* Drains the node's events. `ports` lists the members' ports in order of id. */
 static void serve(int udp, char **ports) {
     coracle_event event;
     int status;
@@ -169,7 +169,7 @@ static void serve(int udp, char **ports) {
         switch (event.kind) {
         case CORACLE_SEND_TO_PEER:
             to = address(ports[event.peer - 1]);
-            /* A datagram that cannot be sent is a lost one. */
+            /* Treat a failed send as packet loss. */
             (void)!sendto(udp, event.data, event.length, 0, (struct sockaddr *)&to, sizeof to);
             break;
         case CORACLE_SEND_TO_CLIENT:
@@ -230,7 +230,7 @@ int main(int count, char **arguments) {
         if (inputs[1].revents & POLLIN) {
             call();
         } else if (inputs[1].revents) {
-            inputs[1].fd = -1; /* nothing more will be typed */
+            inputs[1].fd = -1; /* end of input */
         }
     }
 }

@@ -15,10 +15,10 @@ struct member {
     unsigned char snapshots[2 * 1024];
     uint32_t id;
     int is_alive;
-    uint64_t sum; /* what they agree on */
+    uint64_t sum; /* the replicated state */
 };
 
-/* A datagram on its way. */
+/* A datagram in flight. */
 struct letter {
     uint32_t to;
     size_t length;
@@ -36,7 +36,7 @@ static void fail(const char *what, int error) {
     exit(1);
 }
 
-/* xorshift64*. A real program asks its system, or its chip: no two starts may have the same numbers. */
+/* xorshift64*. Real programs need a system or hardware source: every start must get new numbers. */
 static uint64_t random_number(void *context) {
     uint64_t *state = (uint64_t *)context;
     *state ^= *state >> 12;
@@ -98,14 +98,14 @@ static void start(struct member *member) {
 }
 
 static void send(const coracle_event *event) {
-    if (letters_count == LETTERS || random_number(&seed) % 10 == 0) return; /* it is lost */
+    if (letters_count == LETTERS || random_number(&seed) % 10 == 0) return; /* dropped */
     struct letter *letter = &letters[letters_count++];
     letter->to = event->peer;
     letter->length = event->length;
     memcpy(letter->datagram, event->data, event->length);
 }
 
-/* Does what a member wants, until nothing is left. */
+/* Drains a member's events. */
 static void serve(struct member *member) {
     static unsigned char buffer[CORACLE_DATAGRAM_BYTES];
     coracle_event event;
@@ -117,7 +117,7 @@ static void serve(struct member *member) {
     if (status < 0) fail("coracle_poll", status);
 }
 
-/* A millisecond passes, and what was sent before it arrives. */
+/* Advances the clock by a millisecond, and delivers the datagrams sent before that. */
 static void step(void) {
     static struct letter arrived[LETTERS];
     size_t count = letters_count;
@@ -130,7 +130,7 @@ static void step(void) {
         coracle_tell_time(&member->node, now);
         for (size_t at = 0; at < count; at++) {
             if (arrived[at].to != member->id) continue;
-            /* What is dropped needs no attention. */
+            /* The error for a dropped datagram can be ignored. */
             coracle_receive(&member->node, NULL, 0, arrived[at].datagram, arrived[at].length);
         }
         serve(member);
@@ -148,7 +148,7 @@ static struct member *leader(void) {
     return NULL;
 }
 
-/* Adds a number, and waits until every living member has it. */
+/* Adds a number, and waits until every running member has applied it. */
 static void add(uint64_t number, uint64_t expected) {
     int is_proposed = 0;
     for (int i = 0; i < 10000; i++) {

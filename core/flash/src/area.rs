@@ -1,5 +1,4 @@
-//! The two areas for snapshots. An area holds the pieces of a snapshot, in the order in which they
-//! arrived.
+//! The two snapshot areas. Each holds the pieces of one snapshot, in order of arrival.
 
 use embedded_storage::nor_flash::NorFlash;
 
@@ -8,12 +7,12 @@ use crate::format::{CRC, PIECE_HEAD_BYTES, decode_piece, encode_piece};
 use crate::layout::Layout;
 use crate::medium::{BLOCK, Result, Writer, bytes_of, padded, read};
 
-/// The address behind a piece, from its own.
+/// The end address of the piece at `at`.
 pub(crate) fn piece_end<F: NorFlash>(at: u32, length: u32) -> u32 {
     at.saturating_add(padded::<F>(length.saturating_add(bytes_of(PIECE_HEAD_BYTES))))
 }
 
-/// Appends a piece at `at`, and gives the address behind it.
+/// Appends a piece at `at`, and returns its end address.
 pub(crate) fn put_piece<F: NorFlash>(
     flash: &mut F,
     at: u32,
@@ -26,7 +25,7 @@ pub(crate) fn put_piece<F: NorFlash>(
     writer.finish(flash)
 }
 
-/// Whether this very piece is there.
+/// Whether a piece with this offset and length is stored.
 pub(crate) fn has_piece<F: NorFlash>(
     flash: &mut F,
     (from, end): (u32, u32),
@@ -45,7 +44,7 @@ pub(crate) fn has_piece<F: NorFlash>(
     Ok(false)
 }
 
-/// Fills `into` from the pieces between two addresses. Whether they have all of it.
+/// Fills `into` from the pieces in an address range. Returns `false` if any bytes are missing.
 pub(crate) fn read_pieces<F: NorFlash>(
     flash: &mut F,
     (from, end): (u32, u32),
@@ -54,7 +53,8 @@ pub(crate) fn read_pieces<F: NorFlash>(
 ) -> Result<bool, F> {
     let wanted = offset.saturating_add(bytes_of(into.len()));
     let mut done = offset;
-    // Each round finds the piece that has the next byte; a round that finds none is the last.
+    // Each pass looks for the piece with the next byte, and a pass without progress ends the
+    // search.
     while done < wanted {
         let before = done;
         let mut at = from;
@@ -84,7 +84,7 @@ pub(crate) fn read_pieces<F: NorFlash>(
     Ok(true)
 }
 
-/// Checks that a snapshot is there as it was written.
+/// Verifies a snapshot's bounds and checksum.
 pub(crate) fn check<F: NorFlash>(
     flash: &mut F,
     layout: &Layout,

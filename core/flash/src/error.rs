@@ -1,74 +1,74 @@
-//! The errors.
+//! Error types.
 
 use core::fmt;
 
 use coracle::{RecoverError, SetupError};
 
-/// Why the flash could not be used.
+/// The reason a flash operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum FlashError<E> {
-    /// The driver refused to write or to erase. Everything that was acknowledged is still there.
+    /// The driver failed to write or erase. All acknowledged data is intact.
     Driver(E),
-    /// The driver cannot read this address, which holds acknowledged data; nothing of that was
-    /// changed. If the error stays, clear the range with [`erase`](crate::erase), and let the node
-    /// join again as one that has lost its data.
+    /// The driver cannot read this address, which holds acknowledged data; that data was not
+    /// changed. If the error persists, clear the range with [`erase`](crate::erase), and let the
+    /// node rejoin as one that has lost its data.
     Unreadable(u32, E),
-    /// The layout cannot be used; nothing was read or written.
+    /// The layout is invalid; nothing was read or written.
     Layout(LayoutError),
-    /// The page at this address does not read as 0xff after an erase; nothing was stored. Parts that
-    /// erase to 0x00 cannot be used.
+    /// The page at this address does not read as 0xff after an erase; nothing was stored. Parts
+    /// that erase to 0x00 are not supported.
     NotErased(u32),
     /// The flash belongs to another node or cluster; nothing was written.
     Foreign,
-    /// The flash is damaged at this address, where it held acknowledged data; nothing was written.
-    /// Clear the range with [`erase`](crate::erase), and let the node join again as one that has
-    /// lost its data.
+    /// Acknowledged data at this address is damaged; nothing was written. Clear the range with
+    /// [`erase`](crate::erase), and let the node rejoin as one that has lost its data.
     Damaged(u32),
-    /// A write does not fit beside the data that must be kept; nothing of it was written.
+    /// The write does not fit alongside the data that must be kept; nothing was written.
     Full,
     /// The snapshot does not exist; nothing was written.
     NoSnapshot,
-    /// The driver refused an earlier operation; nothing was written. Open the flash again.
+    /// An earlier operation failed; nothing was written. Reopen the flash.
     Dead,
 }
 
-/// Why a layout cannot be used.
+/// The reason a layout is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum LayoutError {
-    /// The words or pages of this flash are not powers of two, or a word, as written or as read,
-    /// has more than 256 bytes.
+    /// The flash's read, write or erase size is not a power of two, or its read or write size
+    /// exceeds 256 bytes or a page.
     Geometry,
-    /// The offset or a length is not a multiple of the flash's pages.
+    /// The offset or a length is not a multiple of the page size.
     NotAligned,
-    /// The layout ends behind the flash's last page.
+    /// The layout extends past the end of the flash.
     OutOfBounds,
     /// A log cannot hold `memory_bytes` of entries: it needs this many bytes.
     LogTooSmall(u32),
-    /// An area for snapshots needs at least one page.
+    /// A snapshot area needs at least one page.
     SnapshotTooSmall,
-    /// A [`LastRecord`](crate::LastRecord) needs at least two pages, each with room for a record.
+    /// A [`LastRecord`](crate::LastRecord) needs at least two pages, each large enough for a
+    /// record.
     TooFewPages,
 }
 
-/// Why a node cannot be started from the flash.
+/// The reason a node could not start from its flash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum StartError<E> {
     /// The flash could not be read.
     Flash(FlashError<E>),
-    /// The node cannot be set up with these options.
+    /// The options are invalid.
     Setup(SetupError),
     /// The stored entries cannot be used.
     Entries(RecoverError),
     /// The buffer is too small: the longest entry has this many bytes.
     BufferTooSmall(usize),
-    /// The snapshot at this address is not one of this state machine, or has more members or sessions
-    /// than this node has room for; nothing was changed.
+    /// The snapshot at this address belongs to another state machine, or exceeds this node's
+    /// capacity for members or sessions; nothing was changed.
     Snapshot(u32),
 }
 

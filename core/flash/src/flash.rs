@@ -1,4 +1,4 @@
-//! The storage: what is in the flash, and what is written next.
+//! The [`Storage`] implementation.
 
 use coracle::{
     Contents, EntryId, Full, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving,
@@ -13,49 +13,49 @@ use crate::layout::Layout;
 use crate::log::{Log, Plan, entry_bytes};
 use crate::medium::{Result, Writer, bytes_of, erase_pages, read};
 
-/// A storage in a range of NOR flash. When a call returns, its data is durable.
+/// Durable storage in a range of NOR flash. Data is durable when the call that writes it returns.
 #[derive(Debug)]
 pub struct Flash<F: NorFlash> {
     flash: F,
     log: Log,
-    /// A snapshot that is being gathered, and the address behind its pieces.
+    /// The snapshot being received, and the end address of its pieces.
     staged: Option<(SnapshotName, u32)>,
-    /// A write or an erase was broken off: words that count as blank may not be.
+    /// A write or erase failed, so words that seem blank may not be.
     is_dead: bool,
 }
 
-/// What was found in the flash, beside the entries.
+/// The stored state, apart from the entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Recovered {
     /// The hard state: incarnation, epoch, term and vote.
     pub hard: HardState,
-    /// The entry before the first one that is kept.
+    /// The entry before the first stored one.
     pub base: EntryId,
-    /// The last entry that is kept, or the base.
+    /// The last stored entry, or the base if there is none.
     pub last: Index,
     /// The snapshot, if there is one.
     pub snapshot: Option<RecoveredSnapshot>,
 }
 
-/// A snapshot that was found.
+/// A stored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct RecoveredSnapshot {
-    /// The last entry that is applied in it.
+    /// The last entry that it includes.
     pub applied: EntryId,
-    /// The entry that names the members.
+    /// The index of its configuration entry.
     pub configuration: Index,
     /// Its length in bytes, for [`coracle::Node::restore_kept`].
     pub length: u64,
 }
 
 impl<F: NorFlash> Flash<F> {
-    /// Continues with what the flash holds, or begins in a range that holds nothing. A write that a
-    /// loss of power has interrupted is there as a whole or not at all.
+    /// Opens the stored state, or an unused range. A write that a power loss interrupted is found
+    /// either complete or not at all.
     ///
     /// # Errors
-    /// [`FlashError`]: everything that was acknowledged is as it was.
+    /// Any [`FlashError`] leaves acknowledged data unchanged.
     pub fn open(flash: F, layout: Layout, identity: Identity) -> Result<Self, F> {
         let mut flash = flash;
         layout.check(&flash).map_err(FlashError::Layout)?;
@@ -66,7 +66,7 @@ impl<F: NorFlash> Flash<F> {
         Ok(Self { flash, log, staged: None, is_dead: false })
     }
 
-    /// What the flash holds; `None` if nothing was ever written.
+    /// Returns the stored state, or `None` if nothing was ever written.
     #[must_use]
     pub fn recovered(&self) -> Option<Recovered> {
         let kept = self.log.kept;
@@ -82,12 +82,11 @@ impl<F: NorFlash> Flash<F> {
         })
     }
 
-    /// Hands every entry that is kept to `take`, encoded and in order. `buffer` must hold the
-    /// longest entry, and the members of the snapshot.
+    /// Calls `take` with each stored entry, encoded and in order. `buffer` must hold the longest
+    /// entry, and the snapshot's members.
     ///
     /// # Errors
-    /// [`StartError`]: the flash could not be read, the buffer is too small, or `take` returned an
-    /// error.
+    /// If the flash cannot be read, the buffer is too small, or `take` fails.
     pub fn each_entry(
         &mut self,
         buffer: &mut [u8],
@@ -116,7 +115,7 @@ impl<F: NorFlash> Flash<F> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// The members in the kept snapshot, encoded in the buffer, if there is one.
+    /// Reads the stored snapshot's encoded members into the buffer, if there is a snapshot.
     pub(crate) fn read_members<'b>(
         &mut self,
         buffer: &'b mut [u8],
@@ -129,21 +128,22 @@ impl<F: NorFlash> Flash<F> {
         self.log.read_members(&mut self.flash, buffer).map_err(StartError::Flash)
     }
 
-    /// Makes a write durable, as [`Storage::persist`] does, for drivers of a [`coracle::Raft`] without a
-    /// node.
+    /// Makes a write durable. This is [`Storage::persist`] for code that drives a [`coracle::Raft`]
+    /// without a node.
     ///
     /// # Errors
-    /// [`FlashError`]: everything that was acknowledged before is intact. This write must not be
+    /// Earlier acknowledged data is intact after any [`FlashError`], but this write must not be
     /// acknowledged.
     pub fn write(&mut self, write: &Write<'_>) -> Result<(), F> {
         self.unless_dead(|this| this.log.write(&mut this.flash, write))
     }
 
-    /// Replaces the kept snapshot and all entries by the staged snapshot, as [`Storage::install`]
-    /// does.
+    /// Replaces the stored snapshot and all entries with the staged snapshot, like
+    /// [`Storage::install`].
     ///
     /// # Errors
-    /// [`FlashError`]: the old snapshot and the entries are intact, and the node must stop.
+    /// The old snapshot and the entries are intact after any [`FlashError`], but the node must
+    /// stop.
     pub fn install_staged(&mut self, snapshot: &Snapshot<'_>) -> Result<(), F> {
         let Some((name, end)) = self.staged else { return Err(FlashError::NoSnapshot) };
         self.unless_dead(|this| this.keep(snapshot, (name.length, name.checksum, end), true))?;
@@ -151,7 +151,7 @@ impl<F: NorFlash> Flash<F> {
         Ok(())
     }
 
-    /// Writes unless the driver has refused an operation before.
+    /// Runs `act` unless the driver has failed before.
     fn unless_dead<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T, F>) -> Result<T, F> {
         if self.is_dead {
             return Err(FlashError::Dead);
@@ -161,12 +161,12 @@ impl<F: NorFlash> Flash<F> {
         acted
     }
 
-    /// Where the kept snapshot is.
+    /// The address of the stored snapshot.
     pub(crate) fn kept_at(&self) -> u32 {
         self.log.layout.area(self.log.kept.map_or(0, |kept| kept.area))
     }
 
-    /// Gives the driver back, when nothing is to be stored any more.
+    /// Closes the storage and returns its driver.
     pub fn into_driver(self) -> F {
         self.flash
     }
@@ -224,13 +224,13 @@ impl<F: NorFlash> Flash<F> {
         Ok(Staging::Kept)
     }
 
-    /// The area that the next snapshot goes to. The first one does not go to the first area, where
-    /// a first start leaves its notice.
+    /// The area for the next snapshot. The first snapshot goes to area 1, because a first start
+    /// leaves its notice in area 0.
     fn free_area(&self) -> u32 {
         self.log.kept.map_or(1, |kept| 1 - kept.area)
     }
 
-    /// Leaves a log for one that begins with a snapshot in the free area.
+    /// Switches to a new log that starts with the snapshot in the free area.
     fn keep(
         &mut self,
         snapshot: &Snapshot<'_>,
@@ -251,8 +251,8 @@ impl<F: NorFlash> Flash<F> {
         Kept { applied, base, configuration, length, checksum, area, end, members_bytes }
     }
 
-    /// The address where the next piece goes, in an erased area if it is the first; none if there
-    /// is no room for the snapshot.
+    /// The address for the next piece, or `None` if the snapshot does not fit. The first piece
+    /// erases the area.
     fn stage_at(&mut self, name: SnapshotName, offset: u64, piece: u32) -> Result<Option<u32>, F> {
         let from = self.log.layout.area(self.free_area());
         let limit = from + self.log.layout.snapshot_bytes;
@@ -260,7 +260,7 @@ impl<F: NorFlash> Flash<F> {
             return Ok(Some(end).filter(|end| area::piece_end::<F>(*end, piece) <= limit));
         }
         self.staged = None;
-        // All pieces but the last are of one length, and none is shorter than the last.
+        // All pieces have the same length, except that the last may be shorter.
         let is_last = offset.saturating_add(u64::from(piece)) >= name.length && offset > 0;
         let usual = if is_last { piece.max(SHORTEST_PIECE) } else { piece }.max(1);
         let pieces = name.length.div_ceil(u64::from(usual));
@@ -315,7 +315,7 @@ impl<F: NorFlash> Storage for Flash<F> {
         match place {
             Place::Kept if extent.is_none() => Err(FlashError::NoSnapshot),
             Place::Kept => Err(FlashError::Damaged(from)),
-            // One that made room for another: the node finds out by its checksum.
+            // The staged snapshot was evicted for another. The node detects that by its checksum.
             Place::Staged => {
                 into.fill(0);
                 Ok(())
@@ -333,7 +333,7 @@ impl<F: NorFlash> Storage for Flash<F> {
     }
 }
 
-/// Takes everything and keeps nothing.
+/// A sink that discards everything.
 struct Discard;
 
 impl Sink for Discard {
@@ -342,11 +342,11 @@ impl Sink for Discard {
     }
 }
 
-/// Writes contents into the free area.
+/// A sink that writes to the free area.
 struct AreaSink<'f, F: NorFlash> {
     flash: &'f mut F,
     writer: Writer,
-    /// How many bytes there may be more.
+    /// The number of bytes still allowed.
     left: u32,
     error: Option<FlashError<F::Error>>,
 }
@@ -362,14 +362,14 @@ impl<F: NorFlash> Sink for AreaSink<'_, F> {
     }
 }
 
-/// Clears a range for a node that starts anew. After a loss of power it must be called again.
+/// Erases a range, so that its node starts blank. Call it again if power is lost meanwhile.
 ///
 /// # Errors
-/// [`FlashError`]: the layout cannot be used, or the driver refused.
+/// If the layout is invalid, or the driver fails.
 pub fn erase<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<(), F> {
     layout.check(flash).map_err(FlashError::Layout)?;
     erase_pages(flash, layout.offset, layout.bytes())
 }
 
-/// No datagram carries less of a snapshot, unless it is the end.
+/// The smallest snapshot chunk that a datagram carries, except for the last.
 const SHORTEST_PIECE: u32 = 64;

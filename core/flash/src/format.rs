@@ -1,4 +1,4 @@
-//! The bytes of heads and records. All numbers are little-endian and of fixed width.
+//! The encoding of heads and records. All numbers are little-endian and of fixed width.
 //!
 //! ```text
 //! log:    mark | void mark | head | record, record, ...
@@ -8,8 +8,7 @@
 //! piece:  offset: 4 | length: 4 | bytes
 //! ```
 //!
-//! Each begins with a new word of the flash. A mark is written when everything that it confirms is
-//! there.
+//! Each starts on a word boundary. A mark is written after everything that it confirms.
 
 use coracle::{
     Checksum, ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Seal,
@@ -28,14 +27,14 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// This node of this cluster.
+    /// Creates the identity of node `id` in `cluster`.
     #[must_use]
     pub const fn new(cluster: ClusterId, id: NodeId) -> Self {
         Self { cluster, id }
     }
 }
 
-/// A snapshot, as the log's record has it, but for the members.
+/// A snapshot's metadata in a log record, without its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kept {
     pub applied: EntryId,
@@ -43,7 +42,7 @@ pub(crate) struct Kept {
     pub configuration: Index,
     pub length: u64,
     pub checksum: u32,
-    /// Which of the two areas it is in, and the address behind its last piece.
+    /// The area that holds it. `end` is the address after its last piece.
     pub area: u32,
     pub end: u32,
     pub members_bytes: u32,
@@ -67,7 +66,7 @@ pub(crate) const KEPT_BYTES: usize = 64;
 pub(crate) const FIRST_BYTES: usize = 8;
 pub(crate) const PIECE_HEAD_BYTES: usize = 8;
 
-/// What a record has beside its head.
+/// Flags for the parts that a record contains.
 pub(crate) const HARD: u32 = 1;
 pub(crate) const KEPT: u32 = 2;
 pub(crate) const ENTRIES: u32 = 4;
@@ -86,14 +85,14 @@ pub(crate) fn encode_head(generation: u64, identity: Identity) -> [u8; HEAD_BYTE
     bytes
 }
 
-/// The CRC-32 of bytes that are in one piece, by the table that datagrams need anyway.
+/// The CRC-32 of contiguous bytes, using the table that datagrams need anyway.
 pub(crate) fn sum(bytes: &[u8]) -> [u8; 4] {
     let mut sum = [0; 4];
     Checksum.seal(bytes, &mut sum);
     sum
 }
 
-/// The generation and whose it is.
+/// Returns the generation and the owner, if the head is valid.
 pub(crate) fn decode_head(bytes: [u8; HEAD_BYTES]) -> Option<(u64, Identity)> {
     let mut take = Take(&bytes);
     let _magic = take.u64();
@@ -103,7 +102,7 @@ pub(crate) fn decode_head(bytes: [u8; HEAD_BYTES]) -> Option<(u64, Identity)> {
 }
 
 impl RecordHead {
-    /// Its checksum, when the digest has taken all of the record's parts.
+    /// Finishes the checksum from a digest of the record's parts.
     pub(crate) fn sum(digest: Digest, length: u32, parts: u32, generation: u64) -> u32 {
         let mut digest = digest;
         digest.update(&length.to_le_bytes());
@@ -173,13 +172,13 @@ pub(crate) fn encode_piece(offset: u32, length: u32) -> [u8; PIECE_HEAD_BYTES] {
     bytes
 }
 
-/// Its offset in the snapshot, and its length.
+/// Returns the piece's offset in the snapshot, and its length.
 pub(crate) fn decode_piece(bytes: [u8; PIECE_HEAD_BYTES]) -> (u32, u32) {
     let mut take = Take(&bytes);
     (take.u32(), take.u32())
 }
 
-/// Puts numbers one behind the other.
+/// Writes numbers in sequence.
 struct Put<'b>(&'b mut [u8]);
 
 impl Put<'_> {
@@ -200,7 +199,7 @@ impl Put<'_> {
     }
 }
 
-/// Takes numbers from the front; there are enough of them in an array of the right length.
+/// Reads numbers in sequence from an array that is known to be long enough.
 struct Take<'b>(&'b [u8]);
 
 impl Take<'_> {

@@ -8,26 +8,27 @@ use crate::error::LayoutError;
 use crate::format::{FIRST_BYTES, HARD_BYTES, HEAD_BYTES, KEPT_BYTES, RECORD_HEAD_BYTES};
 use crate::medium::{BLOCK, bytes_of, mark_bytes, padded};
 
-/// The layout of a range of flash: two logs, then two areas for snapshots.
+/// The layout of a flash range: two logs, followed by two snapshot areas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct Layout {
     /// The offset of the range in the flash.
     pub offset: u32,
-    /// The bytes of one log. The more there are beyond `memory_bytes`, the fewer erases.
+    /// The size of each log in bytes. The more it exceeds `memory_bytes`, the fewer erases are
+    /// needed.
     pub log_bytes: u32,
-    /// The bytes of one area: the longest snapshot, and 8 bytes and a word for each datagram that
-    /// it may come in from a leader.
+    /// The size of each snapshot area in bytes. It must hold the largest snapshot, plus 8 bytes and
+    /// one word for each datagram in which a leader may send it.
     pub snapshot_bytes: u32,
-    /// The bytes of entries in the node's memory ([`coracle::Memory`]).
+    /// The size of the node's in-memory log in bytes ([`coracle::Memory`]).
     pub memory_bytes: u32,
 }
 
 impl Layout {
-    /// A quarter of a range of the flash for each log and for each area, for a node whose log has this
-    /// many bytes of memory. The quarters must be whole pages.
+    /// Divides a range evenly between the two logs and the two areas, for a node with
+    /// `memory_bytes` of log memory. Each quarter must be a whole number of pages.
     ///
-    /// To have more room for snapshots, or fewer erases, change the fields:
+    /// For larger snapshots or fewer erases, adjust the fields:
     ///
     /// ```
     /// use coracle_flash::Layout;
@@ -38,7 +39,7 @@ impl Layout {
     /// assert_eq!(layout.bytes(), 0x1_0000);
     /// ```
     ///
-    /// A node that has stored something must keep its layout.
+    /// The layout must not change once a node has stored data.
     #[must_use]
     pub const fn new(range: Range<u32>, memory_bytes: u32) -> Self {
         let quarter = range.end.saturating_sub(range.start) / 4;
@@ -79,7 +80,7 @@ impl Layout {
     }
 }
 
-/// Checks that a range of flash can be used.
+/// Checks the flash's geometry, and the range's bounds and alignment.
 pub(crate) fn check_range<F: NorFlash>(flash: &F, range: &Range<u32>) -> Result<(), LayoutError> {
     let (word, page, unit) = (F::WRITE_SIZE, F::ERASE_SIZE, F::READ_SIZE);
     let are_powers = word.is_power_of_two() && page.is_power_of_two() && unit.is_power_of_two();
@@ -96,16 +97,16 @@ pub(crate) fn check_range<F: NorFlash>(flash: &F, range: &Range<u32>) -> Result<
     Ok(())
 }
 
-/// Where the first record of a log stands, from its beginning.
+/// The offset of the first record in a log.
 pub(crate) fn records_at<F: NorFlash>() -> u32 {
     mark_bytes::<F>() * 2 + padded::<F>(bytes_of(HEAD_BYTES))
 }
 
-/// What a log holds beside members and entries, when it has one record.
+/// The size of a log with one record, excluding members and entries.
 pub(crate) fn overhead<F: NorFlash>() -> u32 {
     let parts = RECORD_HEAD_BYTES + HARD_BYTES + KEPT_BYTES + FIRST_BYTES;
     records_at::<F>() + mark_bytes::<F>() + padded::<F>(bytes_of(parts)) + padded::<F>(1)
 }
 
-/// What is held free for the members in a snapshot, in bytes.
+/// The bytes reserved for a snapshot's members.
 const MEMBERS_BYTES: u32 = 256;

@@ -1,45 +1,44 @@
-//! A storage for microcontrollers, in NOR flash.
+//! Durable storage in a microcontroller's NOR flash.
 //!
-//! [`Flash`] is a [`coracle::Storage`] over [`embedded_storage`]'s `NorFlash`, without std and
-//! without allocation. It promises that everything that was acknowledged is there after a loss of
-//! power at any moment, even in the middle of a write or an erase. If the flash is damaged, the
-//! node refuses to start and says where. What was never acknowledged may be there or not.
+//! [`Flash`] implements [`coracle::Storage`] on top of [`embedded_storage`]'s `NorFlash`, without
+//! std or allocation. Acknowledged data survives power loss at any moment, even in the middle of a
+//! write or an erase; unacknowledged data may or may not. If the flash is damaged, the node refuses
+//! to start and reports the address.
 //!
-//! [`LastRecord`] keeps a few bytes instead, with the same promise: what a [`coracle::Witness`] stores.
+//! [`LastRecord`] gives the same guarantee for the few bytes that a [`coracle::Witness`] stores.
 //!
-//! With ECC, a word that was being written when the power went may fail to read. The driver's `read`
-//! must then return an error, and not reset the processor: on some parts it has to catch a fault or an
-//! interrupt. Parts that erase to 0x00 cannot be used.
+//! With ECC, a word whose write was interrupted by power loss may be unreadable. The driver's
+//! `read` must then return an error instead of resetting the processor, which on some parts means
+//! catching a fault or an interrupt. Parts that erase to 0x00 are not supported.
 //!
-//! # The layout
+//! # Layout
 //!
-//! A [`Layout`] names two logs and two areas for snapshots, each of whole pages. Hard state and
-//! entries are appended to one of the logs as records with checksums; no word is written twice
-//! between two erases. With the first write after a start, when that log is full, and when a snapshot
-//! was taken or installed, everything that is still needed is written to the other log, whose head
-//! makes it the valid one. So snapshot, log and hard state change together, and until then the old
-//! ones are untouched.
-//! Snapshots go to the two areas in turns.
+//! A [`Layout`] defines two logs and two snapshot areas, each made of whole pages. Hard state and
+//! entries are appended to the current log as checksummed records, and no word is written twice
+//! between erases. All live data is copied to the other log on the first write after a start, when
+//! the log is full, and when a snapshot is taken or installed. Writing that log's head makes it
+//! current, so the snapshot, the entries and the hard state change atomically. Snapshots alternate
+//! between the two areas.
 //!
-//! Queues and maps for flash, such as those of `sequential-storage`, do not fit: their interface is
-//! asynchronous, they find items by scanning, and they cannot replace a snapshot and delete entries
-//! in one step, as [`coracle::Storage::install`] requires. They also cannot tell a damaged item
-//! from an unfinished one. Here a mark behind each record does that.
+//! Flash queues and maps, such as those of `sequential-storage`, are unsuitable here. They are
+//! asynchronous, find items by scanning, and cannot replace a snapshot and delete entries in one
+//! step, as [`coracle::Storage::install`] requires. Nor can they tell a damaged item from an
+//! unfinished one, which this crate does with a mark written after each record.
 //!
-//! # How to size it
+//! # Sizing
 //!
-//! A log must hold the node's log memory and some 500 bytes. Its pages are erased each time that it
-//! fills up or a snapshot is saved, so twice the memory or more is worthwhile: with 2 KiB of memory
-//! and 4 KiB for each log, in pages of 1 KiB, a thousand commands of 12 bytes erase each page 20
-//! times. The first write after each start erases a log, too, so two starts erase each page once.
+//! A log must hold the node's log memory plus about 500 bytes. Its pages are erased whenever it
+//! fills or a snapshot is saved, so twice the memory or more is worthwhile. With 2 KiB of memory, 4
+//! KiB logs and 1 KiB pages, a thousand 12-byte commands erase each page 20 times. The first write
+//! after each start also erases a log, so every two starts erase each page once.
 //!
-//! The calls of the node erase and write. So the election timeout must be longer than it takes to
-//! erase a log and an area.
+//! Erases and writes block the node's calls. The election timeout must therefore exceed the time to
+//! erase one log and one area.
 //!
 //! # Example
 //!
-//! [`Flash::start_node`] starts a node from its flash, whatever that holds. Here a cluster of one takes a
-//! command, and has its state again after a loss of power.
+//! [`Flash::start_node`] starts a node from its flash, whether that is empty or not. Here a
+//! single-node cluster applies a command, and recovers its state after a power loss.
 //!
 //! ```
 //! use core::mem::MaybeUninit;
@@ -110,7 +109,7 @@
 //!     type Memory = Array<2048, 64>;
 //!     type Random = RandomFn<fn() -> u64>;
 //!     type Seal = Checksum;
-//!     type Storage = Flash<Driver>; // the driver of the board's flash
+//!     type Storage = Flash<Driver>; // the board's flash driver
 //!     type Machine = Sum;
 //!     type Address = [u8; 6];
 //! }
@@ -119,7 +118,7 @@
 //!
 //! # fn hardware_random() -> u64 { 7 }
 //! fn start(
-//!     place: &mut MaybeUninit<Member>, // on a board `MEMBER.uninit()`, of a `static_cell::StaticCell`
+//!     place: &mut MaybeUninit<Member>, // on a board, `uninit()` of a `static_cell::StaticCell`
 //!     driver: Driver,
 //! ) -> Result<&mut Member, StartError<Infallible>> {
 //!     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
@@ -138,12 +137,12 @@
 //! # let driver = Driver(Rc::new(RefCell::new(vec![0xff; 0x5_0000])));
 //! let mut place = MaybeUninit::uninit();
 //! let member = start(&mut place, driver.clone())?;
-//! (0..1000).for_each(|now| turn(member, Ticks(now))); // it is elected
+//! (0..1000).for_each(|now| turn(member, Ticks(now))); // it elects itself
 //! member.propose(&5).unwrap();
 //! turn(member, Ticks(1000));
 //! assert_eq!(member.machine().query(&()), 5);
 //!
-//! // The power goes, and comes back.
+//! // Simulate a power cycle.
 //! let mut place = MaybeUninit::uninit();
 //! let member = start(&mut place, driver)?;
 //! (0..1000).for_each(|now| turn(member, Ticks(now)));

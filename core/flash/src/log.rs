@@ -1,16 +1,16 @@
-//! The two logs: which one is valid, what is in it, and how one replaces the other.
+//! The two logs: finding the current one, reading it, and switching to the other.
 //!
-//! To begin a log, its pages are erased, and one record with everything that is still needed is
-//! written, then its head, then its mark. Then the other log's void mark is written. Data that is
-//! in the new log alone is acknowledged only after that. So while the void mark of a log is not set
-//! the log holds everything acknowledged, and if it is set the other log must be whole.
+//! A switch erases the new log, and writes one record with all live data, then the head, then the
+//! mark. It then writes the old log's void mark. Data that only the new log holds is acknowledged
+//! after that. So a log without a void mark holds everything acknowledged, and a void mark implies
+//! that the other log is complete.
 //!
-//! The log with the newest head counts, whatever its mark says: a head is written when the record is
-//! there, and a log is erased only while the other one counts.
+//! The log with the newest head is current, whatever its mark says: a head is written after the
+//! record, and a log is erased only while the other one is current.
 //!
-//! A word that was being written when the power went may read as blank, but must not be written
-//! again, and nothing in the flash tells of it. So the first write after an opening begins the other
-//! log, which is erased before.
+//! A word whose write was interrupted by power loss may read as blank, yet must not be written
+//! again, and nothing in the flash reveals it. So the first write after opening always switches to
+//! the other log, erasing it first.
 
 use coracle::{HardState, Index, Write};
 use embedded_storage::nor_flash::NorFlash;
@@ -27,31 +27,31 @@ use crate::medium::{
 };
 use crate::notice::{self, read_head, write_head};
 
-/// What is known of the log that counts.
+/// The state of the current log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Log {
     pub layout: Layout,
     pub identity: Identity,
-    /// Which of the two, if anything was ever written.
+    /// Its number, or `None` if nothing was ever written.
     current: Option<u32>,
     generation: u64,
-    /// Where the next record goes.
+    /// The address of the next record.
     end: u32,
-    /// The log was begun since the flash was opened: behind its end nothing was ever written.
+    /// The log was erased since the flash was opened, so everything after `end` is untouched.
     is_fresh: bool,
     pub hard: Option<HardState>,
     pub kept: Option<Kept>,
-    /// Where the members in the snapshot are.
+    /// The address of the snapshot's members.
     members_at: u32,
-    /// The last entry; the one before the first if there is none.
+    /// The last entry, or the base if there is none.
     pub last: Index,
-    /// How many bytes of entries count.
+    /// The size of the live entries in bytes.
     live: u32,
-    /// Some record replaces entries of another.
+    /// Whether a record replaces entries of an earlier one.
     has_replaced: bool,
 }
 
-/// One record.
+/// The addresses of a record's parts.
 #[derive(Clone, Copy)]
 struct Record {
     hard_at: Option<u32>,
@@ -60,30 +60,30 @@ struct Record {
     first: Index,
     run_at: u32,
     run_bytes: u32,
-    /// Where the next one is.
+    /// The address of the next record.
     next: u32,
 }
 
-/// Entries that count, in flash, and their length in bytes.
+/// A contiguous run of live entries in flash.
 #[derive(Clone, Copy)]
 pub(crate) struct Extent {
     pub at: u32,
     pub bytes: u32,
 }
 
-/// What a log is begun with.
+/// The contents of a new log.
 pub(crate) struct Plan<'p> {
     pub hard: Option<HardState>,
     pub kept: Option<Kept>,
-    /// The members, if they are not those that are in flash.
+    /// New members, or `None` to copy the stored ones.
     pub members: Option<&'p [u8]>,
-    /// None of the entries is taken along.
+    /// Whether to drop all entries.
     pub is_empty: bool,
-    /// What is written thereby.
+    /// A write to include.
     pub write: Option<&'p Write<'p>>,
 }
 
-/// What a log looks like from outside.
+/// A log's head and marks.
 #[derive(Clone, Copy)]
 struct LogHeader {
     generation: Option<(u64, Identity)>,
@@ -92,7 +92,7 @@ struct LogHeader {
 }
 
 impl Log {
-    /// Finds the log that counts and checks every byte of it.
+    /// Finds the current log and verifies all of it.
     pub(crate) fn open<F: NorFlash>(
         flash: &mut F,
         layout: Layout,
@@ -123,8 +123,8 @@ impl Log {
         if found != identity {
             return Err(FlashError::Foreign);
         }
-        // A void mark that cannot be read may be a blank word that has gone bad. Only if the other log
-        // seems to have counted was it being written.
+        // An unreadable void mark may be a blank word that has decayed. It was being written only
+        // if the other log appears to have been current.
         let is_other_lost = other.mark.is_set && other.generation.is_none();
         if here.void.is_set && (here.void.is_readable || is_other_lost) {
             return Err(log.damage(flash, 1 - current));
@@ -134,8 +134,8 @@ impl Log {
         let are_marks_whole = log.replay(flash)?;
         log.check_end()?;
         log.live = log.measure(flash)?;
-        // All is written anew if a mark that counts may read differently the next time, or if the
-        // other log could be taken for the newest one when this one is damaged.
+        // Rewrite the log if a significant mark may read differently next time, or if the other log
+        // could pass for the newest should this one be damaged.
         let is_marked = here.mark.is_set && here.mark.is_whole && here.void.is_whole;
         let is_alone = other.generation.is_none() || other.void.is_set && other.void.is_whole;
         if !(are_marks_whole && is_marked && is_alone) {
@@ -146,13 +146,13 @@ impl Log {
         Ok(log)
     }
 
-    /// Checks that nothing was ever acknowledged, when neither log has a head.
+    /// Checks that nothing was ever acknowledged, given that neither log has a head.
     fn check_unused<F: NorFlash>(&self, flash: &mut F, headers: [LogHeader; 2]) -> Result<(), F> {
         if notice::is_there(flash, &self.layout) {
             return Ok(());
         }
-        // A log is never left before the other one is whole, so that one which is void, too, is the
-        // rest of an erase.
+        // A log is voided only after the other is complete, so a marked log that is also void is
+        // left over from an erase.
         let counts = |header: &LogHeader| {
             header.mark.is_set && !(header.void.is_set && header.void.is_readable)
         };
@@ -166,7 +166,7 @@ impl Log {
         Ok(())
     }
 
-    /// What is wrong with a log that should count, but has no head.
+    /// The error for a log that should be current but has no head.
     fn damage<F: NorFlash>(&self, flash: &mut F, which: u32) -> FlashError<F::Error> {
         let at = self.layout.log(which);
         let all = each_block(flash, at, records_at::<F>(), |_, _| Ok(()));
@@ -189,7 +189,7 @@ impl Log {
         self.layout.log(log) + self.layout.log_bytes
     }
 
-    /// Reads all records. Whether their marks are whole.
+    /// Reads all records, and returns whether their marks are whole.
     fn replay<F: NorFlash>(&mut self, flash: &mut F) -> Result<bool, F> {
         let mut at = self.layout.log(self.current.unwrap_or(0)) + records_at::<F>();
         let mut is_whole = true;
@@ -200,7 +200,7 @@ impl Log {
             if !mark.is_set && self.is_followed(flash, at) {
                 return Err(FlashError::Damaged(at));
             }
-            // A mark is written last: one without a record is a blank word that has gone bad.
+            // A mark is written last, so one without a record is a blank word that has decayed.
             if !mark.is_set
                 || !mark.is_whole && is_blank(flash, head_at, bytes_of(RECORD_HEAD_BYTES))
             {
@@ -218,15 +218,15 @@ impl Log {
         Ok(is_whole)
     }
 
-    /// Whether a record without a mark is whole and another one was finished behind it, which nobody writes: the
-    /// mark is gone. That of the very last record cannot be told from one that was never written.
+    /// Whether an unmarked record is intact and followed by a marked one. No write produces that,
+    /// so its mark was lost. On the last record, a lost mark looks like one that was never written.
     fn is_followed<F: NorFlash>(&self, flash: &mut F, at: u32) -> bool {
         let behind = self.check_record(flash, at).map_or(self.limit(), |record| record.next);
         let has_room = self.limit().saturating_sub(behind) >= mark_bytes::<F>();
         has_room && matches!(read_mark(flash, behind), Mark { is_set: true, is_readable: true, .. })
     }
 
-    /// A record that is as it was written.
+    /// Verifies a record's checksum and parses it.
     fn check_record<F: NorFlash>(&self, flash: &mut F, at: u32) -> Result<Record, F> {
         let damage = || FlashError::Damaged(at);
         let mut head = [0; RECORD_HEAD_BYTES];
@@ -251,7 +251,7 @@ impl Log {
         self.record(flash, at)?.ok_or_else(damage)
     }
 
-    /// A record, taken apart.
+    /// Parses a record without verifying it.
     fn record<F: NorFlash>(&self, flash: &mut F, at: u32) -> Result<Option<Record>, F> {
         let head_at = at + mark_bytes::<F>();
         let mut head = [0; RECORD_HEAD_BYTES];
@@ -296,7 +296,7 @@ impl Log {
         }))
     }
 
-    /// Takes notice of a record behind those before.
+    /// Applies the next record to the state.
     fn follow<F: NorFlash>(&mut self, flash: &mut F, at: u32, record: &Record) -> Result<(), F> {
         if let Some(at) = record.hard_at {
             let mut bytes = [0; HARD_BYTES];
@@ -330,13 +330,13 @@ impl Log {
         Ok(())
     }
 
-    /// What is applied in the snapshot is in the log too, beyond its base.
+    /// Checks that the log reaches the snapshot's last applied entry.
     fn check_end<E>(&self) -> core::result::Result<(), FlashError<E>> {
         let applied = self.kept.map_or(Index::ZERO, |kept| kept.applied.index);
         if self.last < applied { Err(FlashError::Damaged(self.end)) } else { Ok(()) }
     }
 
-    /// Gives the entries that count, behind `above` and before `below`, to `take`.
+    /// Calls `take` with each extent of live entries strictly between `above` and `below`.
     pub(crate) fn each_extent<F: NorFlash>(
         &self,
         flash: &mut F,
@@ -368,7 +368,7 @@ impl Log {
         Ok(())
     }
 
-    /// The first entry that records from `at` on replace, if that is before `below`.
+    /// The lowest index that records at or after `at` overwrite, capped at `below`.
     fn replaced_from<F: NorFlash>(&self, flash: &mut F, at: u32, below: Index) -> Result<Index, F> {
         let (mut at, mut below) = (at, below);
         while self.has_replaced && at < self.end {
@@ -390,7 +390,7 @@ impl Log {
         Ok(bytes)
     }
 
-    /// Writes the members of the snapshot into `into`; none if it is too short.
+    /// Reads the snapshot's members. Returns `None` if there is no snapshot or `into` is too short.
     pub(crate) fn read_members<'m, F: NorFlash>(
         &self,
         flash: &mut F,
@@ -403,15 +403,15 @@ impl Log {
         Ok(Some(into))
     }
 
-    /// How many bytes of entries are sure to find room in one write.
+    /// The bytes of entries that are guaranteed to fit in one write.
     pub(crate) fn room<F: NorFlash>(&self) -> u32 {
         let members = self.kept.map_or(0, |kept| kept.members_bytes);
         let space = self.layout.log_bytes.saturating_sub(overhead::<F>() + members);
-        // What others than commands need has an eighth.
+        // Reserve an eighth for entries other than commands.
         (space - space / 8).saturating_sub(self.live)
     }
 
-    /// What there is, to be taken along as it is.
+    /// A plan that copies the current contents unchanged.
     pub(crate) fn plan(&self) -> Plan<'static> {
         Plan { hard: self.hard, kept: self.kept, members: None, is_empty: false, write: None }
     }
@@ -461,7 +461,7 @@ impl Log {
         Ok(())
     }
 
-    /// Whether a log can be begun so.
+    /// Whether a log with these contents fits.
     pub(crate) fn has_room_for<F: NorFlash>(
         &self,
         flash: &mut F,
@@ -481,7 +481,7 @@ impl Log {
         needed <= self.layout.log_bytes
     }
 
-    /// Begins the other log with all that counts, and leaves this one.
+    /// Writes the plan to the other log, and voids this one.
     pub(crate) fn begin<F: NorFlash>(&mut self, flash: &mut F, plan: &Plan<'_>) -> Result<(), F> {
         let (mut length, mut digest) = (0_u32, CRC.digest());
         let parts = self.compose(flash, plan, |_, bytes| {
@@ -524,7 +524,8 @@ impl Log {
         Ok(())
     }
 
-    /// Gives the parts of a log's first record, the same bytes each time, and says which they are.
+    /// Passes a log's first record to `put`, and returns its part flags. Repeated calls yield the
+    /// same bytes.
     fn compose<F: NorFlash>(
         &self,
         flash: &mut F,
@@ -565,7 +566,7 @@ impl Log {
     }
 }
 
-/// How many bytes the entry there has: its length stands at its front.
+/// The size of the entry at `at`, read from its length prefix.
 pub(crate) fn entry_bytes<F: NorFlash>(flash: &mut F, at: u32) -> Result<u32, F> {
     let mut length = [0; 2];
     read(flash, at, &mut length)?;

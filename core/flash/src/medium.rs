@@ -1,4 +1,4 @@
-//! Reads and writes bytes in flash, whatever the size of its words is.
+//! Byte-level access to flash of any word size.
 
 use embedded_storage::nor_flash::NorFlash;
 
@@ -7,30 +7,31 @@ use crate::error::FlashError;
 pub(crate) type Result<T, F> =
     core::result::Result<T, FlashError<<F as embedded_storage::nor_flash::ErrorType>::Error>>;
 
-/// Bytes as a `u32` counts them; more than that are never handed over.
+/// Converts a length to `u32`. Real lengths always fit.
 pub(crate) fn bytes_of(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }
 
-/// A word of this flash, in bytes.
+/// The write size in bytes.
 pub(crate) fn word<F: NorFlash>() -> u32 {
     bytes_of(F::WRITE_SIZE)
 }
 
-/// As many bytes in whole words.
+/// Rounds up to whole words.
 pub(crate) fn padded<F: NorFlash>(bytes: u32) -> u32 {
     bytes.checked_next_multiple_of(word::<F>()).unwrap_or(u32::MAX)
 }
 
-/// How many bytes a mark takes: words of its own.
+/// The size of a mark, which never shares a word.
 pub(crate) fn mark_bytes<F: NorFlash>() -> u32 {
     padded::<F>(4)
 }
 
-/// Reads from any address.
+/// Reads from an address of any alignment.
 ///
 /// # Errors
-/// [`FlashError::Unreadable`]: with ECC also for a word that was being written when the power went.
+/// [`FlashError::Unreadable`]. With ECC, that includes a word whose write was interrupted by power
+/// loss.
 pub(crate) fn read<F: NorFlash>(flash: &mut F, at: u32, into: &mut [u8]) -> Result<(), F> {
     let unit = bytes_of(F::READ_SIZE).max(1);
     let mut at = at;
@@ -51,7 +52,7 @@ pub(crate) fn read<F: NorFlash>(flash: &mut F, at: u32, into: &mut [u8]) -> Resu
     Ok(())
 }
 
-/// Gives all bytes of an extent to `take`, a block at a time.
+/// Passes an extent to `take`, one block at a time.
 pub(crate) fn each_block<F: NorFlash>(
     flash: &mut F,
     at: u32,
@@ -70,13 +71,12 @@ pub(crate) fn each_block<F: NorFlash>(
     Ok(())
 }
 
-/// Whether all of an extent can be read, and reads as an erase leaves it. It may have been written in
-/// part all the same.
+/// Whether an extent is readable and reads as erased. It may still have been partly written.
 pub(crate) fn is_blank<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> bool {
     zeros(flash, at, length) == Some(0)
 }
 
-/// How many bits of an extent are programmed; none if it cannot be read.
+/// Counts the programmed bits of an extent, or returns `None` if it is unreadable.
 fn zeros<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Option<u32> {
     let mut zeros = 0;
     let all = each_block(flash, at, length, |_, block| {
@@ -86,13 +86,12 @@ fn zeros<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Option<u32> {
     all.is_ok().then_some(zeros)
 }
 
-/// What is to be seen of a mark.
+/// The observed state of a mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
-    /// More of its bits are programmed than not, or it cannot be read: it was being written, at
-    /// least.
+    /// Most of its bits are programmed, or it is unreadable, so its write had at least started.
     pub is_set: bool,
-    /// It is all one or the other.
+    /// Its bits are all programmed or all blank.
     pub is_whole: bool,
     pub is_readable: bool,
 }
@@ -113,7 +112,7 @@ pub(crate) fn write_mark<F: NorFlash>(flash: &mut F, at: u32) -> Result<(), F> {
     flash.write(at, zeros.get(..length).unwrap_or_default()).map_err(FlashError::Driver)
 }
 
-/// Erases page by page, the first one first.
+/// Erases pages in ascending order.
 pub(crate) fn erase_pages<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
     let page = bytes_of(F::ERASE_SIZE);
     let end = at.saturating_add(length);
@@ -126,7 +125,8 @@ pub(crate) fn erase_pages<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> R
     Ok(())
 }
 
-/// Makes a log or a page void. A mark that has lost a bit before it was written cannot be relied on.
+/// Voids a log or a page. If its void mark is no longer blank, it cannot be relied on, so this
+/// erases instead.
 pub(crate) fn leave<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
     let void_at = at + mark_bytes::<F>();
     if is_blank(flash, void_at, mark_bytes::<F>()) {
@@ -135,7 +135,7 @@ pub(crate) fn leave<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<
     erase_pages(flash, at, length)
 }
 
-/// Writes two pieces at once, in whole words, and gives the address behind them. They fit a block.
+/// Writes two slices that together fit a block, padded to whole words. Returns the end address.
 pub(crate) fn write_short<F: NorFlash>(
     flash: &mut F,
     at: u32,
@@ -148,7 +148,7 @@ pub(crate) fn write_short<F: NorFlash>(
     Ok(at + bytes_of(length))
 }
 
-/// Writes bytes one behind the other, in whole words.
+/// Buffers sequential writes into whole words.
 pub(crate) struct Writer {
     at: u32,
     buffer: [u8; BLOCK],
@@ -175,7 +175,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Fills the last word up, and gives the address behind it.
+    /// Pads and writes the last word, and returns the end address.
     pub(crate) fn finish<F: NorFlash>(mut self, flash: &mut F) -> Result<u32, F> {
         self.used = self.used.next_multiple_of(F::WRITE_SIZE.max(1)).min(BLOCK);
         self.flush(flash)?;
@@ -194,5 +194,5 @@ impl Writer {
     }
 }
 
-/// How many bytes are read or written at a time at most: a multiple of every word.
+/// The largest single read or write, and a multiple of every word size.
 pub(crate) const BLOCK: usize = 256;

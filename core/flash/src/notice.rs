@@ -1,8 +1,8 @@
-//! The notice: nothing was acknowledged yet.
+//! The notice, which records that nothing has been acknowledged yet.
 //!
-//! While a log is begun, the other one holds everything, but not while the very first one is. Nothing
-//! would then tell an erase that was broken off from a damaged log. So a first start leaves a notice in
-//! the first area for snapshots, a head of generation 0. It is gone before anything is acknowledged.
+//! While a log is being written, the other one holds everything, except the very first time. An
+//! interrupted erase would then look like a damaged log. So a first start writes a notice, a head
+//! of generation 0, into the first snapshot area. It is erased before anything is acknowledged.
 
 use embedded_storage::nor_flash::NorFlash;
 
@@ -15,7 +15,7 @@ pub(crate) fn is_there<F: NorFlash>(flash: &mut F, layout: &Layout) -> bool {
     read_head(flash, layout.area(0)).is_some_and(|(generation, _)| generation == 0)
 }
 
-/// Leaves a notice, unless there is one.
+/// Writes a notice, unless there is one.
 pub(crate) fn leave<F: NorFlash>(
     flash: &mut F,
     layout: &Layout,
@@ -39,7 +39,7 @@ pub(crate) fn withdraw<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<()
     Ok(())
 }
 
-/// A head's generation and whose it is, if it is whole.
+/// Returns a head's generation and owner, if it is valid.
 pub(crate) fn read_head<F: NorFlash>(flash: &mut F, at: u32) -> Option<(u64, Identity)> {
     let mut head = [0; HEAD_BYTES];
     read(flash, at, &mut head).ok()?;

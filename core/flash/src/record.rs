@@ -1,14 +1,15 @@
-//! The last of a series of short records, such as those of a [`coracle::Witness`].
+//! Stores the latest of a series of short records, such as those of a [`coracle::Witness`].
 //!
 //! ```text
-//! page: nothing | void mark | head | record, record, ...
-//! record: mark | CRC-32: 4 | its bytes
+//! page: unused | void mark | head | record, record, ...
+//! record: mark | CRC-32: 4 | bytes
 //! ```
 //!
-//! Head and marks are those of a log. Records are appended to one page, and when that is full, or after a start,
-//! the next page is begun: it is erased, gets its first record, and then its head, which makes it count. Only
-//! when the page before is void is the record acknowledged. So a void page without a newer one is damage. The very
-//! first page gets a head alone, so that there always is a page before the one that counts.
+//! The head and the marks are those of a log. Records are appended to one page. When it is full,
+//! and after each start, the next page is erased and gets its first record, followed by the head
+//! that makes it current. The record is acknowledged only once the previous page is void, so a void
+//! page without a newer one means damage. The very first page gets only a head, so that the current
+//! page always has a predecessor.
 
 use core::ops::Range;
 
@@ -24,13 +25,13 @@ use crate::medium::{
 };
 use crate::notice::{read_head, write_head};
 
-/// Keeps the last of a series of short records in two or more pages of NOR flash, which wear alike. A record has
-/// `BYTES` bytes, 252 at most.
+/// Stores the latest of a series of short records in two or more pages of NOR flash, with even
+/// wear. A record has `BYTES` bytes, at most 252.
 ///
-/// A [`coracle::Witness`] stores its vote so. What was acknowledged is there after a loss of power at any moment.
-/// If it is damaged, that is an error: an older record never takes its place.
+/// A [`coracle::Witness`] stores its vote this way. An acknowledged record survives power loss at
+/// any moment. If it is damaged, opening fails instead of returning an older record.
 ///
-/// A write that needs another page erases it first.
+/// A write that needs a new page erases it first.
 ///
 /// ```no_run
 /// use coracle::{ClusterId, NodeId};
@@ -50,23 +51,23 @@ pub struct LastRecord<F, const BYTES: usize> {
     flash: F,
     pages: Range<u32>,
     owner: Identity,
-    /// The page that counts, and its generation; the last page and zero if nothing was ever written.
+    /// The current page and its generation; the last page and zero if nothing was ever written.
     page: u32,
     generation: u64,
-    /// Where the next record goes, if there is room in the page.
+    /// The address of the next record, if the page has space.
     next: u32,
-    /// A write or an erase was broken off: words that count as blank may not be.
+    /// A write or erase failed, so words that seem blank may not be.
     is_dead: bool,
 }
 
 impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
-    /// Finds the record that was written last in these pages; `None` if none ever was. A write that a loss of
-    /// power has interrupted is there as a whole or not at all.
+    /// Opens these pages, and returns the latest record if there is one. A write that a power loss
+    /// interrupted is found either complete or not at all.
     ///
     /// # Errors
-    /// [`FlashError`]: everything that was acknowledged is as it was. It is `Foreign` for the pages of a whole
-    /// member, too, and for records of another length. To begin anew, erase all of the pages with the driver; a
-    /// witness then joins as one that has lost its data.
+    /// Any [`FlashError`] leaves acknowledged data unchanged. `Foreign` also covers the pages of a
+    /// full member, and records of another length. To start over, erase all the pages with the
+    /// driver; a witness then rejoins as one that has lost its data.
     pub fn open(
         flash: F,
         pages: Range<u32>,
@@ -79,7 +80,8 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         if page < needed || pages.end.saturating_sub(pages.start) / 2 < page {
             return Err(FlashError::Layout(LayoutError::TooFewPages));
         }
-        // A member finds another cluster here, and refuses it, even one that knows no such records.
+        // Alter the cluster id, so that even a member that predates these records refuses the pages
+        // as foreign.
         let kind = KIND ^ u64::from(bytes_of(BYTES));
         let owner = Identity { cluster: ClusterId(identity.cluster.0 ^ kind), ..identity };
         let (last, next) = (pages.end - page, pages.end);
@@ -89,11 +91,11 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         Ok((store, record))
     }
 
-    /// Makes a record durable, in place of the one before.
+    /// Durably replaces the record.
     ///
     /// # Errors
-    /// [`FlashError`]: the record before is intact. This one must not be acknowledged, but may be found when the
-    /// flash is opened again.
+    /// The previous record is intact after any [`FlashError`]. The new one must not be
+    /// acknowledged, but may be found when the flash is reopened.
     pub fn write(&mut self, record: &[u8; BYTES]) -> Result<(), F> {
         if self.is_dead {
             return Err(FlashError::Dead);
@@ -111,12 +113,12 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         Ok(())
     }
 
-    /// Gives the driver back, when nothing is to be stored any more.
+    /// Closes the store and returns its driver.
     pub fn into_driver(self) -> F {
         self.flash
     }
 
-    /// What a record takes, with its mark and its sum.
+    /// The size of a record with its mark and checksum.
     fn slot() -> u32 {
         mark_bytes::<F>() + padded::<F>(bytes_of(SUM_BYTES + BYTES))
     }
@@ -132,8 +134,8 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
                     in_use += u32::from(!(void.is_set && void.is_whole));
                     if generation > self.generation {
                         (self.page, self.generation) = (at, generation);
-                        // One that cannot be read is a blank word that has gone bad: while a page is made
-                        // void, the next one is whole.
+                        // An unreadable mark is a blank word that has decayed: a page is voided
+                        // only after the next one is complete.
                         is_void = void.is_set && void.is_readable;
                     }
                 }
@@ -146,7 +148,8 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
             at += page;
         }
         if self.generation == 0 {
-            // Only the first page may be half erased: so a driver that fails is told from unused flash.
+            // Only the first page can be half erased, so reading the second tells a failing driver
+            // from unused flash.
             read(&mut self.flash, head_at::<F>(self.pages.start + page), &mut [0; 4])?;
             return lost.map_or(Ok(None), |at| Err(FlashError::Damaged(at)));
         }
@@ -156,7 +159,7 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         self.next = self.page + page;
         match self.last_of(self.page)? {
             Some((record, are_marks_whole)) => {
-                // What may be found or not the next time is written anew.
+                // Rewrite a record that might not be found next time.
                 if !are_marks_whole || in_use > 1 {
                     self.begin(Some(&record))?;
                 }
@@ -176,14 +179,14 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
             let mark = read_mark(&mut self.flash, at);
             are_whole &= mark.is_whole;
             let record_at = at + mark_bytes::<F>();
-            // A mark is written last: one without a record is a blank word that has gone bad.
+            // A mark is written last, so one without a record is a blank word that has decayed.
             let is_blank = |flash| is_blank(flash, record_at, bytes_of(SUM_BYTES + BYTES));
             if mark.is_set && (mark.is_whole || !is_blank(&mut self.flash)) {
                 last = Some(record_at);
             }
             at += Self::slot();
         }
-        // An intact record behind that may have been acknowledged, and have lost its mark since.
+        // An intact record after it may have been acknowledged and then lost its mark.
         let first = page + records_at::<F>() + mark_bytes::<F>();
         let behind = last.map_or(first, |at| at + Self::slot());
         if behind - mark_bytes::<F>() + Self::slot() <= end
@@ -208,7 +211,7 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         if next < self.pages.end { next } else { self.pages.start }
     }
 
-    /// Begins the next page with a record, and leaves this one. The very first one gets none.
+    /// Starts the next page with a record, and voids this one. The very first page gets no record.
     fn begin(&mut self, record: Option<&[u8; BYTES]>) -> Result<(), F> {
         let length = bytes_of(F::ERASE_SIZE);
         let page = self.page_after(self.page);
@@ -229,7 +232,7 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         Ok(())
     }
 
-    /// Writes a record and then its mark, and gives the address behind it.
+    /// Writes a record and then its mark, and returns the end address.
     fn append(&mut self, at: u32, record: &[u8; BYTES]) -> Result<u32, F> {
         let pieces = (&sum(record)[..], &record[..]);
         let next = write_short(&mut self.flash, at + mark_bytes::<F>(), pieces)?;
@@ -238,7 +241,7 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
     }
 }
 
-/// Where the head of a page is: as in a log, so that members find it.
+/// The address of a page's head. It matches a log's, so that members find it.
 fn head_at<F: NorFlash>(page: u32) -> u32 {
     page + mark_bytes::<F>() * 2
 }

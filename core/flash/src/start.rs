@@ -1,7 +1,7 @@
-//! A node from its flash, in one call.
+//! Starts a node from its flash in one call.
 //!
-//! A node has kilobytes, and a stack of a microcontroller may have only a few. So each step is a function that
-//! is not inlined: it writes its result where that is needed next, and leaves nothing on the stack.
+//! A node takes kilobytes, which may be most of a microcontroller's stack. So no step is inlined:
+//! each writes its result directly where it is needed next, and leaves no copy on the stack.
 
 use core::mem::MaybeUninit;
 
@@ -20,20 +20,20 @@ use crate::medium::bytes_of;
 type Started<T, F> = Result<T, StartError<<F as ErrorType>::Error>>;
 
 impl<F: NorFlash> Flash<F> {
-    /// Starts a node from its flash. If that holds nothing, the node is new. Otherwise it goes on with
-    /// everything that it has acknowledged, and with the state of its snapshot if there is one.
+    /// Starts a node from its flash. If the flash is empty, the node is new. Otherwise it resumes
+    /// with everything that it acknowledged, and restores its snapshot if there is one.
     ///
-    /// - The node is made in `place`, which never drops it. On a microcontroller that is a static:
+    /// - The node is built in `place`, which never drops it. On a microcontroller, use a static:
     ///   `MEMBER.uninit()` of a `static_cell::StaticCell`.
-    /// - The cluster and the id are those of the options. Flash of another node is refused.
-    /// - `parts` are the log's memory, the random numbers and the seal.
-    /// - `machine` makes the initial state machine.
-    /// - `buffer` must hold the longest entry. That of [`Node::poll`] does.
+    /// - The cluster and the id come from the options. Another node's flash is refused.
+    /// - `parts` are the log's memory, the random number generator and the seal.
+    /// - `machine` creates the initial state machine.
+    /// - `buffer` must hold the longest entry. The buffer for [`Node::poll`] is large enough.
     ///
-    /// The crate's [front page](crate#example) has a whole program.
+    /// See the [crate documentation](crate#example) for a complete program.
     ///
     /// # Errors
-    /// [`StartError`]. Everything that was acknowledged is as it was, and there is no node in `place`.
+    /// Any [`StartError`] leaves acknowledged data unchanged, and `place` without a usable node.
     #[inline(never)]
     pub fn start_node<'n, P, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         place: &'n mut MaybeUninit<Node<P, MEMBERS, SESSIONS, PENDING>>,
@@ -46,7 +46,7 @@ impl<F: NorFlash> Flash<F> {
     where
         P: Platform<Storage = Self>,
     {
-        // The log must have room for the memory that the node has, whatever the layout says.
+        // The flash log must hold the node's actual memory, whatever the layout claims.
         let memory_bytes = layout.memory_bytes.max(bytes_of(parts.0.bytes().len()));
         let layout = Layout { memory_bytes, ..layout };
         let identity = Identity::new(options.cluster, options.id);
@@ -60,9 +60,9 @@ impl<F: NorFlash> Flash<F> {
         Ok(node)
     }
 
-    /// A [`Raft`] that continues with the stored state, or a new one if nothing was ever written.
-    /// `buffer` must hold the longest entry, and the members. If there is a snapshot,
-    /// [`coracle::Node::restore_kept`] comes next. [`start_node`](Self::start_node) does all of it.
+    /// Creates a [`Raft`] from the stored state, or a new one if nothing was ever written. `buffer`
+    /// must hold the longest entry, and the members. If there is a snapshot, call
+    /// [`coracle::Node::restore_kept`] next. [`start_node`](Self::start_node) does both.
     ///
     /// # Errors
     /// [`StartError`]; nothing was written.
@@ -106,7 +106,7 @@ impl<F: NorFlash> Flash<F> {
     }
 }
 
-/// The raft that is stored, without its entries.
+/// Recovers the stored raft, without its entries.
 #[inline(never)]
 fn recover<E, M: Memory, R: Rng, S: Seal, const N: usize>(
     options: &Options,
@@ -126,7 +126,7 @@ fn begin<E, M: Memory, R: Rng, S: Seal, const N: usize>(
     Raft::new(options, others, memory, random, seal).map_err(StartError::Setup)
 }
 
-/// It takes a raft that may have failed: to take that apart before would be one more copy.
+/// Takes the raft as a `Result`, because unwrapping it in the caller would cost another copy.
 #[inline(never)]
 fn assemble<E, P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
     place: &mut MaybeUninit<Node<P, MEMBERS, SESSIONS, PENDING>>,

@@ -1,15 +1,15 @@
-/* A member on a Cortex-M3, without an operating system or a C library. It is the whole loop of a product: only
- * line_receive() and line_send() are to be written for the line or the network card of a board.
+/* A member on a Cortex-M3, without an operating system or a C library. The main loop is complete:
+ * a real board only needs line_receive() and line_send() for its serial line or network card.
  *
- * This one is a cluster of one member, since the emulated board has no line. It lights a lamp, looks it up
- * as a read, and ends. */
+ * The emulated board has no line, so this is a single-member cluster. It lights a lamp, reads the
+ * state back, and exits. */
 #include "coracle.h"
 
-enum { DATAGRAM = 512 }; /* what the line carries */
+enum { DATAGRAM = 512 }; /* the line's largest datagram */
 
 static coracle_node node;
 static unsigned char buffer[DATAGRAM];
-static uint32_t lamps; /* what the members agree on: which lamps are lit */
+static uint32_t lamps; /* the replicated state: which lamps are lit */
 
 static const uint32_t others[] = {0}; /* a cluster of three would have {2, 3} */
 static const size_t others_count = 0; /* and 2 */
@@ -20,21 +20,21 @@ static const size_t others_count = 0; /* and 2 */
 #define SYSTICK_RELOAD (*(volatile uint32_t *)0xe000e014u)
 #define SYSTICK_VALUE (*(volatile uint32_t *)0xe000e018u)
 
-/* Lets the timer count milliseconds, of a clock of 12 MHz. */
+/* Starts a millisecond timer from the 12 MHz clock. */
 static void clock_start(void) {
     SYSTICK_RELOAD = 12000 - 1;
     SYSTICK_VALUE = 0;
     SYSTICK_CONTROL = 5;
 }
 
-/* Milliseconds since the start, if it is called in each of them: else use the timer's interrupt. */
+/* Milliseconds since boot. Call it every millisecond, or count in the timer's interrupt instead. */
 static uint64_t clock_now(void) {
     static uint64_t now;
     if (SYSTICK_CONTROL & (1u << 16)) now++;
     return now;
 }
 
-/* Gives the length of a datagram that has arrived, or zero. */
+/* Returns the length of a received datagram, or zero. */
 static size_t line_receive(unsigned char *into, size_t room) {
     (void)into, (void)room;
     return 0;
@@ -44,7 +44,7 @@ static void line_send(uint32_t to, const void *datagram, size_t length) {
     (void)to, (void)datagram, (void)length;
 }
 
-/* A product asks its generator of random numbers: they must differ from board to board and from start to start. */
+/* Use a hardware generator in production: the numbers must differ between boards and boots. */
 static uint64_t random_number(void *context) {
     static uint64_t state = 1;
     (void)context;
@@ -52,7 +52,7 @@ static uint64_t random_number(void *context) {
     return state ^ (state >> 31);
 }
 
-/* Asks the emulator's debugger; a product has no such call. */
+/* A semihosting call to the emulator. Production firmware has none. */
 static void debugger(uint32_t operation, const void *argument) {
     register uint32_t r0 __asm__("r0") = operation;
     register const void *r1 __asm__("r1") = argument;
@@ -63,7 +63,7 @@ static void print(const char *text) {
     debugger(0x04, text);
 }
 
-/* A product starts again instead. */
+/* Production firmware would reset instead. */
 static void finish(uint32_t status) {
     const uint32_t reason[] = {0x20026, status};
     debugger(0x20, reason);
@@ -73,7 +73,7 @@ static void finish(uint32_t status) {
 
 /* ---- The state machine ---- */
 
-/* A command is a lamp, and whether it is to be lit. */
+/* A command names a lamp and its new state. */
 static size_t apply(void *context, const void *command, size_t length, void *response, size_t room) {
     const unsigned char *bytes = (const unsigned char *)command;
     (void)context, (void)response, (void)room;
@@ -153,7 +153,7 @@ int main(void) {
     }
 }
 
-/* ---- What runs before main() ---- */
+/* ---- Startup code ---- */
 
 /* From link.ld. */
 extern uint32_t data_start[], data_end[], data_stored[], bss_start[], bss_end[];
@@ -170,7 +170,7 @@ static void fault(void) {
     finish(4);
 }
 
-/* Behind the first stack pointer, which link.ld writes. */
+/* These follow the initial stack pointer, which link.ld writes. */
 __attribute__((section(".vectors"), used)) static void (*const vectors[])(void) = {
     reset, fault, fault, fault, fault, fault,
 };

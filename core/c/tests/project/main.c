@@ -1,4 +1,4 @@
-/* A node that is set up, and refuses what is wrong. */
+/* Sets up a node, and checks that invalid options are refused. */
 #include <stdlib.h>
 #include <string.h>
 

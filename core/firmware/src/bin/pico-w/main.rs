@@ -1,4 +1,4 @@
-//! Raspberry Pi Pico W, over Wi-Fi. The board's LED is the lamp, and the button BOOTSEL switches it.
+//! Raspberry Pi Pico W, over Wi-Fi. The board's LED is the lamp, and BOOTSEL switches it.
 #![no_std]
 #![no_main]
 
@@ -41,7 +41,7 @@ bind_interrupts!(struct Interrupts {
 type Kept = Flash<'static, FLASH, Blocking, FLASH_BYTES>;
 const FLASH_BYTES: usize = 2 << 20;
 
-/// In the last 128 KB, which memory/pico-w.x leaves free. Pages have 4 KB, and take up to 0.4 s to erase.
+/// The last 128 KB, which memory/pico-w.x leaves free. A 4 KB page takes up to 0.4 s to erase.
 const LAYOUT: Layout = Layout {
     offset: 1920 << 10,
     log_bytes: 32 << 10,
