@@ -56,15 +56,15 @@ capacities! {
     FLASH_WORD_BYTES = 8, "CORACLE_FLASH_WORD_BYTES";
 }
 
-#[allow(clippy::indexing_slicing, reason = "it runs in the compiler, which would refuse the crate")]
-#[allow(clippy::panic, reason = "it is the compiler's message")]
+#[allow(clippy::indexing_slicing, reason = "evaluated at compile time")]
+#[allow(clippy::panic, reason = "it fails the build")]
 const fn number(given: Option<&str>, default: usize) -> usize {
     let Some(given) = given else { return default };
     let digits = given.as_bytes();
-    assert!(!digits.is_empty(), "a capacity of coracle is empty");
+    assert!(!digits.is_empty(), "a CORACLE_* capacity is empty");
     let (mut value, mut at) = (0, 0);
     while at < digits.len() {
-        assert!(digits[at].is_ascii_digit(), "a capacity of coracle is not a number");
+        assert!(digits[at].is_ascii_digit(), "a CORACLE_* capacity is not a number");
         value = value * 10 + (digits[at] - b'0') as usize;
         at += 1;
     }

@@ -40,40 +40,40 @@ macro_rules! errors {
 }
 
 errors! {
-    NotStarted = -1, "the node was not started, or its start has failed";
-    InUse = -2, "the node is in use: a callback has called it, or two threads do so at once";
-    Argument = -3, "a pointer is null that must not be, or bytes are longer than their capacity";
+    NotStarted = -1, "the node was not started, or failed to start";
+    InUse = -2, "the node is in use: a callback re-entered it, or two threads share it";
+    Argument = -3, "a required pointer is null, or a length exceeds its capacity";
     NodeMemory = -4, "the node's memory is smaller than coracle_node_size(), or not aligned";
-    OtherHeader = -5, "the program was compiled with the header of a library with other capacities";
+    OtherHeader = -5, "the program's header does not match the library's capacities";
     Options = -6, "the options are not from coracle_options_default(), or need a later version of coracle";
-    Callback = -7, "the options lack a callback: random and apply are needed, and snapshot and restore where snapshots have room";
+    Callback = -7, "the options lack a callback: set random and apply, plus snapshot and restore if snapshots are stored";
     DuplicateId = -10, "two members have the same id";
     TooManyMembers = -11, "there are more members than CORACLE_MEMBERS";
     Heartbeat = -12, "the heartbeat is zero, or below retransmit_min";
     ElectionTimeout = -13, "the election timeout is not above the heartbeat, or its maximum is below its minimum";
     Datagram = -14, "the datagrams are too small for the members, or above CORACLE_DATAGRAM_BYTES";
-    Log = -15, "CORACLE_LOG_BYTES or CORACLE_LOG_SLOTS cannot be used, or is too small for the members";
+    Log = -15, "CORACLE_LOG_BYTES or CORACLE_LOG_SLOTS is invalid, or too small for the members";
     Setup = -16, "these options contradict each other";
-    Shrunk = -17, "the log or the datagrams are smaller than when the node was taken in: it needs what it had";
-    Stored = -18, "what is stored cannot be used: its parts contradict each other";
-    FlashFailed = -20, "the flash's driver has refused an operation";
-    FlashLayout = -21, "the flash's layout cannot be used: whole pages, and a log above CORACLE_LOG_BYTES";
+    Shrunk = -17, "the log or the datagrams are smaller than when the node joined: restore the earlier sizes";
+    Stored = -18, "the stored state is inconsistent";
+    FlashFailed = -20, "a flash callback failed";
+    FlashLayout = -21, "the flash layout is invalid: use whole pages, and a log above CORACLE_LOG_BYTES";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
-    FlashDamaged = -23, "the flash is damaged, and was not changed: if a majority is well, erase it to join again";
+    FlashDamaged = -23, "the flash is damaged, and was not changed: if a majority is healthy, erase it to rejoin";
     FlashFull = -24, "the flash's log is full";
     Buffer = -30, "the buffer is smaller than a datagram";
     Dropped = -31, "the datagram was dropped: it is damaged, or not for this node";
-    NotLeader = -40, "this node does not lead: coracle_status_of() says which one does, if that is known";
+    NotLeader = -40, "this node does not lead: coracle_status_of() names the leader, if one is known";
     NotReady = -41, "the node leads, but takes no commands yet: try again soon";
     LogFull = -42, "the log is full: try again later";
     TooLarge = -43, "the command is too large for the members' logs or datagrams";
     NoLeader = -44, "no leader is known: try again after an election";
-    Busy = -45, "another command is under way: wait for CORACLE_DONE or CORACLE_FAILED";
-    NotKnown = -46, "it is not known whether the command has taken effect: the cluster has forgotten its caller";
-    Stopped = -50, "the node has stopped for good: start it again";
-    BadSnapshot = -51, "the node has stopped: a snapshot of the leader cannot be restored here";
+    Busy = -45, "another command is in progress: wait for CORACLE_DONE or CORACLE_FAILED";
+    NotKnown = -46, "the command's outcome is unknown: the cluster evicted the caller's session";
+    Stopped = -50, "the node has stopped: start it again";
+    BadSnapshot = -51, "the node has stopped: it cannot restore the leader's snapshot";
     TooFewSessions = -52, "the node has stopped: other members have a larger CORACLE_SESSIONS";
-    Fault = -53, "the node has stopped, since one of its invariants was broken";
+    Fault = -53, "the node has stopped: an internal invariant was violated";
 }
 
 /// A flash callback returned nonzero.

@@ -40,7 +40,7 @@ pub enum Kind {
 /// `coracle_event`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
-#[allow(missing_docs, reason = "the header has them")]
+#[allow(missing_docs, reason = "the header documents them")]
 pub struct Event {
     pub kind: u32,
     pub peer: u32,

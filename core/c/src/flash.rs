@@ -17,7 +17,7 @@ type EraseCall = unsafe extern "C" fn(*mut c_void, u32, u32) -> c_int;
 /// `coracle_flash`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
-#[allow(missing_docs, reason = "the header has them")]
+#[allow(missing_docs, reason = "the header documents them")]
 pub struct FlashOptions {
     pub size: usize,
     pub context: *mut c_void,

@@ -4,7 +4,7 @@
 //! is the core's only library with `unsafe`, which it needs for raw pointers and callbacks. It is
 //! sound for any C program that follows the header's rules.
 #![no_std]
-#![allow(unsafe_code, reason = "C hands over pointers and functions")]
+#![allow(unsafe_code, reason = "C passes raw pointers and callbacks")]
 #![deny(
     clippy::expect_used,
     clippy::indexing_slicing,

@@ -17,7 +17,7 @@ pub(crate) type RandomCall = unsafe extern "C" fn(*mut c_void) -> u64;
 /// `coracle_options`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
-#[allow(missing_docs, reason = "the header has them")]
+#[allow(missing_docs, reason = "the header documents them")]
 pub struct Options {
     pub size: usize,
     pub build: usize,

@@ -8,7 +8,7 @@ use crate::sized::Shared;
 /// `coracle_status`. The header documents the fields.
 #[derive(Clone, Copy, Debug)]
 #[repr(C)]
-#[allow(missing_docs, reason = "the header has them")]
+#[allow(missing_docs, reason = "the header documents them")]
 pub struct Status {
     pub id: u32,
     pub role: u32,

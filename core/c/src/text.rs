@@ -8,7 +8,7 @@ pub(crate) struct Text {
     length: usize,
 }
 
-#[allow(clippy::indexing_slicing, reason = "it runs in the compiler, which would refuse the crate")]
+#[allow(clippy::indexing_slicing, reason = "evaluated at compile time")]
 impl Text {
     /// Starts with a newline, so that `grep` sees the first line on its own.
     pub(crate) const EMPTY: Self = Self { bytes: [b'\n'; TEXT_BYTES], length: 1 };

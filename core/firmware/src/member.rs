@@ -111,7 +111,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
         }
         match caller.finished(buffer) {
             Some(MachineEvent::Ended(why)) => {
-                info!("the button's wish is sent once more: {}", why);
+                info!("resending the button's command: {}", why);
                 wish = wish.or(asked);
             }
             // Another button press may be waiting.

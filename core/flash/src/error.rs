@@ -75,18 +75,18 @@ pub enum StartError<E> {
 impl<E: fmt::Debug> fmt::Display for FlashError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Driver(error) => write!(f, "the flash's driver refused an operation: {error:?}"),
+            Self::Driver(error) => write!(f, "the flash driver failed: {error:?}"),
             Self::Unreadable(at, error) => write!(
                 f,
-                "the flash cannot be read at {at:#x}, in what was acknowledged: {error:?}. Nothing \
-                 of it was changed. If this stays so and a majority of the members is well, erase \
-                 the flash, and the node joins again"
+                "cannot read acknowledged data at {at:#x} in the flash: {error:?}. It was not \
+                 changed. If this persists and a majority of the members is healthy, erase the \
+                 flash so that the node rejoins"
             ),
             Self::Layout(error) => write!(f, "{error}; nothing was changed"),
             Self::NotErased(at) => write!(
                 f,
                 "the flash at {at:#x} does not read as 0xff after an erase; nothing was stored. \
-                 Parts that erase to 0x00 cannot be used"
+                 Parts that erase to 0x00 are unsupported"
             ),
             Self::Foreign => {
                 f.write_str("the flash belongs to another node or cluster; nothing was changed")
@@ -94,10 +94,10 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
             Self::Damaged(at) => write!(
                 f,
                 "the flash is damaged at {at:#x}, where it held acknowledged data; nothing was \
-                 changed. If a majority of the members is well, erase it, and the node joins again"
+                 changed. If a majority of the members is healthy, erase it to rejoin"
             ),
-            Self::Full => f.write_str("the log's flash is full; nothing was written"),
-            Self::Dead => f.write_str("the flash has failed before; nothing was written"),
+            Self::Full => f.write_str("the flash log is full; nothing was written"),
+            Self::Dead => f.write_str("the flash failed earlier; nothing was written"),
             Self::NoSnapshot => f.write_str("there is no such snapshot; nothing was changed"),
         }
     }
@@ -106,14 +106,14 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
 impl fmt::Display for LayoutError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Geometry => f.write_str("words or pages of this flash cannot be used"),
+            Self::Geometry => f.write_str("the flash's word or page size is invalid"),
             Self::NotAligned => f.write_str("the layout is not made of whole pages"),
-            Self::OutOfBounds => f.write_str("the layout ends behind the last page of the flash"),
+            Self::OutOfBounds => f.write_str("the layout extends past the end of the flash"),
             Self::LogTooSmall(needed) => write!(f, "a log needs at least {needed} bytes"),
             Self::TooFewPages => {
-                f.write_str("there must be two pages, each with room for a record")
+                f.write_str("two pages are needed, each large enough for a record")
             }
-            Self::SnapshotTooSmall => f.write_str("an area for snapshots needs at least one page"),
+            Self::SnapshotTooSmall => f.write_str("a snapshot area needs at least one page"),
         }
     }
 }
@@ -130,7 +130,7 @@ impl<E: fmt::Debug> fmt::Display for StartError<E> {
             Self::Snapshot(at) => write!(
                 f,
                 "the snapshot at {at:#x} in the flash was written by a program with another state \
-                 machine, or with room for more members or sessions; nothing was changed"
+                 machine, or with more members or sessions; nothing was changed"
             ),
         }
     }

@@ -63,9 +63,7 @@ async fn main(spawner: Spawner) -> ! {
     let pins = embassy_rp::init(Default::default());
     // Hide the value from the compiler, which would otherwise drop the rest as dead code.
     if black_box(PROGRAM).is_empty() {
-        panic!(
-            "this image was built without the program of the Wi-Fi chip: see docs/embed/boards.md"
-        );
+        panic!("this image was built without the Wi-Fi chip's firmware: see docs/embed/boards.md");
     }
     let mut pio = Pio::new(pins.PIO0, Interrupts);
     let bus = PioSpi::new(
