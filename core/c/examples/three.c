@@ -1,7 +1,6 @@
-/* Three members in one program, without sockets and in a time of their own: the same run each time.
- *
- * They agree on a sum. The leader is killed; the others elect another one and go on. When the dead member is
- * started again it has lost everything, and gets a snapshot. A tenth of all datagrams is lost. */
+/* Three members in one program, with a simulated network and clock, so every run is the same.
+ * They replicate a sum. The leader is killed, and the others elect a new one. The killed member
+ * restarts empty and receives a snapshot. A tenth of all datagrams is dropped. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
