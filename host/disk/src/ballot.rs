@@ -14,8 +14,9 @@ use crate::error::{Damage, DiskError};
 use crate::files::{File, Files};
 use crate::format::{Identity, VERSION, WitnessSlot};
 use crate::medium::clear;
+use crate::names::{STATE, STATE_NEW};
 use crate::recovered::find;
-use crate::slots::{FAR, PLACE_BYTES, STATE, STATE_NEW, padded, read_bytes, unknown_format};
+use crate::slots::{FAR, PLACE_BYTES, padded, read_bytes, unknown_format};
 
 /// What a witness has stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

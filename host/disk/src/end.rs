@@ -7,9 +7,9 @@
 use std::io::{self, ErrorKind};
 
 use crate::error::DiskError;
-use crate::files::{File, Files};
+use crate::files::{File, Files, remove};
 use crate::format::{LOG_END_BYTES, LogEnd};
-use crate::log::remove;
+use crate::names::END;
 use crate::slots::{padded, unknown_format};
 
 /// The file, and what it is known to say.
@@ -66,5 +66,3 @@ pub(crate) fn read<F: Files>(files: &F) -> Result<Option<LogEnd>, DiskError> {
         Ok(Err(None)) | Err(_) => Ok(None),
     }
 }
-
-pub(crate) const END: &str = "end";

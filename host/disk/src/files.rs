@@ -10,12 +10,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::end::END;
 use crate::error::DiskError;
-use crate::log::segment_number;
+use crate::names::{END, LOCK, SNAPSHOT, STATE, STATE_NEW, segment_number};
 use crate::set_aside;
-use crate::slots::{STATE, STATE_NEW};
-use crate::snapshot::SNAPSHOT;
 
 /// A directory with files. Names are without a path.
 pub trait Files: Clone + Send + 'static {
@@ -279,6 +276,16 @@ impl Files for ReadOnly {
     }
 }
 
+/// Takes a file away, if there is one.
+pub(crate) fn remove<F: Files>(files: &F, name: &str) -> Result<(), DiskError> {
+    match files.remove(name) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(DiskError::io(files.path(name), "removed", error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// The path of a file for messages, or that of the directory if no file is named.
 fn shown(directory: &Path, name: &str) -> String {
     let path = if name.is_empty() { directory.to_owned() } else { directory.join(name) };
@@ -340,9 +347,6 @@ impl File for fs::File {
         self.sync_data()
     }
 }
-
-/// The file whose lock says that the directory is in use.
-const LOCK: &str = "lock";
 
 #[cfg(test)]
 mod tests;

@@ -430,3 +430,8 @@ pub(crate) const RECORD_HEAD_BYTES: usize = 24;
 pub(crate) const SECTION_BYTES: usize = 16;
 pub(crate) const MARK_BYTES: usize = 16;
 pub(crate) const SNAPSHOT_HEAD_BYTES: usize = 4096;
+/// Records and marks begin at multiples of this, and not with a zero.
+pub(crate) const ALIGN: usize = 8;
+/// What a record takes in the log beside the entries.
+pub(crate) const RECORD_OVERHEAD: u64 =
+    (RECORD_HEAD_BYTES + SECTION_BYTES + MARK_BYTES + ALIGN) as u64;

@@ -8,9 +8,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::error::DiskError;
-use crate::files::{File, Files};
-use crate::log::remove;
-use crate::snapshot::{CONTENTS_AT, STAGED};
+use crate::files::{File, Files, remove};
+use crate::names::STAGED;
+use crate::snapshot::CONTENTS_AT;
 use crate::stepper::Mode;
 use crate::sums::Sums;
 

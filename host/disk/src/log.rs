@@ -5,15 +5,14 @@ use coracle::{EntryId, Incarnation, Index};
 
 use crate::entry::{fitting, walk};
 use crate::error::DiskError;
-use crate::files::{File, Files};
+use crate::files::{File, Files, remove};
 use crate::format::{
-    LogEnd, MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES,
+    ALIGN, LogEnd, MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES,
     SegmentHead, mark, salted,
 };
-use crate::medium::Options;
-use crate::scan::ALIGN;
+use crate::names::{SNAPSHOT, SPARE, segment_name};
+use crate::options::Options;
 use crate::slots::Slots;
-use crate::snapshot::SNAPSHOT;
 
 /// The segment that is written to, and those before it.
 pub(crate) struct Log<F: Files> {
@@ -357,31 +356,6 @@ impl Record {
     }
 }
 
-/// What a record takes in the log beside the entries.
-pub(crate) const RECORD_OVERHEAD: u64 =
-    (RECORD_HEAD_BYTES + SECTION_BYTES + MARK_BYTES + ALIGN) as u64;
-
-/// The name of a segment's file.
-pub(crate) fn segment_name(number: u64) -> String {
-    format!("{SEGMENT_PREFIX}{number:08}")
-}
-
-/// The number of a segment, if this is the name of one.
-pub(crate) fn segment_number(name: &str) -> Option<u64> {
-    let number = name.strip_prefix(SEGMENT_PREFIX)?.parse().ok()?;
-    (segment_name(number) == name).then_some(number)
-}
-
-/// Takes a file away, if there is one.
-pub(crate) fn remove<F: Files>(files: &F, name: &str) -> Result<(), DiskError> {
-    match files.remove(name) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(DiskError::io(files.path(name), "removed", error))
-        }
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
 fn zero(file: &impl File, from: u64, length: u64) -> std::io::Result<()> {
     let zeros = vec![0; ZEROS];
     let mut done = 0;
@@ -393,8 +367,6 @@ fn zero(file: &impl File, from: u64, length: u64) -> std::io::Result<()> {
     Ok(())
 }
 
-pub(crate) const SPARE: &str = "spare";
-const SEGMENT_PREFIX: &str = "log-";
 const ZEROS: usize = 1 << 16;
 /// More entries than this become several records, each synced for itself.
 const RECORD_BYTES_MAX: usize = 1 << 20;

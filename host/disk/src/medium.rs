@@ -4,25 +4,17 @@ use coracle::{Contents, EntryId, HardState, Incarnation, Index, Snapshot, Summar
 
 use crate::end::EndFile;
 use crate::error::DiskError;
-use crate::files::{File, Files};
-use crate::format::{Founding, Identity, Origin, SEGMENT_HEAD_BYTES, Slot, SnapshotHead};
-use crate::log::{Log, RECORD_OVERHEAD, Reserve, SPARE, Tail, remove, segment_name};
+use crate::files::{File, Files, remove};
+use crate::format::{
+    Founding, Identity, Origin, RECORD_OVERHEAD, SEGMENT_HEAD_BYTES, Slot, SnapshotHead,
+};
+use crate::log::{Log, Reserve, Tail};
+use crate::names::{SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, segment_name};
+use crate::options::Options;
 use crate::plan::{Outcome, Plan};
 use crate::recovered::{Found, Recovered, find};
-use crate::slots::{STATE, STATE_NEW, Slots};
-use crate::snapshot::{CONTENTS_AT, SNAPSHOT, SNAPSHOT_NEW, STAGED};
-
-/// The options of a directory.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// The size of a segment of the log in bytes, if there is room. One more segment is always
-    /// allocated.
-    pub segment_bytes: u64,
-    /// The most bytes that an entry can have.
-    pub entry_bytes: u64,
-    /// A random number that clients do not know.
-    pub salt: u64,
-}
+use crate::slots::Slots;
+use crate::snapshot::CONTENTS_AT;
 
 /// Writes that become durable together: the last hard state, then runs of entries in order. Each
 /// run replaces all entries from its index on.
@@ -404,23 +396,4 @@ pub(crate) fn clear<F: Files>(files: &F, void: &[u64]) -> Result<(), DiskError> 
     }
     void.iter().try_for_each(|number| remove(files, &segment_name(*number)))?;
     sync_names()
-}
-
-impl Options {
-    /// Segments of 4 MiB, for a node that takes datagrams of this many bytes
-    /// ([`coracle::Options::datagram`]). `salt` is a random number that clients do not know.
-    #[must_use]
-    pub fn new(datagram: u16, salt: u64) -> Self {
-        Self { segment_bytes: 4 << 20, entry_bytes: u64::from(datagram), salt }
-    }
-
-    /// No segment is smaller: it holds a few of the largest entries.
-    pub(crate) const fn smallest(&self) -> u64 {
-        SEGMENT_HEAD_BYTES as u64 + 4 * (RECORD_OVERHEAD + self.entry_bytes)
-    }
-
-    /// What is left for entries that are no commands; and by how much a small snapshot may grow.
-    pub(crate) const fn margin(&self) -> u64 {
-        self.segment_bytes / 64
-    }
 }

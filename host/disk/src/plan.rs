@@ -5,10 +5,10 @@ use std::io;
 use coracle::{Contents, Summary};
 
 use crate::error::DiskError;
-use crate::files::{File, Files};
+use crate::files::{File, Files, remove};
 use crate::format::SnapshotHead;
-use crate::log::remove;
-use crate::snapshot::{SNAPSHOT_NEW, Writing};
+use crate::names::SNAPSHOT_NEW;
+use crate::snapshot::Writing;
 use crate::sums::Sums;
 
 /// A snapshot that [`Medium::begin_save`](crate::Medium::begin_save) has begun.

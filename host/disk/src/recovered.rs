@@ -2,17 +2,18 @@
 
 use coracle::{EntryId, HardState, Index, Members, Saved, Term};
 
-use crate::end::{self, END};
+use crate::end::{self};
 use crate::entry::walk;
 use crate::error::{Damage, DiskError};
 use crate::files::{File, Files};
 use crate::format::{
     Identity, LogEnd, Origin, SEGMENT_HEAD_BYTES, SegmentHead, Slot, SnapshotHead,
 };
-use crate::log::{Tail, segment_name, segment_number};
+use crate::log::Tail;
+use crate::names::{END, SNAPSHOT, STATE, STATE_NEW, segment_name, segment_number};
 use crate::scan::{End, Section, scan};
-use crate::slots::{self, STATE, STATE_NEW};
-use crate::snapshot::{self, SNAPSHOT};
+use crate::slots::{self};
+use crate::snapshot::{self};
 
 /// What a directory holds, with which a node continues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use coracle::Index;
 
 use crate::error::Damage;
 use crate::format::{
-    MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES, SegmentHead,
-    marked, salted,
+    ALIGN, MARK_BYTES, RECORD_HEAD_BYTES, RecordHead, SECTION_BYTES, SEGMENT_HEAD_BYTES,
+    SegmentHead, marked, salted,
 };
 
 /// Where a segment ends.
@@ -116,6 +116,4 @@ fn to_u64(value: usize) -> u64 {
     u64::try_from(value).unwrap_or(u64::MAX)
 }
 
-/// Records and marks begin at multiples of this, and not with a zero.
-pub(crate) const ALIGN: usize = 8;
 const EMPTY: [u8; 4096] = [0; 4096];

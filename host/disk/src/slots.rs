@@ -16,6 +16,7 @@ use coracle::HardState;
 use crate::error::{Damage, DiskError};
 use crate::files::{File, Files};
 use crate::format::{SLOT_BYTES, Slot, WITNESS_VERSION};
+use crate::names::{STATE, STATE_NEW};
 
 /// Both places, and what was written there last.
 pub(crate) struct Slots<F: Files> {
@@ -194,8 +195,6 @@ pub(crate) fn padded(slot: &[u8]) -> Vec<u8> {
     bytes
 }
 
-pub(crate) const STATE: &str = "state";
-pub(crate) const STATE_NEW: &str = "state.new";
 /// Far enough apart that no device writes both at once.
 pub(crate) const PLACE_BYTES: u64 = 4096;
 /// Far enough from the others that one bad block does not take all.

@@ -10,14 +10,11 @@ use crate::error::{Damage, DiskError, StartError};
 use crate::files::{File, Files};
 use crate::format::{SNAPSHOT_HEAD_BYTES, SnapshotHead};
 use crate::later::Later;
+use crate::names::SNAPSHOT;
 use crate::sums::Sums;
 
 /// Where the node's own bytes begin.
 pub(crate) const CONTENTS_AT: u64 = SNAPSHOT_HEAD_BYTES as u64;
-
-pub(crate) const SNAPSHOT: &str = "snapshot";
-pub(crate) const SNAPSHOT_NEW: &str = "snapshot.new";
-pub(crate) const STAGED: &str = "staged";
 
 /// Writes into a file behind the head, a block at a time, and sums up what it writes.
 ///

@@ -12,7 +12,7 @@ use crate::disk::{Disk, News};
 use crate::error::{DiskError, RaftError, StartError};
 use crate::files::{Directory, Files};
 use crate::format::Identity;
-use crate::medium::Options;
+use crate::options::Options;
 use crate::recovered::Recovered;
 
 impl Disk<Directory> {

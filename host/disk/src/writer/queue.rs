@@ -7,8 +7,8 @@ use coracle::Summary;
 
 use crate::error::DiskError;
 use crate::files::Files;
+use crate::format::RECORD_OVERHEAD;
 use crate::gathered::{Gathered, Room};
-use crate::log::RECORD_OVERHEAD;
 use crate::medium::{Batch, Medium};
 use crate::snapshot::{Blocks, Described};
 use crate::sums::Sums;

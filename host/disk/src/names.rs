@@ -1,0 +1,23 @@
+//! The names of a directory's files.
+
+/// The name of a segment's file.
+pub(crate) fn segment_name(number: u64) -> String {
+    format!("{SEGMENT_PREFIX}{number:08}")
+}
+
+/// The number of a segment, if this is the name of one.
+pub(crate) fn segment_number(name: &str) -> Option<u64> {
+    let number = name.strip_prefix(SEGMENT_PREFIX)?.parse().ok()?;
+    (segment_name(number) == name).then_some(number)
+}
+
+pub(crate) const STATE: &str = "state";
+pub(crate) const STATE_NEW: &str = "state.new";
+pub(crate) const END: &str = "end";
+pub(crate) const SPARE: &str = "spare";
+pub(crate) const SNAPSHOT: &str = "snapshot";
+pub(crate) const SNAPSHOT_NEW: &str = "snapshot.new";
+pub(crate) const STAGED: &str = "staged";
+/// The file whose lock says that the directory is in use.
+pub(crate) const LOCK: &str = "lock";
+const SEGMENT_PREFIX: &str = "log-";
