@@ -59,7 +59,7 @@ impl<T: File> ReadAhead<T> {
     /// What the system says, or that there are not as many.
     pub(crate) fn read_within(
         &mut self,
-        patience: Duration,
+        timeout: Duration,
         offset: u64,
         into: &mut [u8],
     ) -> io::Result<bool> {
@@ -77,7 +77,7 @@ impl<T: File> ReadAhead<T> {
             if is_there {
                 return Ok(true);
             }
-            let left = patience.saturating_sub(began.elapsed());
+            let left = timeout.saturating_sub(began.elapsed());
             let fits = end - offset <= BLOCK_BYTES;
             let read = self.reader.as_ref().filter(|_| fits).map(|it| it.read.recv_timeout(left));
             match read {

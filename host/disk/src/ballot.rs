@@ -70,7 +70,7 @@ impl<F: Files> Ballots<F> {
         };
         let slot = copies.newest;
         if slot.identity != identity {
-            let what = format!("it belongs to {}", slot.identity.unlike(identity));
+            let what = format!("it belongs to {}", slot.identity.contrast(identity));
             return Err(DiskError::Foreign { file: files.path(""), what });
         }
         let named = &files;

@@ -15,12 +15,12 @@ use crate::ahead::ReadAhead;
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::Identity;
-use crate::gathered::{Gathered, Removal, Room};
+use crate::gathered::{Gathered, Removal, StagingFile};
 use crate::medium::{Batch, Medium};
 use crate::names::{SNAPSHOT, STAGED};
 use crate::options::Options;
 use crate::recovered::{Kept, Recovered};
-use crate::snapshot::{self, Blocks, Described, Reading, SnapshotReader};
+use crate::snapshot::{self, Blocks, FileSource, SnapshotMeta, SnapshotReader};
 use crate::stepper::{Mode, Stepper};
 use crate::sums::Sums;
 use crate::writer::{self, Complete, Shared, Stepped};
@@ -43,7 +43,7 @@ pub struct Disk<F: Files> {
     /// Present instead of the thread.
     stepper: Option<Stepper>,
     /// The snapshot that the node counts on.
-    kept: Option<Sendable<F>>,
+    kept: Option<KeptSnapshot<F>>,
     /// One that is being gathered.
     staged: Option<Staged<F>>,
     /// One that was abandoned. The next one's file is not made before this one's is gone.
@@ -51,7 +51,7 @@ pub struct Disk<F: Files> {
 }
 
 /// A snapshot that the node may send.
-enum Sendable<F: Files> {
+enum KeptSnapshot<F: Files> {
     File(ReadAhead<F::File>),
     /// One of a leader that is not on the disk yet.
     Memory(Arc<Gathered>),
@@ -60,7 +60,7 @@ enum Sendable<F: Files> {
 struct Staged<F: Files> {
     name: SnapshotName,
     gathered: Gathered,
-    room: Room<F>,
+    room: StagingFile<F>,
 }
 
 /// What has been done since the last call of [`Disk::take_news`].
@@ -128,7 +128,7 @@ impl<F: Files> Disk<F> {
         let (medium, recovered) = Medium::open(files.clone(), identity, options)?;
         let kept = match &recovered.snapshot {
             None => None,
-            Some(_) => Some(Sendable::File(ReadAhead::new(snapshot::read(&files)?.1, mode))),
+            Some(_) => Some(KeptSnapshot::File(ReadAhead::new(snapshot::read(&files)?.1, mode))),
         };
         let shared = Shared::new(medium, mode);
         let disk =
@@ -145,7 +145,7 @@ impl<F: Files> Disk<F> {
         let saved = saved.map(|saved| self.on_saved(saved));
         let is_installed = installed.is_some();
         if let Some(installed) = installed {
-            self.replace_kept(Sendable::File(ReadAhead::new(installed, self.shared.mode)));
+            self.replace_kept(KeptSnapshot::File(ReadAhead::new(installed, self.shared.mode)));
         }
         Ok(News { durable, saved, is_installed })
     }
@@ -154,12 +154,12 @@ impl<F: Files> Disk<F> {
     fn on_saved(&mut self, saved: Option<(F::File, Sums)>) -> SaveOutcome {
         let Some((file, sums)) = saved else { return SaveOutcome::NoRoom };
         let summary = sums.summary();
-        self.replace_kept(Sendable::File(ReadAhead::new((file, sums), self.shared.mode)));
+        self.replace_kept(KeptSnapshot::File(ReadAhead::new((file, sums), self.shared.mode)));
         SaveOutcome::Kept(summary)
     }
 
-    fn replace_kept(&mut self, now: Sendable<F>) {
-        if let Some(Sendable::File(before)) = self.kept.replace(now) {
+    fn replace_kept(&mut self, now: KeptSnapshot<F>) {
+        if let Some(KeptSnapshot::File(before)) = self.kept.replace(now) {
             self.shared.close_file(before.into_file());
         }
     }
@@ -180,7 +180,7 @@ impl<F: Files> Disk<F> {
     pub fn reader(&self, kept: &Kept) -> Result<SnapshotReader<F>, DiskError> {
         let file = self.files.open(SNAPSHOT);
         let fail = |error| DiskError::io(self.files.path(SNAPSHOT), "opened", error);
-        let reading = Reading::new(Box::new(file.map_err(fail)?), kept.length);
+        let reading = FileSource::new(Box::new(file.map_err(fail)?), kept.length);
         Ok(SnapshotReader { path: self.files.path(SNAPSHOT), reading })
     }
 
@@ -197,9 +197,9 @@ impl<F: Files> Disk<F> {
         bytes: &[u8],
     ) -> Result<Staging, DiskError> {
         let is_new = self.staged.as_ref().is_none_or(|staged| staged.name != name);
-        let patience = if is_new { PATIENCE } else { Duration::ZERO };
+        let timeout = if is_new { MAX_WAIT } else { Duration::ZERO };
         let staged = self.staged_as(name);
-        match staged.room.made_within(patience) {
+        match staged.room.made_within(timeout) {
             Some(Err(error)) if error.is_full() => {
                 self.staged = None;
                 Ok(Staging::NoRoom)
@@ -219,7 +219,12 @@ impl<F: Files> Disk<F> {
         self.staged.get_or_insert_with(|| Staged {
             name,
             gathered: Gathered::new(name.length),
-            room: Room::take(&self.files, name.length, self.removal.take(), self.shared.mode),
+            room: StagingFile::take(
+                &self.files,
+                name.length,
+                self.removal.take(),
+                self.shared.mode,
+            ),
         })
     }
 
@@ -242,8 +247,8 @@ impl<F: Files> Disk<F> {
     /// [`DiskError`]: the snapshot cannot be read, or is not as it was written. A new one can still be saved.
     pub fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
         let read = match &mut self.kept {
-            Some(Sendable::File(file)) => file.read_within(PATIENCE, offset, into),
-            Some(Sendable::Memory(gathered)) => gathered.read(offset, into).map(|()| true),
+            Some(KeptSnapshot::File(file)) => file.read_within(MAX_WAIT, offset, into),
+            Some(KeptSnapshot::Memory(gathered)) => gathered.read(offset, into).map(|()| true),
             None => Err(io::ErrorKind::NotFound.into()),
         };
         read.map_err(|error| DiskError::io(self.files.path(SNAPSHOT), "read", error))
@@ -283,7 +288,7 @@ impl<F: Files> Storage for Disk<F> {
         if contents(&mut blocks).is_err() {
             return Ok(Saving::Done(SaveOutcome::NoRoom));
         }
-        self.shared.save(Described::of(snapshot), blocks)?;
+        self.shared.save(SnapshotMeta::of(snapshot), blocks)?;
         Ok(Saving::Submitted)
     }
 
@@ -310,8 +315,8 @@ impl<F: Files> Storage for Disk<F> {
     ) -> Result<(), DiskError> {
         let missing = io::ErrorKind::NotFound;
         let (name, read) = match (place, &mut self.kept, &self.staged) {
-            (Place::Kept, Some(Sendable::File(file)), _) => (SNAPSHOT, file.read(offset, into)),
-            (Place::Kept, Some(Sendable::Memory(gathered)), _) => {
+            (Place::Kept, Some(KeptSnapshot::File(file)), _) => (SNAPSHOT, file.read(offset, into)),
+            (Place::Kept, Some(KeptSnapshot::Memory(gathered)), _) => {
                 (SNAPSHOT, gathered.read(offset, into))
             }
             (Place::Staged, _, Some(staged)) => (STAGED, staged.gathered.read(offset, into)),
@@ -347,9 +352,9 @@ impl<F: Files> Storage for Disk<F> {
         let SnapshotName { length, checksum, .. } = name;
         let (gathered, summary) = (Arc::new(gathered), Summary { length, checksum });
         // The room of the file before is free when the log begins anew.
-        self.replace_kept(Sendable::Memory(Arc::clone(&gathered)));
-        let described = Described::of(snapshot);
-        self.shared.install(Complete { gathered, room, described, summary }, receipt)?;
+        self.replace_kept(KeptSnapshot::Memory(Arc::clone(&gathered)));
+        let meta = SnapshotMeta::of(snapshot);
+        self.shared.install(Complete { gathered, room, meta, summary }, receipt)?;
         Ok(Persisted::Submitted)
     }
 }
@@ -369,4 +374,4 @@ impl<F: Files> Drop for Disk<F> {
 }
 
 /// How long a healthy disk may take for what the node's thread asks of it.
-const PATIENCE: Duration = Duration::from_millis(5);
+const MAX_WAIT: Duration = Duration::from_millis(5);

@@ -25,7 +25,7 @@ impl Identity {
     }
 
     /// Names this node by what tells it from another one, and that one too.
-    pub(crate) fn unlike(self, other: Self) -> String {
+    pub(crate) fn contrast(self, other: Self) -> String {
         let Self { cluster, id } = self;
         if cluster == other.cluster {
             format!("node {id}, not node {}", other.id)

@@ -97,7 +97,7 @@ fn place(offset: u64) -> (u64, usize) {
 }
 
 /// A file that has room for a snapshot, or will have it when another thread has filled it with zeros.
-pub(crate) struct Room<F: Files> {
+pub(crate) struct StagingFile<F: Files> {
     files: F,
     length: u64,
     /// The thread while it may be at work, and what is closed when it has done its work.
@@ -108,7 +108,7 @@ pub(crate) struct Room<F: Files> {
 
 type Made<F> = Result<<F as Files>::File, DiskError>;
 
-impl<F: Files> Room<F> {
+impl<F: Files> StagingFile<F> {
     /// Has another thread make a file for contents of this length, once the one before is removed.
     pub(crate) fn take(files: &F, length: u64, before: Option<Removal>, mode: Mode) -> Self {
         if mode == Mode::Stepped {
@@ -135,11 +135,11 @@ impl<F: Files> Room<F> {
     }
 
     /// What came of it, unless the thread is still at work after this time.
-    pub(crate) fn made_within(&mut self, patience: Duration) -> Option<&Made<F>> {
-        let is_at_work = |(_, done): &(_, Receiver<()>)| {
-            done.recv_timeout(patience) == Err(RecvTimeoutError::Timeout)
+    pub(crate) fn made_within(&mut self, timeout: Duration) -> Option<&Made<F>> {
+        let is_running = |(_, done): &(_, Receiver<()>)| {
+            done.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout)
         };
-        if !self.thread.as_ref().is_some_and(is_at_work) {
+        if !self.thread.as_ref().is_some_and(is_running) {
             self.wait();
         }
         self.made.as_ref()
@@ -181,7 +181,7 @@ impl Removal {
     /// Begins to free them. `fail` is told if the file cannot be deleted.
     pub(crate) fn begin<F: Files>(
         gathered: Gathered,
-        room: Room<F>,
+        room: StagingFile<F>,
         mode: Mode,
         fail: impl FnOnce(DiskError) + Send + 'static,
     ) -> Self {

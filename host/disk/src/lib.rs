@@ -110,7 +110,6 @@
 #![deny(missing_docs)]
 
 mod ahead;
-mod aside;
 mod ballot;
 mod disk;
 mod end;
@@ -126,6 +125,7 @@ mod names;
 mod options;
 mod plan;
 mod recovered;
+mod saving;
 mod scan;
 mod set_aside;
 mod slots;

@@ -124,7 +124,7 @@ impl<F: Files> Log<F> {
     }
 
     /// The first segment that has entries behind this one.
-    pub(crate) fn first_behind(&self, base: Index) -> u64 {
+    pub(crate) fn first_after(&self, base: Index) -> u64 {
         let older = self.older.iter().find(|(_, highest)| *highest > base);
         older.map_or(self.head.number, |(number, _)| *number)
     }
@@ -252,7 +252,7 @@ impl<F: Files> Reserve<F> {
             match self.take(more) {
                 Ok(()) => return Ok(()),
                 Err(error) if error.is_full() => {
-                    self.give_back()?;
+                    self.roll_back()?;
                     more = (more / 2).next_multiple_of(ALIGN as u64);
                 }
                 Err(error) => return Err(error),
@@ -289,7 +289,7 @@ impl<F: Files> Reserve<F> {
     }
 
     /// Keeps only what was all taken.
-    fn give_back(&self) -> Result<(), DiskError> {
+    fn roll_back(&self) -> Result<(), DiskError> {
         let Some((file, size)) = &self.spare else { return remove(&self.files, SPARE) };
         let shortened = file.set_length(*size);
         shortened.map_err(|error| DiskError::io(self.files.path(SPARE), "shortened", error))

@@ -54,7 +54,7 @@ impl<F: Files> Medium<F> {
     ) -> Result<(Self, Recovered), DiskError> {
         let found = find(&files)?;
         if let Some(other) = found.recovered.identity.filter(|other| *other != identity) {
-            let what = format!("it belongs to {}", other.unlike(identity));
+            let what = format!("it belongs to {}", other.contrast(identity));
             return Err(DiskError::Foreign { file: files.path(""), what });
         }
         let reserve = Reserve::new(files.clone(), options);
@@ -67,11 +67,11 @@ impl<F: Files> Medium<F> {
                 let slots = Slots::reopen(&medium.files, slot, is_far_trusted)?;
                 medium.resume(slots, tail, next, recovered.base)?;
             }
-            None => Slots::take_room(&medium.files)?,
+            None => Slots::preallocate(&medium.files)?,
         }
         medium.reserve.prepare()?;
         if medium.written.is_none() {
-            Slots::take_far_room(&medium.files)?;
+            Slots::preallocate_far(&medium.files)?;
         }
         medium.settle()?;
         Ok((medium, recovered))
@@ -104,7 +104,7 @@ impl<F: Files> Medium<F> {
         if let (Some(written), Some(hard)) = (&self.written, batch.hard)
             && hard.incarnation != written.slots.slot.hard.incarnation
         {
-            self.begin_anew()?;
+            self.reset()?;
         }
         let runs = batch.runs.iter().map(|(first, run)| (*first, run.as_slice()));
         match (&mut self.written, batch.hard) {
@@ -126,7 +126,7 @@ impl<F: Files> Medium<F> {
 
     /// The node goes on under another incarnation, which only one does that holds no entry: the
     /// directory is as it was before the first hard state.
-    fn begin_anew(&mut self) -> Result<(), DiskError> {
+    fn reset(&mut self) -> Result<(), DiskError> {
         if self.last() != EntryId::default() {
             let error = std::io::ErrorKind::InvalidInput.into();
             return Err(DiskError::io(self.files.path(STATE), "given a new incarnation", error));
@@ -177,7 +177,7 @@ impl<F: Files> Medium<F> {
     pub fn begin_save(&mut self, snapshot: &Snapshot<'_>) -> Result<Option<Plan<F>>, DiskError> {
         let Some(written) = &mut self.written else { return Ok(None) };
         written.log.settle()?;
-        let segment = written.log.first_behind(snapshot.base.index);
+        let segment = written.log.first_after(snapshot.base.index);
         let incarnation = written.slots.slot.hard.incarnation;
         Ok(Some(self.plan(snapshot, (segment, incarnation, Origin::Own))))
     }
@@ -243,14 +243,14 @@ impl<F: Files> Medium<F> {
             if let Some(written) = &mut self.written {
                 written.slots.set_hard(*hard)?;
             }
-            self.begin_behind(snapshot.base)?;
+            self.restart_log_after(snapshot.base)?;
         }
         Ok(saved)
     }
 
     /// Drops what a snapshot stands for that is there, and begins the log anew behind it: the next
     /// start does the same where there are no segments.
-    fn begin_behind(&mut self, base: EntryId) -> Result<(), DiskError> {
+    fn restart_log_after(&mut self, base: EntryId) -> Result<(), DiskError> {
         let Some(Written { mut slots, mut log }) = self.written.take() else { return Ok(()) };
         let number = log.number() + 1;
         log.drop_before(number)?;
@@ -294,7 +294,7 @@ impl<F: Files> Medium<F> {
         // If there is room for what the log needs, nobody else takes it before that is begun.
         self.reserve.prepare()?;
         self.replace(STAGED)?;
-        self.begin_behind(snapshot.base)
+        self.restart_log_after(snapshot.base)
     }
 
     fn plan(
@@ -370,7 +370,7 @@ impl<F: Files> Medium<F> {
     }
 
     /// The same when a snapshot of a leader will have taken the place of the log.
-    pub(crate) fn room_behind_install(&self) -> u64 {
+    pub(crate) fn room_after_install(&self) -> u64 {
         let waste = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
         let usable = self.reserve.left().saturating_sub(waste);
         usable.saturating_sub(self.reserve.options.margin())

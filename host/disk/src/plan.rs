@@ -8,7 +8,7 @@ use crate::error::DiskError;
 use crate::files::{File, Files, remove};
 use crate::format::SnapshotHead;
 use crate::names::SNAPSHOT_NEW;
-use crate::snapshot::Writing;
+use crate::snapshot::FileSink;
 use crate::sums::Sums;
 
 /// A snapshot that [`Medium::begin_save`](crate::Medium::begin_save) has begun.
@@ -59,7 +59,7 @@ impl<F: Files> Plan<F> {
     fn write_file(&self, contents: Contents<'_>) -> Outcome<F> {
         let fail = |doing| move |error| self.fail(doing, error);
         let file = self.files.create(SNAPSHOT_NEW).map_err(fail("made"))?;
-        let mut writing = Writing::new(&file);
+        let mut writing = FileSink::new(&file);
         let sums = contents(&mut writing).and_then(|()| writing.finish());
         if let Some(error) = writing.error.take() {
             return Err(fail("written")(error));

@@ -201,7 +201,7 @@ fn check_owner<F: Files>(files: &F, head: &SnapshotHead, slot: &Slot) -> Result<
         let (found, known) = (head.incarnation, slot.hard.incarnation);
         format!("this snapshot belongs to incarnation {found} of the node, not {known}")
     } else {
-        format!("this snapshot belongs to {}", head.identity.unlike(slot.identity))
+        format!("this snapshot belongs to {}", head.identity.contrast(slot.identity))
     };
     Err(DiskError::Foreign { file: files.path(SNAPSHOT), what })
 }

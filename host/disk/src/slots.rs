@@ -29,7 +29,7 @@ pub(crate) struct Slots<F: Files> {
 
 impl<F: Files> Slots<F> {
     /// Takes the room that the file will need, before the log takes all that there is.
-    pub(crate) fn take_room(files: &F) -> Result<(), DiskError> {
+    pub(crate) fn preallocate(files: &F) -> Result<(), DiskError> {
         let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
         let file = files.create(STATE_NEW).map_err(fail("made"))?;
         let place = padded(&[]);
@@ -37,7 +37,7 @@ impl<F: Files> Slots<F> {
     }
 
     /// Takes the room of the third place, if the log has left as much.
-    pub(crate) fn take_far_room(files: &F) -> Result<(), DiskError> {
+    pub(crate) fn preallocate_far(files: &F) -> Result<(), DiskError> {
         let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
         let file = files.open(STATE_NEW).map_err(fail("made"))?;
         let near = NEAR.len() as u64 * PLACE_BYTES;

@@ -20,7 +20,7 @@ pub(crate) const CONTENTS_AT: u64 = SNAPSHOT_HEAD_BYTES as u64;
 ///
 /// It syncs every `UNSYNCED_BYTES_MAX` bytes, so that other files that are synced meanwhile wait for no
 /// more than that at the device, however large the snapshot is.
-pub(crate) struct Writing<'f, F> {
+pub(crate) struct FileSink<'f, F> {
     file: &'f F,
     offset: u64,
     /// How many of the bytes before `offset` are not synced.
@@ -30,7 +30,7 @@ pub(crate) struct Writing<'f, F> {
     pub(crate) error: Option<io::Error>,
 }
 
-impl<'f, F: File> Writing<'f, F> {
+impl<'f, F: File> FileSink<'f, F> {
     pub(crate) fn new(file: &'f F) -> Self {
         let buffer = Vec::with_capacity(BLOCK_BYTES);
         Self { file, offset: CONTENTS_AT, unsynced: 0, buffer, sums: Sums::default(), error: None }
@@ -63,7 +63,7 @@ impl<'f, F: File> Writing<'f, F> {
     }
 }
 
-impl<F: File> Sink for Writing<'_, F> {
+impl<F: File> Sink for FileSink<'_, F> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Full> {
         for piece in bytes.chunks(BLOCK_BYTES) {
             if self.buffer.len() + piece.len() > BLOCK_BYTES {
@@ -76,14 +76,14 @@ impl<F: File> Sink for Writing<'_, F> {
 }
 
 /// What a snapshot is of, for a thread that goes on when the node does.
-pub(crate) struct Described {
+pub(crate) struct SnapshotMeta {
     applied: EntryId,
     base: EntryId,
     configuration: Index,
     members: Vec<u8>,
 }
 
-impl Described {
+impl SnapshotMeta {
     pub(crate) fn of(snapshot: &Snapshot<'_>) -> Self {
         let Snapshot { applied, base, configuration, members } = *snapshot;
         Self { applied, base, configuration, members: members.bytes().to_vec() }
@@ -146,7 +146,7 @@ impl Sink for Blocks {
 /// The contents of a directory's snapshot, for [`coracle::Node::restore`].
 pub struct SnapshotReader<F: Files> {
     pub(crate) path: String,
-    pub(crate) reading: Reading<Box<F::File>>,
+    pub(crate) reading: FileSource<Box<F::File>>,
 }
 
 impl<F: Files> SnapshotReader<F> {
@@ -171,7 +171,7 @@ impl<F: Files> Source for SnapshotReader<F> {
 }
 
 /// Reads the node's own bytes, in order.
-pub(crate) struct Reading<T> {
+pub(crate) struct FileSource<T> {
     file: T,
     offset: u64,
     length: u64,
@@ -182,7 +182,7 @@ pub(crate) struct Reading<T> {
     error: Option<io::Error>,
 }
 
-impl<T: Deref<Target: File>> Reading<T> {
+impl<T: Deref<Target: File>> FileSource<T> {
     pub(crate) const fn new(file: T, length: u64) -> Self {
         Self { file, offset: 0, length, ahead: Vec::new(), used: 0, error: None }
     }
@@ -200,7 +200,7 @@ impl<T: Deref<Target: File>> Reading<T> {
     }
 }
 
-impl<T: Deref<Target: File>> Source for Reading<T> {
+impl<T: Deref<Target: File>> Source for FileSource<T> {
     fn read(&mut self, into: &mut [u8]) -> Result<(), BadSnapshot> {
         let mut filled = 0;
         while let Some(to) = into.get_mut(filled..).filter(|to| !to.is_empty()) {
@@ -254,7 +254,7 @@ pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, (F::File, Sums)
         return Err(damage(length.min(CONTENTS_AT + head.length), "it has another length"));
     }
     let mut sums = Sums::default();
-    let mut reading = Reading::new(&file, head.length);
+    let mut reading = FileSource::new(&file, head.length);
     loop {
         let block = reading.block().map_err(fail("read"))?;
         if block.is_empty() {

@@ -10,11 +10,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::aside::Aside;
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::medium::{Batch, Medium};
-use crate::snapshot::{Blocks, Described};
+use crate::saving::PendingSave;
+use crate::snapshot::{Blocks, SnapshotMeta};
 use crate::stepper::Mode;
 pub(crate) use queue::{Complete, News};
 use queue::{Job, Queue, taken_by};
@@ -37,13 +37,13 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             news: News::none(),
             failure: None,
             room: medium.room(),
-            room_behind_install: medium.room_behind_install(),
+            room_after_install: medium.room_after_install(),
             is_writing: false,
             is_saving: false,
             is_closed: false,
-            is_resting: false,
+            is_sleeping: false,
             is_awaited: false,
-            is_untold: false,
+            needs_wake: false,
         };
         let changed = Condvar::new();
         Arc::new(Self { queue: Mutex::new(queue), changed, medium: Mutex::new(medium), mode })
@@ -59,7 +59,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
 
     /// Adds to what is written next.
     pub(crate) fn submit(&self, more: Batch, receipt: T) -> Result<(), DiskError> {
-        let mut queue = self.queue_that_works()?;
+        let mut queue = self.healthy_queue()?;
         queue.room = queue.room.saturating_sub(taken_by(&more));
         match queue.jobs.back_mut() {
             Some(Job::Write(batch, last)) => {
@@ -71,28 +71,28 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 queue.jobs.push_back(Job::Write(more, receipt));
             }
         }
-        self.rouse(queue);
+        self.wake_writer(queue);
         Ok(())
     }
 
     /// Has a snapshot of the node's own state kept.
-    pub(crate) fn save(&self, described: Described, blocks: Blocks) -> Result<(), DiskError> {
-        let mut queue = self.queue_that_works()?;
-        queue.jobs.push_back(Job::Save(described, blocks));
-        self.rouse(queue);
+    pub(crate) fn save(&self, meta: SnapshotMeta, blocks: Blocks) -> Result<(), DiskError> {
+        let mut queue = self.healthy_queue()?;
+        queue.jobs.push_back(Job::Save(meta, blocks));
+        self.wake_writer(queue);
         Ok(())
     }
 
     /// Has a leader's snapshot written and put in place.
     pub(crate) fn install(&self, complete: Complete<F>, receipt: T) -> Result<(), DiskError> {
-        let mut queue = self.queue_that_works()?;
+        let mut queue = self.healthy_queue()?;
         // What is written before may take of the room that is there behind it.
         let is_next =
             !queue.is_writing && queue.jobs.iter().all(|job| matches!(job, Job::Close(_)));
-        let behind = if is_next { queue.room_behind_install } else { 0 };
+        let behind = if is_next { queue.room_after_install } else { 0 };
         queue.room = queue.room.min(behind);
         queue.jobs.push_back(Job::Install(Box::new(complete), receipt));
-        self.rouse(queue);
+        self.wake_writer(queue);
         Ok(())
     }
 
@@ -100,19 +100,19 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     pub(crate) fn close_file(&self, file: Arc<F::File>) {
         let mut queue = self.queue();
         queue.jobs.push_back(Job::Close(file));
-        self.rouse(queue);
+        self.wake_writer(queue);
     }
 
     /// Has the writing thread look at the queue, which is unlocked first: it would wake up to wait for it.
-    fn rouse(&self, mut queue: MutexGuard<'_, Queue<F, T>>) {
-        let was_resting = std::mem::take(&mut queue.is_resting);
+    fn wake_writer(&self, mut queue: MutexGuard<'_, Queue<F, T>>) {
+        let was_sleeping = std::mem::take(&mut queue.is_sleeping);
         drop(queue);
-        if was_resting {
+        if was_sleeping {
             self.changed.notify_all();
         }
     }
 
-    fn queue_that_works(&self) -> Result<MutexGuard<'_, Queue<F, T>>, DiskError> {
+    fn healthy_queue(&self) -> Result<MutexGuard<'_, Queue<F, T>>, DiskError> {
         let queue = self.queue();
         match &queue.failure {
             Some(failure) => Err(failure.clone()),
@@ -122,7 +122,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
 
     /// What was done since it was asked for last.
     pub(crate) fn take_news(&self) -> Result<News<F, T>, DiskError> {
-        Ok(std::mem::replace(&mut self.queue_that_works()?.news, News::none()))
+        Ok(std::mem::replace(&mut self.healthy_queue()?.news, News::none()))
     }
 
     pub(crate) fn room(&self) -> u64 {
@@ -169,27 +169,27 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     /// Writes until it is closed, or something fails. `wake` is called when there is news. When this
     /// returns nothing is written any more.
     pub(crate) fn run(self: &Arc<Self>, wake: &impl Fn()) {
-        let mut aside = None;
-        self.write_all(wake, &mut aside);
+        let mut saving = None;
+        self.write_all(wake, &mut saving);
         // Where something has failed a snapshot may still be written, and is not put in place.
-        if let Some(aside) = aside {
-            let _outcome = aside.end();
+        if let Some(saving) = saving {
+            let _outcome = saving.end();
         }
     }
 
-    fn write_all(self: &Arc<Self>, wake: &impl Fn(), aside: &mut Option<Aside<F>>) {
+    fn write_all(self: &Arc<Self>, wake: &impl Fn(), saving: &mut Option<PendingSave<F>>) {
         let mut queue = self.queue();
         // When room for the next segment was looked for last, and not found.
         let mut missed_at: Option<Instant> = None;
         loop {
-            queue = self.tell(queue, wake);
+            queue = self.notify(queue, wake);
             if queue.failure.is_some() {
                 return;
             }
             if let Some(job) = queue.take_job() {
-                queue = self.work(queue, |medium, news| self.run_job(job, medium, aside, news));
-                queue.is_saving = aside.is_some();
-                queue = self.tell(queue, wake);
+                queue = self.work(queue, |medium, news| self.run_job(job, medium, saving, news));
+                queue.is_saving = saving.is_some();
+                queue = self.notify(queue, wake);
             } else if queue.is_at_end() {
                 return drop(self.work(queue, |medium, _| medium.settle()));
             }
@@ -217,7 +217,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         self: &Arc<Self>,
         job: Job<F, T>,
         medium: &mut Medium<F>,
-        aside: &mut Option<Aside<F>>,
+        saving: &mut Option<PendingSave<F>>,
         news: &mut News<F, T>,
     ) -> Result<(), DiskError> {
         match job {
@@ -225,17 +225,17 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
                 medium.write(&batch)?;
                 news.durable = Some(receipt);
             }
-            Job::Save(described, blocks) => match medium.begin_save(&described.snapshot()?)? {
+            Job::Save(meta, blocks) => match medium.begin_save(&meta.snapshot()?)? {
                 Some(plan) if self.mode == Mode::Stepped => {
-                    *aside = Some(Aside::defer(plan, blocks));
+                    *saving = Some(PendingSave::defer(plan, blocks));
                 }
                 Some(plan) => {
-                    *aside = Some(Aside::begin(plan, blocks, OnWritten(Arc::clone(self))));
+                    *saving = Some(PendingSave::begin(plan, blocks, OnWritten(Arc::clone(self))));
                 }
                 None => news.saved = Some(None),
             },
             Job::Finish => {
-                if let Some((plan, outcome)) = aside.take().map(Aside::end) {
+                if let Some((plan, outcome)) = saving.take().map(PendingSave::end) {
                     let saved = outcome?;
                     if saved.is_some() {
                         medium.finish_save(&plan)?;
@@ -245,9 +245,9 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             }
             Job::Install(mut complete, receipt) => {
                 let file = self.fill(&mut complete)?;
-                let Complete { gathered, described, summary, .. } = *complete;
+                let Complete { gathered, meta, summary, .. } = *complete;
                 let extent = (summary.length, summary.checksum);
-                medium.install(&file, &described.snapshot()?, extent)?;
+                medium.install(&file, &meta.snapshot()?, extent)?;
                 (news.durable, news.installed) = (Some(receipt), Some((file, gathered.sums())));
             }
             Job::Close(file) => drop(file),
@@ -291,20 +291,20 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     }
 
     /// Wakes those that wait for what was done. They would only wait for the queue if it stayed locked.
-    fn tell<'q>(
+    fn notify<'q>(
         &'q self,
         mut queue: MutexGuard<'q, Queue<F, T>>,
         wake: &impl Fn(),
     ) -> MutexGuard<'q, Queue<F, T>> {
-        let (is_awaited, is_untold) = (queue.is_awaited, std::mem::take(&mut queue.is_untold));
-        if !is_awaited && !is_untold {
+        let (is_awaited, needs_wake) = (queue.is_awaited, std::mem::take(&mut queue.needs_wake));
+        if !is_awaited && !needs_wake {
             return queue;
         }
         drop(queue);
         if is_awaited {
             self.changed.notify_all();
         }
-        if is_untold {
+        if needs_wake {
             wake();
         }
         self.queue()
@@ -313,17 +313,17 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     fn wait<'q>(
         &self,
         mut queue: MutexGuard<'q, Queue<F, T>>,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> MutexGuard<'q, Queue<F, T>> {
-        queue.is_resting = true;
-        let mut queue = match patience {
+        queue.is_sleeping = true;
+        let mut queue = match timeout {
             None => self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner),
-            Some(patience) => {
-                let waited = self.changed.wait_timeout(queue, patience);
+            Some(timeout) => {
+                let waited = self.changed.wait_timeout(queue, timeout);
                 waited.unwrap_or_else(PoisonError::into_inner).0
             }
         };
-        queue.is_resting = false;
+        queue.is_sleeping = false;
         queue
     }
 }
@@ -336,7 +336,7 @@ impl<F: Files, T: Copy + Send + 'static> Drop for OnWritten<F, T> {
         // Another snapshot may stand at the front, and wait for it.
         let mut queue = self.0.queue();
         queue.jobs.push_front(Job::Finish);
-        self.0.rouse(queue);
+        self.0.wake_writer(queue);
     }
 }
 

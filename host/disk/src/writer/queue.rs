@@ -8,9 +8,9 @@ use coracle::Summary;
 use crate::error::DiskError;
 use crate::files::Files;
 use crate::format::RECORD_OVERHEAD;
-use crate::gathered::{Gathered, Room};
+use crate::gathered::{Gathered, StagingFile};
 use crate::medium::{Batch, Medium};
-use crate::snapshot::{Blocks, Described};
+use crate::snapshot::{Blocks, SnapshotMeta};
 use crate::sums::Sums;
 
 /// Locked by either thread for a moment only.
@@ -21,18 +21,18 @@ pub(super) struct Queue<F: Files, T> {
     /// How many bytes of commands are sure to find room beside all that was submitted.
     pub(super) room: u64,
     /// The same, as the medium is now, if a leader's snapshot takes the place of the log.
-    pub(super) room_behind_install: u64,
+    pub(super) room_after_install: u64,
     pub(super) is_writing: bool,
     /// Whether a snapshot of the node's own state is under way. No other replaces the one that is
     /// kept before that one has done so.
     pub(super) is_saving: bool,
     pub(super) is_closed: bool,
     /// Whether the writing thread waits for something to do: while it is busy it need not be woken.
-    pub(super) is_resting: bool,
+    pub(super) is_sleeping: bool,
     /// Whether the node's thread waits until all is done.
     pub(super) is_awaited: bool,
     /// Whether there is something that the node was not woken for yet.
-    pub(super) is_untold: bool,
+    pub(super) needs_wake: bool,
 }
 
 /// Something to be done with the medium.
@@ -40,7 +40,7 @@ pub(super) enum Job<F: Files, T> {
     /// Writes a batch, which has this receipt.
     Write(Batch, T),
     /// Keeps a snapshot of the node's own state.
-    Save(Described, Blocks),
+    Save(SnapshotMeta, Blocks),
     /// Puts it in place: its file is written.
     Finish,
     /// Writes a leader's snapshot and puts it in place.
@@ -52,8 +52,8 @@ pub(super) enum Job<F: Files, T> {
 /// A leader's snapshot of which all pieces have come.
 pub(crate) struct Complete<F: Files> {
     pub(crate) gathered: Arc<Gathered>,
-    pub(crate) room: Room<F>,
-    pub(crate) described: Described,
+    pub(crate) room: StagingFile<F>,
+    pub(crate) meta: SnapshotMeta,
     pub(crate) summary: Summary,
 }
 
@@ -70,10 +70,10 @@ pub(crate) struct News<F: Files, T> {
 impl<F: Files, T> Queue<F, T> {
     /// What is to be done next, if anything can be.
     pub(super) fn take_job(&mut self) -> Option<Job<F, T>> {
-        if self.can_go_on() { self.jobs.pop_front() } else { None }
+        if self.has_ready_job() { self.jobs.pop_front() } else { None }
     }
 
-    pub(super) fn can_go_on(&self) -> bool {
+    pub(super) fn has_ready_job(&self) -> bool {
         match self.jobs.front() {
             None => false,
             Some(Job::Write(..) | Job::Finish | Job::Close(_)) => true,
@@ -92,7 +92,7 @@ impl<F: Files, T> Queue<F, T> {
 
     /// Whether there is nothing to do before something changes.
     pub(super) fn is_idle(&self) -> bool {
-        !self.can_go_on() && !self.is_at_end()
+        !self.has_ready_job() && !self.is_at_end()
     }
 
     /// Records the outcome of the job that was being written.
@@ -104,18 +104,18 @@ impl<F: Files, T> Queue<F, T> {
     ) {
         self.is_writing = false;
         self.failure = self.failure.take().or(done.err());
-        self.is_untold |= news.is_any() || self.failure.is_some();
+        self.needs_wake |= news.is_any() || self.failure.is_some();
         self.news.add(news);
         self.measure(medium);
     }
 
     /// Takes the room that the medium has, less what has come meanwhile and is not written yet.
     pub(super) fn measure(&mut self, medium: &Medium<F>) {
-        self.room_behind_install = medium.room_behind_install();
+        self.room_after_install = medium.room_after_install();
         let install = self.jobs.iter().position(|job| matches!(job, Job::Install(..)));
         let at_first = match install {
             None => medium.room(),
-            Some(0) => self.room_behind_install,
+            Some(0) => self.room_after_install,
             Some(_) => 0,
         };
         let behind = self.jobs.iter().skip(install.map_or(0, |place| place + 1));

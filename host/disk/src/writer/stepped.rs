@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{Job, News, Shared};
-use crate::aside::Aside;
 use crate::error::DiskError;
 use crate::files::Files;
+use crate::saving::PendingSave;
 use crate::stepper::Steps;
 
 /// The state that the writing thread would keep on its stack.
@@ -13,12 +13,12 @@ pub(crate) struct Stepped<F: Files, T> {
     shared: Arc<Shared<F, T>>,
     begun: Option<Job<F, T>>,
     written: Option<(Result<(), DiskError>, News<F, T>)>,
-    aside: Option<Aside<F>>,
+    saving: Option<PendingSave<F>>,
 }
 
 impl<F: Files, T> Stepped<F, T> {
     pub(crate) const fn new(shared: Arc<Shared<F, T>>) -> Self {
-        Self { shared, begun: None, written: None, aside: None }
+        Self { shared, begun: None, written: None, saving: None }
     }
 }
 
@@ -36,7 +36,7 @@ impl<F: Files, T: Copy + Send + 'static> Steps for Stepped<F, T> {
     fn write(&mut self) {
         let Some(job) = self.begun.take() else { return };
         let mut news = News::none();
-        let done = self.shared.run_job(job, &mut self.shared.medium(), &mut self.aside, &mut news);
+        let done = self.shared.run_job(job, &mut self.shared.medium(), &mut self.saving, &mut news);
         self.written = Some((done, news));
     }
 
@@ -44,7 +44,7 @@ impl<F: Files, T: Copy + Send + 'static> Steps for Stepped<F, T> {
         let Some((done, news)) = self.written.take() else { return };
         let mut queue = self.shared.queue();
         queue.finish_job(done, news, &self.shared.medium());
-        queue.is_saving = self.aside.is_some();
+        queue.is_saving = self.saving.is_some();
         if !self.shared.medium().is_prepared() {
             drop(self.shared.work(queue, |medium, _| medium.prepare()));
         }
@@ -68,12 +68,12 @@ impl<F: Files, T: Copy + Send + 'static> Steps for Stepped<F, T> {
     }
 
     fn has_snapshot(&self) -> bool {
-        self.aside.as_ref().is_some_and(Aside::is_deferred)
+        self.saving.as_ref().is_some_and(PendingSave::is_deferred)
     }
 
     fn write_snapshot(&mut self) {
-        if let Some(aside) = self.aside.as_mut().filter(|aside| aside.is_deferred()) {
-            aside.write_deferred();
+        if let Some(saving) = self.saving.as_mut().filter(|saving| saving.is_deferred()) {
+            saving.write_deferred();
             self.shared.queue().jobs.push_front(Job::Finish);
         }
     }

@@ -11,18 +11,18 @@ use crate::snapshot::Blocks;
 /// A snapshot whose file is being written.
 ///
 /// It has the directory's files, so that nobody else takes the directory before its thread ends.
-pub(crate) struct Aside<F: Files> {
+pub(crate) struct PendingSave<F: Files> {
     plan: Plan<F>,
-    writing: Writing<F>,
+    progress: Progress<F>,
 }
 
-enum Writing<F: Files> {
-    Elsewhere(JoinHandle<Outcome<F>>),
+enum Progress<F: Files> {
+    OnThread(JoinHandle<Outcome<F>>),
     Deferred(Blocks),
     Done(Outcome<F>),
 }
 
-impl<F: Files> Aside<F> {
+impl<F: Files> PendingSave<F> {
     /// Begins to write. `at_end` is dropped when [`end`](Self::end) need not wait any more, also
     /// where the thread panics.
     pub(crate) fn begin(plan: Plan<F>, blocks: Blocks, at_end: impl Send + 'static) -> Self {
@@ -33,35 +33,35 @@ impl<F: Files> Aside<F> {
             let _at_end = at_end;
             write(&there.0, &there.1)
         });
-        let writing = match thread {
-            Ok(thread) => Writing::Elsewhere(thread),
+        let progress = match thread {
+            Ok(thread) => Progress::OnThread(thread),
             // A system that has no thread to give has everything wait, and loses nothing.
-            Err(_) => Writing::Done(write(&plan, &blocks)),
+            Err(_) => Progress::Done(write(&plan, &blocks)),
         };
-        Self { plan, writing }
+        Self { plan, progress }
     }
 
     /// Like `begin`, but without a thread: nothing is written before `write_deferred` or `end`.
     pub(crate) const fn defer(plan: Plan<F>, blocks: Blocks) -> Self {
-        Self { plan, writing: Writing::Deferred(blocks) }
+        Self { plan, progress: Progress::Deferred(blocks) }
     }
 
     pub(crate) const fn is_deferred(&self) -> bool {
-        matches!(self.writing, Writing::Deferred(_))
+        matches!(self.progress, Progress::Deferred(_))
     }
 
     pub(crate) fn write_deferred(&mut self) {
-        if let Writing::Deferred(blocks) = &self.writing {
-            self.writing = Writing::Done(write(&self.plan, blocks));
+        if let Progress::Deferred(blocks) = &self.progress {
+            self.progress = Progress::Done(write(&self.plan, blocks));
         }
     }
 
     /// What was planned and what came of it, as soon as nothing is written any more.
     pub(crate) fn end(self) -> (Plan<F>, Outcome<F>) {
-        let outcome = match self.writing {
-            Writing::Done(outcome) => outcome,
-            Writing::Deferred(blocks) => write(&self.plan, &blocks),
-            Writing::Elsewhere(thread) => thread.join().unwrap_or_else(|_| {
+        let outcome = match self.progress {
+            Progress::Done(outcome) => outcome,
+            Progress::Deferred(blocks) => write(&self.plan, &blocks),
+            Progress::OnThread(thread) => thread.join().unwrap_or_else(|_| {
                 let panicked = io::Error::other("the thread that wrote it has panicked");
                 Err(self.plan.fail("written", panicked))
             }),
