@@ -53,11 +53,26 @@ pub(crate) struct Tail {
     pub(crate) torn: u64,
 }
 
+/// The numbers that a new segment starts with.
+#[derive(Clone, Copy)]
+pub(crate) struct SegmentStart {
+    number: u64,
+    /// The sequence number of its first record.
+    first: u64,
+}
+
+impl SegmentStart {
+    /// The start of a segment that continues no other.
+    pub(crate) const fn fresh(number: u64) -> Self {
+        Self { number, first: 1 }
+    }
+}
+
 impl<F: Files> Log<F> {
     /// Begins a log behind an entry, as the segment of this number.
     pub(crate) fn begin(
         reserve: &mut Reserve<F>,
-        (number, first): (u64, u64),
+        SegmentStart { number, first }: SegmentStart,
         incarnation: Incarnation,
         previous: EntryId,
     ) -> Result<Self, DiskError> {
@@ -195,7 +210,8 @@ impl<F: Files> Log<F> {
     fn roll(&mut self, reserve: &mut Reserve<F>, slots: &mut Slots<F>) -> Result<(), DiskError> {
         self.settle()?;
         let (number, incarnation) = (self.head.number + 1, self.head.incarnation);
-        let next = Self::begin(reserve, (number, self.sequence), incarnation, self.last)?;
+        let start = SegmentStart { number, first: self.sequence };
+        let next = Self::begin(reserve, start, incarnation, self.last)?;
         slots.set_segment(number)?;
         let before = std::mem::replace(self, next);
         self.highest = before.highest;

@@ -8,7 +8,7 @@ use crate::files::{File, Files, remove};
 use crate::format::{
     Founding, Identity, Origin, RECORD_OVERHEAD, SEGMENT_HEAD_BYTES, Slot, SnapshotHead,
 };
-use crate::log::{Log, Reserve, Tail};
+use crate::log::{Log, Reserve, SegmentStart, Tail};
 use crate::names::{SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, segment_name};
 use crate::options::Options;
 use crate::plan::{Outcome, Plan};
@@ -81,7 +81,7 @@ impl<F: Files> Medium<F> {
         &mut self,
         mut slots: Slots<F>,
         tail: Option<Tail>,
-        next: (u64, u64),
+        next: SegmentStart,
         base: EntryId,
     ) -> Result<(), DiskError> {
         let slot = slots.slot;
@@ -139,7 +139,7 @@ impl<F: Files> Medium<F> {
 
     /// The log is there before the state that counts on it.
     fn begin(&mut self, hard: HardState) -> Result<Written<F>, DiskError> {
-        let first = (1, 1);
+        let first = SegmentStart::fresh(1);
         let log = Log::begin(&mut self.reserve, first, hard.incarnation, EntryId::default())?;
         let slot = Slot { sequence: 1, identity: self.identity, hard, segment: 1 };
         Ok(Written { slots: Slots::create(&self.files, slot)?, log })
@@ -179,7 +179,7 @@ impl<F: Files> Medium<F> {
         written.log.settle()?;
         let segment = written.log.first_after(snapshot.base.index);
         let incarnation = written.slots.slot.hard.incarnation;
-        Ok(Some(self.plan(snapshot, (segment, incarnation, Origin::Own))))
+        Ok(Some(self.plan(snapshot, segment, incarnation, Origin::Own)))
     }
 
     /// Puts a snapshot in place whose file is written, and deletes segments that it covers
@@ -230,7 +230,7 @@ impl<F: Files> Medium<F> {
         let HardState { incarnation, epoch, term, .. } = *hard;
         let former = written.slots.slot.hard.incarnation;
         let origin = Origin::Founding(Founding { former, epoch, term });
-        let plan = self.plan(snapshot, (number, incarnation, origin));
+        let plan = self.plan(snapshot, number, incarnation, origin);
         let saved = plan.write_summed(contents)?;
         if saved.is_some() {
             self.reserve.prepare()?;
@@ -258,7 +258,7 @@ impl<F: Files> Medium<F> {
         // need it.
         drop(log);
         remove(&self.files, &segment_name(number - 1))?;
-        let (next, incarnation) = ((number, 1), slots.slot.hard.incarnation);
+        let (next, incarnation) = (SegmentStart::fresh(number), slots.slot.hard.incarnation);
         let log = Log::begin(&mut self.reserve, next, incarnation, base)?;
         slots.set_segment(number)?;
         self.written = Some(Written { slots, log });
@@ -285,7 +285,7 @@ impl<F: Files> Medium<F> {
         written.log.settle()?;
         let number = written.log.number() + 1;
         let incarnation = written.slots.slot.hard.incarnation;
-        let plan = self.plan(snapshot, (number, incarnation, Origin::Leader));
+        let plan = self.plan(snapshot, number, incarnation, Origin::Leader);
         let head = plan.encode(Summary { length, checksum });
         let head = head.ok_or_else(|| fail("written")(std::io::ErrorKind::InvalidData.into()))?;
         file.write_at(0, &head).map_err(fail("written"))?;
@@ -300,7 +300,9 @@ impl<F: Files> Medium<F> {
     fn plan(
         &self,
         snapshot: &Snapshot<'_>,
-        (segment, incarnation, origin): (u64, Incarnation, Origin),
+        segment: u64,
+        incarnation: Incarnation,
+        origin: Origin,
     ) -> Plan<F> {
         let head = SnapshotHead {
             identity: self.identity,

@@ -9,7 +9,7 @@ use crate::files::{File, Files};
 use crate::format::{
     Identity, LogEnd, Origin, SEGMENT_HEAD_BYTES, SegmentHead, Slot, SnapshotHead,
 };
-use crate::log::Tail;
+use crate::log::{SegmentStart, Tail};
 use crate::names::{END, SNAPSHOT, STATE, STATE_NEW, segment_name, segment_number};
 use crate::scan::{End, Section, scan};
 use crate::slots::{self};
@@ -70,7 +70,7 @@ pub(crate) struct Found {
     /// Where the log goes on; none if a new segment must be begun behind `base`.
     pub(crate) tail: Option<Tail>,
     /// The number of the first record of that new segment, and its own number.
-    pub(crate) next: (u64, u64),
+    pub(crate) next: SegmentStart,
     /// Segments that count no more.
     pub(crate) void: Vec<u64>,
 }
@@ -165,7 +165,14 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
     };
     // Sequence numbers of segments that are void are never looked at again.
     let is_far_trusted = has(STATE_NEW);
-    Ok(Found { recovered, slot: Some(slot), is_far_trusted, tail, next: (from, 1), void })
+    Ok(Found {
+        recovered,
+        slot: Some(slot),
+        is_far_trusted,
+        tail,
+        next: SegmentStart::fresh(from),
+        void,
+    })
 }
 
 /// Without a state nothing was ever confirmed, or else the file is lost.
@@ -190,7 +197,14 @@ fn without_state<F: Files>(
     }
     let recovered = Recovered::default();
     let void = numbers.to_vec();
-    Ok(Found { recovered, slot: None, is_far_trusted: false, tail: None, next: (1, 1), void })
+    Ok(Found {
+        recovered,
+        slot: None,
+        is_far_trusted: false,
+        tail: None,
+        next: SegmentStart::fresh(1),
+        void,
+    })
 }
 
 fn check_owner<F: Files>(files: &F, head: &SnapshotHead, slot: &Slot) -> Result<(), DiskError> {
