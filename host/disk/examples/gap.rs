@@ -1,10 +1,10 @@
-//! How long writes wait while a snapshot is saved.
+//! Measures how long writes wait while a snapshot is saved.
 //!
-//! `cargo run --release -p coracle-disk --example gap -- DIR` writes entries of 950 bytes in an
-//! empty directory, each one when the one before is durable, and saves a snapshot of 10 MB
-//! meanwhile, twenty times. It prints the median and the longest, in milliseconds, of how long it
-//! takes to encode one, of how long it takes from there on until it is kept, of the longest time
-//! between two confirmed writes in that time, and of the longest in as many writes without one.
+//! `cargo run --release -p coracle-disk --example gap -- DIR` writes 950-byte entries to an empty
+//! directory, each once the previous one is durable, and meanwhile saves a 10 MB snapshot, twenty
+//! times. It prints the median and the maximum, in milliseconds, of four times: encoding a
+//! snapshot, saving it, the longest gap between confirmed writes during the save, and the longest
+//! gap in as many writes without one.
 
 use std::error::Error;
 use std::path::Path;
@@ -57,7 +57,7 @@ fn print(what: &str, mut times: Vec<Duration>) {
     println!("{what}: median {median:.1}, longest {most:.1}");
 }
 
-/// Writes one entry after the other.
+/// Writes entries one at a time.
 struct Writer {
     disk: Disk<Directory>,
     news: Receiver<()>,
@@ -72,7 +72,7 @@ impl Writer {
         let identity = Identity { cluster: ClusterId(1), id: NodeId(1) };
         let options = Options { segment_bytes: 4 << 20, entry_bytes: 1200, salt: 1 };
         let woken = move || {
-            // Two wakes before a wait are one.
+            // Wakeups coalesce.
             let _is_full = wake.try_send(());
         };
         let (disk, _) = Disk::open(Directory::take(path)?, identity, options, woken)?;
@@ -88,7 +88,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Writes an entry; how long that took.
+    /// Writes an entry, and returns how long it took.
     fn write(&mut self) -> Result<Duration, Box<dyn Error>> {
         let mut entry = vec![0; 950];
         let head = u16::try_from(entry.len() - 2)?.to_le_bytes();
@@ -128,7 +128,7 @@ impl Writer {
     }
 }
 
-/// Only a node makes receipts; any one will do.
+/// Only a node can create receipts, and any receipt will do.
 fn life_and_receipt(identity: Identity) -> Result<(HardState, Receipt), Box<dyn Error>> {
     let timing = Timing::from_heartbeat(Ticks(10));
     let options = coracle::Options::new(identity.cluster, identity.id, timing);

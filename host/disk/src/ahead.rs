@@ -1,6 +1,7 @@
-//! A snapshot's file as it is read for other nodes: a few bytes at a time, now here and now there.
-//! Another thread reads it, a block at a time and one block ahead of what was asked for.
-//! Each block is verified: a follower would refuse the damaged snapshot, and get the same one again.
+//! Serves small random reads of a snapshot file, for sending it to other nodes.
+//!
+//! A background thread reads whole blocks, one ahead of the last request. Each block is verified,
+//! because a follower would reject a damaged snapshot and then be sent the same one again.
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -14,13 +15,13 @@ use crate::snapshot::CONTENTS_AT;
 use crate::stepper::Mode;
 use crate::sums::{BLOCK_BYTES, Sums};
 
-/// A file that is read ahead. No thread is begun before the first read.
+/// A file with read-ahead. Its thread starts on the first read.
 pub(crate) struct ReadAhead<T> {
     file: Arc<T>,
     sums: Arc<Sums>,
-    /// The blocks that were read last, each with its number.
+    /// The most recently read blocks, with their numbers.
     blocks: VecDeque<(u64, Vec<u8>)>,
-    /// The numbers of those that are being read.
+    /// The numbers of the blocks being read.
     asked: Vec<u64>,
     reader: Option<Reader>,
     mode: Mode,
@@ -32,31 +33,31 @@ struct Reader {
 }
 
 impl<T: File> ReadAhead<T> {
-    /// A file whose contents have these checksums.
+    /// Wraps a file whose contents have these checksums.
     pub(crate) fn new((file, sums): (T, Sums), mode: Mode) -> Self {
         let (blocks, asked) = (VecDeque::new(), Vec::new());
         Self { file: Arc::new(file), sums: Arc::new(sums), blocks, asked, reader: None, mode }
     }
 
-    /// The file, which may take a while to close.
+    /// Returns the file, which may be slow to close.
     pub(crate) fn into_file(self) -> Arc<T> {
         self.file
     }
 
-    /// Copies bytes, and waits for them.
+    /// Fills `into`, blocking as long as needed.
     ///
     /// # Errors
-    /// What the system says, or that there are not as many.
+    /// If the read fails or passes the end.
     pub(crate) fn read(&mut self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         while !self.read_within(Duration::MAX, offset, into)? {}
         Ok(())
     }
 
-    /// Copies bytes, or returns false if they have not come by the end of this time. They are read all
-    /// the same, and a later call finds them.
+    /// Fills `into`, or returns false on a timeout. The read then continues in the background, for
+    /// a later call.
     ///
     /// # Errors
-    /// What the system says, or that there are not as many.
+    /// If the read fails or passes the end.
     pub(crate) fn read_within(
         &mut self,
         timeout: Duration,
@@ -72,7 +73,7 @@ impl<T: File> ReadAhead<T> {
         }
         loop {
             let is_there = self.copy(offset, into);
-            // One more than is needed: it is there when it is asked for.
+            // Prefetch the next block too.
             (offset / BLOCK_BYTES..=last + 1).for_each(|number| self.ask(number));
             if is_there {
                 return Ok(true);
@@ -83,7 +84,7 @@ impl<T: File> ReadAhead<T> {
             match read {
                 Some(Ok(read)) => self.keep(read)?,
                 Some(Err(RecvTimeoutError::Timeout)) => return Ok(false),
-                // Without another thread, which a system may not have to give, the node waits.
+                // Without a reader thread, which may have failed to spawn, block the node instead.
                 Some(Err(RecvTimeoutError::Disconnected)) | None => {
                     return self.read_here(offset, into).map(|()| true);
                 }
@@ -127,7 +128,7 @@ impl<T: File> ReadAhead<T> {
         found.map(|(_, bytes)| bytes.as_slice())
     }
 
-    /// Takes the bytes from what was read, if it has all of them.
+    /// Copies from the cached blocks, and returns whether they held all the bytes.
     fn copy(&self, offset: u64, into: &mut [u8]) -> bool {
         let (mut offset, mut rest) = (offset, into);
         while !rest.is_empty() {
@@ -147,7 +148,7 @@ impl<T: File> ReadAhead<T> {
 }
 
 impl Reader {
-    /// Begins a thread, which ends when nobody can ask any more.
+    /// Spawns the reader thread, which exits when the request channel closes.
     fn begin<T: File>(file: &Arc<T>, sums: &Arc<Sums>) -> Option<Self> {
         let (asks, numbers) = channel::<u64>();
         let (found, read) = channel();
@@ -176,6 +177,6 @@ fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Result<Vec<u8>>
     Err(io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
-/// Several followers may be sent different parts.
+/// Several followers may be receiving different parts.
 const BLOCKS_MAX: usize = 8;
 const ASKED_MAX: usize = 4;

@@ -1,12 +1,13 @@
-//! What a witness keeps: its hard state, and the last entry that a leader has shown it.
+//! A witness's durable state: its hard state, and the last entry that a leader has shown it.
 //!
-//! Both are in the file `state`, in two pairs of places. A change is written to the pair that was written longer
-//! ago, and is durable with one sync. A crash leaves the other pair, which has the change before. The places of a
-//! pair are 64 KiB apart, so that one bad block takes nothing that was acknowledged.
+//! Both are in the file `state`, which has two pairs of slots. A change overwrites the older pair
+//! and needs one sync, so a crash leaves the previous change in the other pair. The slots of a pair
+//! are 64 KiB apart, so that one bad block cannot destroy acknowledged data.
 //!
-//! A pair without an intact copy may be torn by a crash, or damaged after its change was acknowledged. So each
-//! pair has a third place, its confirmation, which is written after the sync and becomes durable with the next
-//! one. After a crash it still holds the pair's earlier change. If all three are gone, the file is refused.
+//! A pair without an intact copy was either torn by a crash, or damaged after its change was
+//! acknowledged. To tell these apart, each pair has a third slot, its confirmation, which is
+//! written after the sync and becomes durable with the next one. After a crash it still holds the
+//! pair's earlier change. If all three are gone, the file is refused.
 
 use coracle::{EntryId, HardState};
 
@@ -18,21 +19,21 @@ use crate::names::{STATE, STATE_NEW};
 use crate::recovered::find;
 use crate::slots::{FAR, PLACE_BYTES, padded, read_bytes, unknown_format};
 
-/// What a witness has stored.
+/// A witness's stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ballot {
-    /// The node that it belongs to.
+    /// The node that owns it.
     pub identity: Identity,
     /// Its hard state.
     pub hard: HardState,
     /// The last entry that a leader has shown it.
     pub seen: EntryId,
-    /// Whether a copy of it is damaged, or was never finished.
+    /// Whether a copy is damaged or incomplete.
     pub is_repaired: bool,
 }
 
-/// A witness's directory that is written to.
+/// A witness's directory, open for writing.
 pub struct Ballots<F: Files> {
     files: F,
     identity: Identity,
@@ -43,14 +44,16 @@ pub struct Ballots<F: Files> {
 }
 
 impl Ballot {
-    /// Reads a directory, and changes nothing. `None` if it is not a witness's, or was never written to.
+    /// Reads a directory without changing it. Returns `None` if it is not a witness's, or was never
+    /// written to.
     ///
     /// # Errors
-    /// [`DiskError`]: no copy can be read, or the newest one may be lost.
+    /// If no copy is readable, or the newest one may be lost.
     pub fn read<F: Files>(files: &F) -> Result<Option<Self>, DiskError> {
         match read(files) {
             Ok(found) => Ok(found.map(|(_, copies)| copies.ballot())),
-            // Whatever is wrong with a server's directory, others say it better.
+            // Leave problems with a server's directory to the server's reader, which explains them
+            // better.
             Err(DiskError::Foreign { .. }) => Ok(None),
             Err(error) => Err(error),
         }
@@ -58,13 +61,13 @@ impl Ballot {
 }
 
 impl<F: Files> Ballots<F> {
-    /// Continues with what a directory holds, or begins in an empty one.
+    /// Opens an existing or empty directory.
     ///
     /// # Errors
-    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    /// [`DiskError`]. Nothing has changed, unless a write failed.
     pub fn open(files: F, identity: Identity) -> Result<(Self, Option<Ballot>), DiskError> {
         let Some((file, copies)) = read(&files)? else {
-            // A server that has acknowledged nothing may have left files behind.
+            // A server that never acknowledged anything may have left files behind.
             clear(&files, &find(&files)?.void)?;
             return Ok((Self { files, identity, written: None, is_settled: true }, None));
         };
@@ -75,7 +78,7 @@ impl<F: Files> Ballots<F> {
         }
         let named = &files;
         let fail = |doing| move |error| DiskError::io(named.path(STATE), doing, error);
-        // The process before may have been killed before the file's name was durable.
+        // The previous process may have been killed before the file's name was durable.
         files.sync_names().map_err(fail("synced"))?;
         for place in copies.rewritten() {
             file.write_at(place, &padded(&slot.encode())).map_err(fail("written"))?;
@@ -85,11 +88,12 @@ impl<F: Files> Ballots<F> {
         Ok((Self { files, identity, written, is_settled: true }, Some(copies.ballot())))
     }
 
-    /// Makes another hard state, another entry or both durable. Entries are not stored before the first hard
-    /// state.
+    /// Durably stores a new hard state, a new last entry, or both. Nothing is stored before the
+    /// first hard state.
     ///
     /// # Errors
-    /// [`DiskError`]: nothing of it must be acknowledged, and the directory must not be used any more.
+    /// After any [`DiskError`], the write must not be acknowledged, and the directory must not be
+    /// used again.
     pub fn write(&mut self, hard: Option<HardState>, seen: EntryId) -> Result<(), DiskError> {
         let Some((file, slot)) = &mut self.written else {
             let Some(hard) = hard else { return Ok(()) };
@@ -130,11 +134,11 @@ impl<F: Files> Ballots<F> {
     }
 }
 
-/// Makes the file, which is not there before it is whole. Later changes need no more room.
+/// Creates the file atomically, at its full size, so that later changes need no more space.
 fn create<F: Files>(files: &F, slot: &WitnessSlot) -> Result<F::File, DiskError> {
     let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
     let file = files.create(STATE_NEW).map_err(fail("made"))?;
-    // Each block for itself: what is written at once the system may write as one later, too.
+    // Write block by block: the kernel may later write back as one unit what was written as one.
     let (copy, zeros) = (padded(&slot.encode()), padded(&[]));
     for at in (0..FAR / PLACE_BYTES + 2).map(|block| block * PLACE_BYTES) {
         let bytes = if places().any(|place| place == at) { &copy } else { &zeros };
@@ -146,37 +150,39 @@ fn create<F: Files>(files: &F, slot: &WitnessSlot) -> Result<F::File, DiskError>
     Ok(file)
 }
 
-/// The copies that a file holds.
+/// The copies found in a file.
 struct Copies {
     newest: WitnessSlot,
-    /// The intact ones, each with its place.
+    /// The intact ones, with their offsets.
     intact: Vec<(u64, WitnessSlot)>,
 }
 
 impl Copies {
-    /// Whether the place holds the change with this number, or a later one.
+    /// Whether the slot at `place` holds this change or a later one.
     fn holds(&self, place: u64, sequence: u64) -> bool {
         self.intact.iter().any(|(at, slot)| *at == place && slot.sequence >= sequence)
     }
 
-    /// Whether no later change was acknowledged. That one would have overwritten all of its three places.
+    /// Whether it is certain that no later change was acknowledged. Such a change would have
+    /// overwritten all three of its slots.
     fn is_proven(&self) -> bool {
         let (previous, next) = self.neighbours();
         let mut overwritten = pair(next).into_iter().chain([confirmation(next)]);
-        // Earlier versions leave the confirmations as they are, so those alone prove nothing.
+        // Earlier versions never update the confirmations, so those alone prove nothing.
         pair(0).into_iter().chain(pair(1)).any(|place| self.holds(place, 0))
             && overwritten.any(|place| self.holds(place, previous))
     }
 
-    /// The places of both pairs that are damaged or unfinished.
+    /// The damaged or incomplete slots of both pairs.
     fn broken(&self) -> impl Iterator<Item = u64> {
         let ((previous, next), newest) = (self.neighbours(), self.newest.sequence);
         let own = pair(newest).into_iter().filter(move |place| !self.holds(*place, newest));
         own.chain(pair(next).into_iter().filter(move |place| !self.holds(*place, previous)))
     }
 
-    /// The places that a start rewrites, in an order that overwrites no copy before another one is durable.
-    /// Intact copies are among them: after a failed sync they may be in the page cache alone.
+    /// The slots to rewrite on startup, ordered so that no copy is overwritten before another is
+    /// durable. They include intact copies, which after a failed sync may exist only in the page
+    /// cache.
     fn rewritten(&self) -> impl Iterator<Item = u64> {
         let ((_, next), newest) = (self.neighbours(), self.newest.sequence);
         let intact = pair(newest).into_iter().filter(move |place| self.holds(*place, newest));
@@ -194,7 +200,7 @@ impl Copies {
     }
 }
 
-/// The file and its copies, of which the newest is proven to be the last one. None without a file.
+/// Opens the file, if there is one, and proves that its newest copy is the last change.
 fn read<F: Files>(files: &F) -> Result<Option<(F::File, Copies)>, DiskError> {
     let names = files.list();
     let names = names.map_err(|error| DiskError::io(files.path(""), "listed", error))?;
@@ -231,13 +237,13 @@ fn places() -> impl Iterator<Item = u64> {
     pair(0).into_iter().chain(pair(1)).chain([confirmation(0), confirmation(1)])
 }
 
-/// The places of the change with this number.
+/// The offsets of the slots for this change.
 const fn pair(sequence: u64) -> [u64; 2] {
     let near = sequence % 2 * PLACE_BYTES;
     [near, FAR + near]
 }
 
-/// Where the change with this number is written once more when it is durable.
+/// The offset at which this change is repeated once it is durable.
 const fn confirmation(sequence: u64) -> u64 {
     FAR / 2 + sequence % 2 * PLACE_BYTES
 }

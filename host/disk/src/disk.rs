@@ -1,4 +1,4 @@
-//! Storage on a directory, with a thread that writes.
+//! The [`Storage`] implementation, backed by a writer thread.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,35 +25,35 @@ use crate::stepper::{Mode, Stepper};
 use crate::sums::Sums;
 use crate::writer::{self, Complete, Shared, Stepped};
 
-/// Storage on a directory.
+/// Durable storage in a directory.
 ///
-/// Another thread writes; the node's thread only copies the bytes, also those of snapshots.
-/// [`take_news`](Self::take_news) tells which writes are durable. Other writes do not wait for the
-/// file of a snapshot of the node's own state. Dropping this waits until everything that was
-/// submitted is written, unless a write has failed or finds no room.
+/// A background thread does the writing; the node's thread only copies bytes, even for snapshots.
+/// [`take_news`](Self::take_news) reports which writes are durable. Saving the node's own snapshot
+/// does not delay other writes. Dropping a `Disk` waits until everything submitted is written,
+/// unless a write has failed or the disk is full.
 ///
-/// Two calls of [`Storage`] may wait for the disk: [`stage`](Storage::stage) at the first piece of a
-/// snapshot, and [`read_snapshot`](Storage::read_snapshot) of the kept one. A program whose node must
-/// not wait calls [`gather`](Self::gather) and [`read_soon`](Self::read_soon) in their place.
-/// [`found`](Storage::found) always waits.
+/// Two [`Storage`] methods may block on the disk: [`stage`](Storage::stage), for a snapshot's first
+/// piece, and [`read_snapshot`](Storage::read_snapshot), for the kept snapshot. If the node must
+/// not block, call [`gather`](Self::gather) and [`read_soon`](Self::read_soon) instead.
+/// [`found`](Storage::found) always blocks.
 pub struct Disk<F: Files> {
     files: F,
     shared: Arc<Shared<F, Receipt>>,
     thread: Option<JoinHandle<()>>,
     /// Present instead of the thread.
     stepper: Option<Stepper>,
-    /// The snapshot that the node counts on.
+    /// The node's current snapshot.
     kept: Option<KeptSnapshot<F>>,
-    /// One that is being gathered.
+    /// A snapshot that is being received.
     staged: Option<Staged<F>>,
-    /// One that was abandoned. The next one's file is not made before this one's is gone.
+    /// An abandoned snapshot. Its file must be gone before the next one is created.
     removal: Option<Removal>,
 }
 
 /// A snapshot that the node may send.
 enum KeptSnapshot<F: Files> {
     File(ReadAhead<F::File>),
-    /// One of a leader that is not on the disk yet.
+    /// A leader's snapshot that is not on disk yet.
     Memory(Arc<Gathered>),
 }
 
@@ -63,24 +63,24 @@ struct Staged<F: Files> {
     room: StagingFile<F>,
 }
 
-/// What has been done since the last call of [`Disk::take_news`].
+/// The work completed since the last call to [`Disk::take_news`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct News {
-    /// The last receipt of a durable write, for [`coracle::Node::durable`].
+    /// The receipt of the last durable write, for [`coracle::Node::durable`].
     pub durable: Option<Receipt>,
-    /// The result of saving a snapshot of the node's own state, for [`coracle::Node::saved`]. Hand
-    /// it over before the node reads the kept snapshot.
+    /// The result of saving the node's own snapshot, for [`coracle::Node::saved`]. Pass it on
+    /// before the node next reads the kept snapshot.
     pub saved: Option<SaveOutcome>,
-    /// Whether a leader's snapshot has become durable. Its receipt tells the node.
+    /// Whether a leader's snapshot has become durable. The node learns that from its receipt.
     pub is_installed: bool,
 }
 
 impl<F: Files> Disk<F> {
-    /// Continues with what a directory holds, or begins in an empty one. `wake` is called from
-    /// another thread whenever `take_news` has news.
+    /// Opens an existing or empty directory. `wake` is called from another thread whenever
+    /// `take_news` has something to report.
     ///
     /// # Errors
-    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    /// [`DiskError`]. Nothing has changed, unless a write failed.
     pub fn open(
         files: F,
         identity: Identity,
@@ -107,7 +107,7 @@ impl<F: Files> Disk<F> {
     /// Like [`open`](Self::open), but starts no thread: the [`Stepper`] writes.
     ///
     /// # Errors
-    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    /// [`DiskError`]. Nothing has changed, unless a write failed.
     pub fn open_stepped(
         files: F,
         identity: Identity,
@@ -136,10 +136,10 @@ impl<F: Files> Disk<F> {
         Ok((disk, recovered))
     }
 
-    /// What has been done since the last call.
+    /// Returns the work completed since the last call.
     ///
     /// # Errors
-    /// [`DiskError`]: a write has failed, and the node must stop.
+    /// If a write has failed. The node must stop.
     pub fn take_news(&mut self) -> Result<News, DiskError> {
         let writer::News { durable, saved, installed } = self.shared.take_news()?;
         let saved = saved.map(|saved| self.on_saved(saved));
@@ -150,7 +150,7 @@ impl<F: Files> Disk<F> {
         Ok(News { durable, saved, is_installed })
     }
 
-    /// From here on the node reads the snapshot that it is told of.
+    /// Switches reads to the new snapshot, just as the node learns of it.
     fn on_saved(&mut self, saved: Option<(F::File, Sums)>) -> SaveOutcome {
         let Some((file, sums)) = saved else { return SaveOutcome::NoRoom };
         let summary = sums.summary();
@@ -164,19 +164,20 @@ impl<F: Files> Disk<F> {
         }
     }
 
-    /// The contents of the snapshot that was found, for [`coracle::Node::restore`]. They stay
-    /// readable when another snapshot replaces it.
+    /// Opens the recovered snapshot's contents, for [`coracle::Node::restore`]. They stay readable
+    /// even if another snapshot replaces it.
     ///
     /// # Errors
-    /// [`DiskError`]: the snapshot cannot be opened.
+    /// If the snapshot cannot be opened.
     pub fn contents(&self, kept: &Kept) -> Result<impl Source + use<F>, DiskError> {
         self.reader(kept)
     }
 
-    /// The same, as a type that tells a read error from contents that the state machine refuses.
+    /// Like [`contents`](Self::contents), but the reader can tell an I/O error from contents that
+    /// the state machine rejects.
     ///
     /// # Errors
-    /// [`DiskError`]: the snapshot cannot be opened.
+    /// If the snapshot cannot be opened.
     pub fn reader(&self, kept: &Kept) -> Result<SnapshotReader<F>, DiskError> {
         let file = self.files.open(SNAPSHOT);
         let fail = |error| DiskError::io(self.files.path(SNAPSHOT), "opened", error);
@@ -184,12 +185,12 @@ impl<F: Files> Disk<F> {
         Ok(SnapshotReader { path: self.files.path(SNAPSHOT), reading })
     }
 
-    /// As [`stage`](Storage::stage), but waits for the disk no longer than a few milliseconds, and
-    /// only at the first piece. Pieces are kept in memory, while another thread takes room for all of
-    /// them. A snapshot that is complete before there is room is written when there is some.
+    /// Like [`stage`](Storage::stage), but blocks for at most a few milliseconds, and only on the
+    /// first piece. Pieces are buffered in memory while another thread allocates the file. If the
+    /// snapshot is complete before that, it is written once there is space.
     ///
     /// # Errors
-    /// [`DiskError`]: the file could not be made.
+    /// If the file cannot be created.
     pub fn gather(
         &mut self,
         name: SnapshotName,
@@ -228,8 +229,8 @@ impl<F: Files> Disk<F> {
         })
     }
 
-    /// Frees the file and the memory of a leader's snapshot that will not be completed, without waiting for
-    /// the disk. Call it only while [`coracle::Raft::is_receiving_snapshot`] is false, as
+    /// Frees the file and the memory of an abandoned incoming snapshot, without blocking. Call it
+    /// only while [`coracle::Raft::is_receiving_snapshot`] is false, as
     /// [`tell_node`](Self::tell_node) does.
     pub fn discard_staged(&mut self) {
         if let Some(Staged { gathered, room, .. }) = self.staged.take() {
@@ -239,12 +240,11 @@ impl<F: Files> Disk<F> {
         }
     }
 
-    /// Reads bytes of the kept snapshot, but waits for the disk no longer than a few milliseconds.
-    /// Returns false if they have not come by then: `into` must not be used, and another thread goes
-    /// on reading them for a later call.
+    /// Reads from the kept snapshot, blocking for at most a few milliseconds. Returns false on a
+    /// timeout: `into` is then invalid, and the read continues in the background for a later call.
     ///
     /// # Errors
-    /// [`DiskError`]: the snapshot cannot be read, or is not as it was written. A new one can still be saved.
+    /// If the snapshot is unreadable or corrupt. A new one can still be saved.
     pub fn read_soon(&mut self, offset: u64, into: &mut [u8]) -> Result<bool, DiskError> {
         let read = match &mut self.kept {
             Some(KeptSnapshot::File(file)) => file.read_within(MAX_WAIT, offset, into),
@@ -298,7 +298,7 @@ impl<F: Files> Storage for Disk<F> {
         snapshot: &Snapshot<'_>,
         contents: Contents<'_>,
     ) -> Result<SaveOutcome, DiskError> {
-        // Nothing else is written to the directory any more when this begins.
+        // All other writes to the directory must finish first.
         self.discard_staged();
         self.removal = None;
         self.stepper.iter().for_each(Stepper::flush);
@@ -351,7 +351,7 @@ impl<F: Files> Storage for Disk<F> {
         };
         let SnapshotName { length, checksum, .. } = name;
         let (gathered, summary) = (Arc::new(gathered), Summary { length, checksum });
-        // The room of the file before is free when the log begins anew.
+        // Close the old file first, so that its space is free when the log restarts.
         self.replace_kept(KeptSnapshot::Memory(Arc::clone(&gathered)));
         let meta = SnapshotMeta::of(snapshot);
         self.shared.install(Complete { gathered, room, meta, summary }, receipt)?;
@@ -363,15 +363,15 @@ impl<F: Files> Drop for Disk<F> {
     fn drop(&mut self) {
         self.shared.close();
         if let Some(thread) = self.thread.take() {
-            // Where it has panicked it has told so.
+            // A panic was already reported as a failure.
             let _ended = thread.join();
         }
-        // Nobody else takes the directory before this thread ends.
+        // Keep the directory locked until this thread exits.
         if let Some(staged) = &mut self.staged {
             staged.room.wait();
         }
     }
 }
 
-/// How long a healthy disk may take for what the node's thread asks of it.
+/// How long the node's thread may block. A healthy disk is faster than this.
 const MAX_WAIT: Duration = Duration::from_millis(5);

@@ -1,8 +1,9 @@
-//! The file `end`, which says how far the log was confirmed when the node last went idle or stopped.
+//! The file `end`, which records how far the log was confirmed when the node last went idle or
+//! stopped.
 //!
-//! A mark shares a block with its record, so a bad block at the end of the log takes both, and what is left
-//! looks like a torn write. This file is the evidence that survives. It is a lower bound: it stays true when
-//! more is written, also by an earlier version that does not know it.
+//! A mark shares a block with its record, so a bad block at the end of the log destroys both, and
+//! the rest looks like a torn write. This file is the evidence that survives. It is a lower bound,
+//! so it stays true when more is written, even by an earlier version that does not know it.
 
 use std::io::{self, ErrorKind};
 
@@ -12,10 +13,10 @@ use crate::format::{LOG_END_BYTES, LogEnd};
 use crate::names::END;
 use crate::slots::{padded, unknown_format};
 
-/// The file, and what it is known to say.
+/// The file, and its last recorded value.
 pub(crate) struct EndFile<F: Files> {
     files: F,
-    /// None until it is written for the first time, and while there is no room for it.
+    /// `None` before the first write, and while the disk has no space for it.
     file: Option<F::File>,
     settled: Option<LogEnd>,
 }
@@ -30,7 +31,8 @@ impl<F: Files> EndFile<F> {
         self.settled == Some(end)
     }
 
-    /// Makes an end durable, with one sync once the file is open. False if the disk has no room for it.
+    /// Durably records an end, with one sync once the file is open. Returns false if the disk is
+    /// full.
     pub(crate) fn record(&mut self, end: LogEnd) -> Result<bool, DiskError> {
         self.settled = Some(end);
         let written = self.write(end);
@@ -56,7 +58,8 @@ impl<F: Files> EndFile<F> {
     }
 }
 
-/// What the file says. `None` if it is torn or unreadable: that loses no data, and the start rewrites it.
+/// Reads the file. Returns `None` if it is torn or unreadable, which loses no data: startup
+/// rewrites it.
 pub(crate) fn read<F: Files>(files: &F) -> Result<Option<LogEnd>, DiskError> {
     let file = files.open(END).map_err(|error| DiskError::io(files.path(END), "opened", error))?;
     let mut bytes = [0; LOG_END_BYTES];

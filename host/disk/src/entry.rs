@@ -1,30 +1,30 @@
-//! The encoding of entries, as far as the storage must read it.
+//! Parses as much of the entry encoding as the storage needs.
 
 use coracle::{Entry, EntryId, Index, Term};
 
-/// An entry, and where its bytes end in the run that was walked.
+/// An entry within an encoded run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored<'a> {
-    /// Which entry.
+    /// Its term and index.
     pub id: EntryId,
     /// The tag of its kind.
     pub kind: u8,
-    /// What it carries.
+    /// Its payload.
     pub data: &'a [u8],
-    /// All of its bytes.
+    /// Its complete encoding.
     pub bytes: &'a [u8],
 }
 
 impl<'a> Stored<'a> {
-    /// The entry as the core knows it; `None` if its kind is not known.
+    /// Decodes it for the core. Returns `None` if its kind is unknown.
     #[must_use]
     pub const fn entry(&self) -> Option<Entry<'a>> {
         Entry::of_code(self.id, self.kind, self.data)
     }
 }
 
-/// The entries of a run, the first of which stands at `first`; `None` in place of what is no entry,
-/// and nothing behind that.
+/// Iterates over a run whose first entry has index `first`. Malformed bytes yield one `None`, which
+/// ends the iteration.
 pub fn walk(run: &[u8], first: Index) -> impl Iterator<Item = Option<Stored<'_>>> {
     let mut rest = run;
     let mut index = first;
@@ -42,7 +42,7 @@ pub fn walk(run: &[u8], first: Index) -> impl Iterator<Item = Option<Stored<'_>>
     })
 }
 
-/// How many bytes of the whole entries at the front of a run fit `room`, and how many they are.
+/// The size and count of the leading whole entries that fit in `room` bytes.
 pub(crate) fn fitting(run: &[u8], room: usize) -> (usize, u64) {
     let (mut length, mut count) = (0, 0);
     while let Some(next) = run.get(length..).and_then(entry_length)
@@ -54,7 +54,7 @@ pub(crate) fn fitting(run: &[u8], room: usize) -> (usize, u64) {
     (length, count)
 }
 
-/// How many bytes the first entry of a run says it has.
+/// The size of a run's first entry, according to its length prefix.
 pub(crate) fn entry_length(run: &[u8]) -> Option<usize> {
     let (length, _) = run.split_first_chunk::<LENGTH_BYTES>()?;
     Some(LENGTH_BYTES + usize::from(u16::from_le_bytes(*length)))

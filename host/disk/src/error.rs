@@ -1,4 +1,4 @@
-//! The errors of a storage, with what to do about them.
+//! Storage errors, and their remedies.
 
 use std::fmt;
 use std::io;
@@ -6,80 +6,79 @@ use std::sync::Arc;
 
 use coracle::{RecoverError, SetupError};
 
-/// Why a storage cannot be opened, or cannot go on.
+/// The reason a storage cannot be opened or cannot continue.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum DiskError {
-    /// The operating system refused. The write under way is not acknowledged, and there are no
-    /// later ones.
+    /// An I/O operation failed. Neither the current write nor any later one is acknowledged.
     Io {
         /// The file.
         file: String,
-        /// What could not be done with it.
+        /// The failed operation, such as "written".
         doing: &'static str,
-        /// What the system said.
+        /// The operating system's error.
         error: Arc<io::Error>,
     },
     /// The directory cannot be used. Nothing in it has changed.
     Unusable {
         /// The directory.
         directory: String,
-        /// What could not be done with it.
+        /// The failed operation, such as "opened".
         doing: &'static str,
-        /// What the system said.
+        /// The operating system's error.
         error: Arc<io::Error>,
     },
-    /// Another process uses the directory. Nothing in it has changed.
+    /// Another process is using the directory. Nothing in it has changed.
     InUse(String),
     /// Acknowledged data is missing or damaged. Nothing has changed.
     Damaged(Damage),
     /// The directory belongs to another node, another cluster or another version. Nothing has
     /// changed.
     Foreign {
-        /// The file that says so.
+        /// The file that shows this.
         file: String,
-        /// What it says.
+        /// A description of the mismatch.
         what: String,
     },
 }
 
-/// Why a node cannot be started from a directory.
+/// The reason a node could not start from a directory.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The directory cannot be used, or what it holds cannot.
+    /// The directory or its contents are unusable.
     Disk(DiskError),
-    /// The node cannot go on with what the directory holds, or its options contradict each other. Nothing
-    /// that was acknowledged has changed.
+    /// The node cannot resume from the stored state, or its options are inconsistent. Acknowledged
+    /// data is unchanged.
     Raft {
         /// The directory.
         directory: String,
-        /// What is wrong.
+        /// The cause.
         error: RaftError,
     },
-    /// This file is a snapshot of another state machine, or has more members or sessions than this node has
-    /// room for. Nothing in it has changed.
+    /// This snapshot file belongs to another state machine, or exceeds this node's capacity for
+    /// members or sessions. It is unchanged.
     Snapshot(String),
 }
 
-/// Why the protocol's part of a node cannot go on with what was found.
+/// The reason the protocol cannot resume from the stored state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RaftError {
-    /// The options do not allow it.
+    /// The options are invalid for it.
     Setup(SetupError),
     /// The entries cannot be used.
     Entries(RecoverError),
 }
 
-/// Where acknowledged data is damaged.
+/// The location of damage to acknowledged data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file.
     pub file: String,
-    /// The first byte that is wrong.
+    /// The offset of the first bad byte.
     pub offset: u64,
-    /// What is wrong there.
+    /// A description of the damage.
     pub what: String,
 }
 
@@ -92,7 +91,7 @@ impl DiskError {
         Self::Unusable { directory, doing, error: Arc::new(error) }
     }
 
-    /// Whether the disk was full. Writing may work again once there is room.
+    /// Whether the disk was full. Writing may succeed again once there is space.
     #[must_use]
     pub fn is_full(&self) -> bool {
         match self {

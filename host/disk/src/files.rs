@@ -1,5 +1,5 @@
-//! The interface to the files of a directory. It is small, so that a test can imitate it, and lose
-//! whatever a loss of power can lose.
+//! The file system interface. It is small, so that tests can simulate it and lose whatever a power
+//! failure can lose.
 
 use std::fs;
 use std::io::{
@@ -14,105 +14,105 @@ use crate::error::DiskError;
 use crate::names::{END, LOCK, SNAPSHOT, STATE, STATE_NEW, segment_number};
 use crate::set_aside;
 
-/// A directory with files. Names are without a path.
+/// A flat directory of files, addressed by name.
 pub trait Files: Clone + Send + 'static {
-    /// A file in it.
+    /// An open file in it.
     type File: File;
 
-    /// The names of all files.
+    /// Lists the names of all files.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Creates an empty file. It replaces a file of the same name.
+    /// Creates an empty file, replacing any file of that name.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn create(&self, name: &str) -> io::Result<Self::File>;
 
-    /// Opens a file.
+    /// Opens an existing file.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn open(&self, name: &str) -> io::Result<Self::File>;
 
-    /// Renames a file. It replaces a file that had the new name.
+    /// Renames a file, replacing any file with the new name.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Deletes a file.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes all names durable, and which files they are of.
+    /// Makes the directory's entries durable.
     ///
     /// # Errors
-    /// What the system says. It is not known what is durable.
+    /// If the operating system fails. It is then unknown which are durable.
     fn sync_names(&self) -> io::Result<()>;
 
-    /// The path of a file of this name, for messages; with no name, that of the directory.
+    /// The path of this file for messages, or the directory's path if `name` is empty.
     fn path(&self, name: &str) -> String;
 
-    /// How many more bytes there is room for, where that is known.
+    /// The free space in bytes, if known.
     fn free(&self) -> Option<u64> {
         None
     }
 }
 
-/// An open file. One thread may read from it while another writes to it.
+/// An open file. One thread may read it while another writes.
 pub trait File: Send + Sync + 'static {
-    /// Its length in bytes.
+    /// Returns its length in bytes.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn length(&self) -> io::Result<u64>;
 
-    /// Fills `into` with bytes from `offset` on.
+    /// Fills `into` with the bytes at `offset`.
     ///
     /// # Errors
-    /// What the system says, or that there are not as many.
+    /// If the read fails or passes the end.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 
-    /// Writes all of these bytes.
+    /// Writes all of `bytes` at `offset`.
     ///
     /// # Errors
-    /// What the system says. Some may be written.
+    /// If the operating system fails. Some bytes may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Sets the length of the file.
+    /// Truncates or extends the file.
     ///
     /// # Errors
-    /// What the system says.
+    /// If the operating system fails.
     fn set_length(&self, length: u64) -> io::Result<()>;
 
-    /// Makes the contents and the length of the file durable.
+    /// Makes the file's contents and length durable.
     ///
     /// # Errors
-    /// What the system says. It is not known what is durable, and a second call would not tell.
+    /// If the operating system fails. It is then unknown what is durable, and retrying would not
+    /// reveal it.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A directory of this machine. While this exists no other process can use it as a storage.
+/// A local directory, locked against other processes for as long as this value exists.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: Arc<PathBuf>,
-    /// The directory itself, to be synced.
+    /// The directory's own handle, for syncing.
     names: Arc<fs::File>,
-    /// Locked while this or a clone lives.
+    /// Held until the last clone is dropped.
     _lock: Arc<fs::File>,
 }
 
 impl Directory {
-    /// Opens a directory, which is created if it does not exist.
+    /// Opens and locks a directory, creating it if needed.
     ///
     /// # Errors
-    /// When the directory cannot be created or used, or another process uses it. Nothing in it has
-    /// changed.
+    /// If it cannot be created or used, or another process is using it. Nothing in it has changed.
     pub fn take(path: &Path) -> Result<Self, DiskError> {
         let named = || path.display().to_string();
         fs::create_dir_all(path).map_err(|error| DiskError::unusable(named(), "made", error))?;
@@ -123,10 +123,10 @@ impl Directory {
         Self::lock(full)
     }
 
-    /// Opens a directory that exists.
+    /// Opens and locks an existing directory.
     ///
     /// # Errors
-    /// When the directory does not exist or cannot be used, or another process uses it.
+    /// If it is missing or unusable, or another process is using it.
     pub fn take_existing(path: &Path) -> Result<Self, DiskError> {
         let full = path.canonicalize();
         Self::lock(
@@ -194,32 +194,32 @@ impl Files for Directory {
 
     fn free(&self) -> Option<u64> {
         let system = rustix::fs::fstatvfs(&*self.names).ok()?;
-        // Some file systems have no such numbers.
+        // Some file systems report no sizes.
         (system.f_blocks > 0).then(|| system.f_bavail.saturating_mul(system.f_frsize))
     }
 }
 
-/// A directory of this machine that is only read: nothing in it is created, written or deleted, not
-/// even its lock.
+/// A local directory opened read-only. Nothing in it is created, written or deleted, not even its
+/// lock file.
 #[derive(Clone, Debug)]
 pub struct ReadOnly {
     path: Arc<PathBuf>,
-    /// Locked, beside other readers, while this or a clone lives; none where nobody ever took the
-    /// directory.
+    /// A shared lock, held until the last clone is dropped. `None` if the directory has no lock
+    /// file.
     _lock: Option<Arc<fs::File>>,
 }
 
 impl ReadOnly {
-    /// Opens a directory that exists for reading. While this or a clone of it exists,
-    /// [`Directory::take`] is refused.
+    /// Opens an existing directory for reading. [`Directory::take`] fails while this value or a
+    /// clone exists.
     ///
     /// # Errors
-    /// When the directory does not exist or cannot be read, or another process writes to it.
+    /// If it is missing or unreadable, or another process is writing to it.
     pub fn look(path: &Path) -> Result<Self, DiskError> {
         let named = || path.display().to_string();
         let full =
             path.canonicalize().map_err(|error| DiskError::unusable(named(), "found", error))?;
-        // What is no directory is said to be none, and not to be empty.
+        // Report a plain file as not a directory, rather than as empty.
         fs::read_dir(&full).map_err(|error| DiskError::unusable(named(), "listed", error))?;
         let lock = match fs::File::open(full.join(LOCK)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -242,7 +242,7 @@ impl ReadOnly {
     }
 }
 
-/// Whatever would change the directory is refused.
+/// Refuses every operation that would change the directory.
 impl Files for ReadOnly {
     type File = fs::File;
 
@@ -254,7 +254,7 @@ impl Files for ReadOnly {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
-    /// Writing to it is refused by the system.
+    /// Opens the file read-only.
     fn open(&self, name: &str) -> io::Result<fs::File> {
         fs::File::open(self.path.join(name))
     }
@@ -276,7 +276,7 @@ impl Files for ReadOnly {
     }
 }
 
-/// Takes a file away, if there is one.
+/// Deletes a file if it exists.
 pub(crate) fn remove<F: Files>(files: &F, name: &str) -> Result<(), DiskError> {
     match files.remove(name) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -286,24 +286,25 @@ pub(crate) fn remove<F: Files>(files: &F, name: &str) -> Result<(), DiskError> {
     }
 }
 
-/// The path of a file for messages, or that of the directory if no file is named.
+/// The path of a file for messages, or the directory's path if `name` is empty.
 fn shown(directory: &Path, name: &str) -> String {
     let path = if name.is_empty() { directory.to_owned() } else { directory.join(name) };
     path.display().to_string()
 }
 
-/// Syncs all directories above one: any of them may be new, and its name must be as durable as
-/// what is in it.
+/// Syncs all ancestors of a directory. Any of them may be new, and its name must be as durable as
+/// its contents.
 fn sync_above(path: &Path, mut sync: impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     path.ancestors().skip(1).try_for_each(|parent| match sync(parent) {
-        // What this process may not read, or what knows no syncs, is no directory that it has made.
+        // This process cannot have created a directory that it may not read, or that does not
+        // support syncs.
         Err(error) if matches!(error.kind(), PermissionDenied | InvalidInput) => Ok(()),
         synced => synced,
     })
 }
 
-/// A file of somebody else in a directory that no node has used: it may have the name of one that a
-/// node takes away. What an empty file system has, or is hidden, is nobody's data.
+/// Finds someone else's file in a directory that no node has used. Such a file might have a name
+/// that a node deletes. `lost+found` and hidden files do not count.
 fn foreign(names: &[String]) -> Option<&String> {
     let is_ours = |name: &String| {
         [LOCK, STATE, SNAPSHOT].contains(&name.as_str()) || segment_number(name).is_some()
@@ -312,7 +313,7 @@ fn foreign(names: &[String]) -> Option<&String> {
     if names.iter().any(is_ours) { None } else { names.iter().find(is_data) }
 }
 
-/// Whether a node would continue from this file.
+/// Whether a node would resume from this file.
 fn is_node_data(name: &str) -> bool {
     [STATE, STATE_NEW, SNAPSHOT, END].contains(&name) || segment_number(name).is_some()
 }

@@ -1,14 +1,14 @@
-//! The bytes of every record. All numbers are little-endian and of fixed width.
+//! The encoding of every record. All numbers are little-endian and of fixed width.
 
 use coracle::{ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term};
 
-/// The form of all files. Files of another version are not touched.
+/// The version of the file format. Files of other versions are left untouched.
 pub const VERSION: u32 = 1;
-/// The version that the file of a witness has in its place, so that no server begins on it. Earlier programs
-/// refuse it as one that they do not know.
+/// The version in a witness's file, which keeps a server from starting on it. Earlier programs
+/// refuse it as unknown.
 pub(crate) const WITNESS_VERSION: u64 = 2;
 
-/// The node that a directory belongs to.
+/// The node that owns a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The cluster.
@@ -18,13 +18,13 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// This node of this cluster.
+    /// Creates the identity of node `id` in `cluster`.
     #[must_use]
     pub const fn new(cluster: ClusterId, id: NodeId) -> Self {
         Self { cluster, id }
     }
 
-    /// Names this node by what tells it from another one, and that one too.
+    /// Describes how this identity differs from another.
     pub(crate) fn contrast(self, other: Self) -> String {
         let Self { cluster, id } = self;
         if cluster == other.cluster {
@@ -41,27 +41,27 @@ impl Identity {
     }
 }
 
-/// One of the two copies of the hard state.
+/// One copy of the hard state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Slot {
-    /// Counts the changes.
+    /// Incremented by every change.
     pub sequence: u64,
     pub identity: Identity,
     pub hard: HardState,
-    /// The segment of the log that was begun last.
+    /// The number of the newest log segment.
     pub segment: u64,
 }
 
-/// What a segment of the log begins with.
+/// The header of a log segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHead {
     pub number: u64,
-    /// How many bytes the file has, always.
+    /// The file's size in bytes, which never changes.
     pub size: u64,
     /// The sequence number of its first record.
     pub first: u64,
     pub incarnation: Incarnation,
-    /// Enters each checksum of the segment, so that no client can make up a record.
+    /// Mixed into every checksum of the segment, so that clients cannot forge a record.
     pub salt: u64,
     /// The entry before its first record.
     pub previous: EntryId,
@@ -72,11 +72,11 @@ pub(crate) struct SegmentHead {
 pub(crate) struct LogEnd {
     pub incarnation: Incarnation,
     pub segment: u64,
-    /// The sequence number of the record that comes next.
+    /// The sequence number of the next record.
     pub sequence: u64,
 }
 
-/// What a record of entries begins with.
+/// The header of a record of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordHead {
     pub sequence: u64,
@@ -84,7 +84,7 @@ pub(crate) struct RecordHead {
     pub checksum: u32,
 }
 
-/// What a snapshot begins with, beside the members.
+/// The header of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotHead {
     pub identity: Identity,
@@ -94,40 +94,40 @@ pub(crate) struct SnapshotHead {
     pub configuration: Index,
     pub length: u64,
     pub checksum: u32,
-    /// The first segment that counts beside it.
+    /// The first log segment that belongs with it.
     pub segment: u64,
-    /// How it came to be the one that counts.
+    /// How it became the current snapshot.
     pub origin: Origin,
     pub members: Vec<u8>,
 }
 
-/// Where a snapshot is from. But for the node's own, the first segment beside it need not be there
-/// yet, and is empty at first.
+/// The origin of a snapshot. Unless it is `Own`, its first segment starts empty and may not exist
+/// yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// It was written beside the entries.
+    /// The node saved it, and kept its log.
     Own,
-    /// A leader's, in the place of the entries.
+    /// A leader sent it, and it replaced the log.
     Leader,
-    /// The node has founded a cluster alone with it, under a new incarnation.
+    /// The node founded a single-node cluster with it, under a new incarnation.
     Founding(Founding),
 }
 
-/// What counts from the moment on in which such a snapshot has its name: a state of the incarnation
-/// before is written anew.
+/// The hard state that takes effect as soon as a founding snapshot is renamed into place. A state
+/// file of the former incarnation is then rewritten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Founding {
-    /// The incarnation before.
+    /// The previous incarnation.
     pub former: Incarnation,
     pub epoch: Epoch,
     pub term: Term,
 }
 
-/// One copy of what a witness keeps. It has the form of a [`Slot`], with the id of an entry in the place of the
+/// One copy of a witness's state. It is encoded like a [`Slot`], with an entry id in place of the
 /// commit index and the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WitnessSlot {
-    /// Counts the changes.
+    /// Incremented by every change.
     pub sequence: u64,
     pub identity: Identity,
     pub hard: HardState,
@@ -142,7 +142,7 @@ impl WitnessSlot {
         Slot { sequence, identity, hard, segment: seen.index.0 }.encode_as(WITNESS_VERSION)
     }
 
-    /// `Err` has the version, if it is another one.
+    /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Option<u64>> {
         let Slot { sequence, identity, hard, segment } = Slot::decode_as(WITNESS_VERSION, bytes)?;
         let seen = EntryId { term: Term(hard.commit.0), index: Index(segment) };
@@ -169,7 +169,7 @@ impl Slot {
         bytes
     }
 
-    /// `Err` has the version, if it is another one.
+    /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Option<u64>> {
         Self::decode_as(u64::from(VERSION), bytes)
     }
@@ -202,7 +202,7 @@ impl SegmentHead {
         bytes
     }
 
-    /// `Err` has the version, if it is another one.
+    /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Option<u64>> {
         let mut rest = checked(bytes.get(..SEGMENT_HEAD_BYTES).ok_or(None)?, SEGMENT_MAGIC)?;
         let mut word = || take(&mut rest).ok_or(None);
@@ -225,7 +225,7 @@ impl LogEnd {
         bytes
     }
 
-    /// `Err` has the version, if it is another one.
+    /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8; LOG_END_BYTES]) -> Result<Self, Option<u64>> {
         let mut rest = checked(bytes, LOG_END_MAGIC)?;
         let mut word = || take(&mut rest).ok_or(None);
@@ -264,7 +264,7 @@ impl RecordHead {
     }
 }
 
-/// Says that the record of this number was confirmed.
+/// Encodes the mark that confirms this record.
 pub(crate) fn mark(sequence: u64, salt: u64) -> [u8; MARK_BYTES] {
     let mut bytes = [0; MARK_BYTES];
     let (magic, rest) = bytes.split_at_mut(4);
@@ -275,7 +275,7 @@ pub(crate) fn mark(sequence: u64, salt: u64) -> [u8; MARK_BYTES] {
     bytes
 }
 
-/// The number of the record that a mark confirms.
+/// Decodes a mark into the sequence number that it confirms.
 pub(crate) fn marked(bytes: &[u8], salt: u64) -> Option<u64> {
     let bytes: &[u8; MARK_BYTES] = bytes.first_chunk()?;
     let (_, number) = bytes.strip_prefix(&MARK_MAGIC)?.split_last_chunk::<8>()?;
@@ -284,8 +284,8 @@ pub(crate) fn marked(bytes: &[u8], salt: u64) -> Option<u64> {
 }
 
 impl SnapshotHead {
-    /// The hard state that the snapshot brings with it, if that of this incarnation was the one
-    /// before.
+    /// The hard state implied by a founding snapshot, if `before` is the incarnation that it
+    /// replaced.
     pub(crate) fn hard_after(&self, before: Incarnation) -> Option<HardState> {
         let Origin::Founding(Founding { former, epoch, term }) = self.origin else { return None };
         let incarnation = self.incarnation;
@@ -294,7 +294,7 @@ impl SnapshotHead {
         (former == before).then_some(HardState { incarnation, epoch, term, vote, commit })
     }
 
-    /// As many bytes as every head has; none if there are too many members.
+    /// Encodes it to a fixed size. Returns `None` if the members do not fit.
     pub(crate) fn encode(&self) -> Option<Vec<u8>> {
         let mut bytes = Vec::with_capacity(SNAPSHOT_HEAD_BYTES);
         bytes.extend(SNAPSHOT_MAGIC);
@@ -322,7 +322,7 @@ impl SnapshotHead {
         Some(bytes)
     }
 
-    /// `Err` has the version, if it is another one.
+    /// Fails with `Some(version)` for another version, and with `None` for damage.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Option<u64>> {
         let mut rest = checked(bytes.get(..SNAPSHOT_HEAD_BYTES).ok_or(None)?, SNAPSHOT_MAGIC)?;
         let mut word = || take(&mut rest).ok_or(None);
@@ -362,7 +362,7 @@ impl SnapshotHead {
     }
 }
 
-/// The checksum of parts of a segment, under its salt.
+/// The salted checksum of these parts of a segment.
 pub(crate) fn salted(salt: u64, parts: &[&[u8]]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&salt.to_le_bytes());
@@ -374,7 +374,7 @@ fn words(bytes: &mut Vec<u8>, words: &[u64]) {
     words.iter().for_each(|word| bytes.extend(word.to_le_bytes()));
 }
 
-/// Puts the checksum of all else in its place behind magic and version.
+/// Stores the checksum of all other bytes after the magic and the version.
 fn seal(bytes: &mut [u8]) {
     let sum = u64::from(sum_of(bytes)).to_le_bytes();
     if let Some(place) = bytes.get_mut(SUM_AT..SUM_AT + 8) {
@@ -389,7 +389,7 @@ fn sum_of(bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// What stands behind the checksum, if that is right.
+/// Verifies the magic, checksum and version, and returns the bytes after them.
 fn checked(bytes: &[u8], magic: [u8; 8]) -> Result<&[u8], Option<u64>> {
     checked_as(u64::from(VERSION), bytes, magic)
 }
@@ -419,19 +419,19 @@ const LOG_END_MAGIC: [u8; 8] = *b"corend\0\0";
 const SNAPSHOT_MAGIC: [u8; 8] = *b"corsnap\0";
 const RECORD_MAGIC: [u8; 4] = *b"run\0";
 const MARK_MAGIC: [u8; 4] = *b"ack\0";
-/// Behind magic and version.
+/// The checksum's offset, after the magic and the version.
 const SUM_AT: usize = 16;
 
 pub(crate) const SLOT_BYTES: usize = 14 * 8;
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 10 * 8;
 pub(crate) const LOG_END_BYTES: usize = 6 * 8;
 pub(crate) const RECORD_HEAD_BYTES: usize = 24;
-/// What stands before a run of entries in a record: the index of the first, and how many bytes.
+/// The header of a run within a record: its first index and its length.
 pub(crate) const SECTION_BYTES: usize = 16;
 pub(crate) const MARK_BYTES: usize = 16;
 pub(crate) const SNAPSHOT_HEAD_BYTES: usize = 4096;
-/// Records and marks begin at multiples of this, and not with a zero.
+/// The alignment of records and marks. Their first byte is never zero.
 pub(crate) const ALIGN: usize = 8;
-/// What a record takes in the log beside the entries.
+/// The most bytes that a record with one run needs, besides its entries.
 pub(crate) const RECORD_OVERHEAD: u64 =
     (RECORD_HEAD_BYTES + SECTION_BYTES + MARK_BYTES + ALIGN) as u64;

@@ -1,5 +1,5 @@
-//! A leader's snapshot while its pieces come. They are in memory, so that the node's thread waits for
-//! no disk, and another thread makes a file that has room for them.
+//! An incoming snapshot from a leader. Its pieces are buffered in memory, so that the node's thread
+//! never waits for the disk, while another thread allocates its file.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,20 +14,20 @@ use crate::snapshot::CONTENTS_AT;
 use crate::stepper::Mode;
 use crate::sums::Sums;
 
-/// The bytes of a snapshot, as far as they have come.
+/// The bytes of a snapshot received so far.
 pub(crate) struct Gathered {
     length: u64,
-    /// By their number.
+    /// Keyed by block number.
     blocks: BTreeMap<u64, Vec<u8>>,
 }
 
 impl Gathered {
-    /// Nothing has come yet of this many bytes.
+    /// Creates an empty buffer for a snapshot of this length.
     pub(crate) const fn new(length: u64) -> Self {
         Self { length, blocks: BTreeMap::new() }
     }
 
-    /// Takes a piece.
+    /// Stores a piece.
     pub(crate) fn put(&mut self, offset: u64, bytes: &[u8]) {
         let (mut offset, mut rest) = (offset, bytes);
         while !rest.is_empty() {
@@ -42,10 +42,10 @@ impl Gathered {
         }
     }
 
-    /// Copies bytes. What has not come is zeros.
+    /// Fills `into`. Bytes not yet received read as zeros.
     ///
     /// # Errors
-    /// There are not as many.
+    /// If the range passes the end.
     pub(crate) fn read(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         if offset.checked_add(into.len() as u64).is_none_or(|end| end > self.length) {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -76,10 +76,10 @@ impl Gathered {
         sums
     }
 
-    /// Writes all that has come behind the head.
+    /// Writes the received bytes after the file's header.
     ///
     /// # Errors
-    /// What the system says.
+    /// If a write fails.
     pub(crate) fn write_to(&self, file: &impl File) -> io::Result<()> {
         self.blocks.iter().try_for_each(|(number, block)| {
             let start = number * BLOCK_BYTES as u64;
@@ -90,26 +90,26 @@ impl Gathered {
     }
 }
 
-/// The number of a byte's block, and where the byte is in it.
+/// The block number of an offset, and its position in that block.
 fn place(offset: u64) -> (u64, usize) {
     let start = usize::try_from(offset % BLOCK_BYTES as u64).unwrap_or_default();
     (offset / BLOCK_BYTES as u64, start)
 }
 
-/// A file that has room for a snapshot, or will have it when another thread has filled it with zeros.
+/// A file for an incoming snapshot, which another thread allocates by filling it with zeros.
 pub(crate) struct StagingFile<F: Files> {
     files: F,
     length: u64,
-    /// The thread while it may be at work, and what is closed when it has done its work.
+    /// The thread until it is joined, and a channel that closes when it finishes.
     thread: Option<(JoinHandle<Made<F>>, Receiver<()>)>,
-    /// None before the thread has ended.
+    /// `None` until the thread is joined.
     made: Option<Made<F>>,
 }
 
 type Made<F> = Result<<F as Files>::File, DiskError>;
 
 impl<F: Files> StagingFile<F> {
-    /// Has another thread make a file for contents of this length, once the one before is removed.
+    /// Starts allocating a file for contents of this length, once the previous file is removed.
     pub(crate) fn take(files: &F, length: u64, before: Option<Removal>, mode: Mode) -> Self {
         if mode == Mode::Stepped {
             return Self {
@@ -128,13 +128,13 @@ impl<F: Files> StagingFile<F> {
         });
         let (thread, made) = match thread {
             Ok(thread) => (Some((thread, done)), None),
-            // A system that has no thread to give has everything wait.
+            // Without a thread, allocate synchronously.
             Err(_) => (None, Some(make(files, length))),
         };
         Self { files: files.clone(), length, thread, made }
     }
 
-    /// What came of it, unless the thread is still at work after this time.
+    /// The result, or `None` if the thread is still running after `timeout`.
     pub(crate) fn made_within(&mut self, timeout: Duration) -> Option<&Made<F>> {
         let is_running = |(_, done): &(_, Receiver<()>)| {
             done.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout)
@@ -161,10 +161,10 @@ impl<F: Files> StagingFile<F> {
         remove(&self.files, STAGED)
     }
 
-    /// Writes the snapshot into the file, when the thread has ended.
+    /// Waits for the thread, and writes the snapshot to the file.
     ///
     /// # Errors
-    /// [`DiskError`]: if it [is full](DiskError::is_full), another attempt may find room.
+    /// If the disk [is full](DiskError::is_full), a retry may succeed.
     pub(crate) fn fill(&mut self, gathered: &Gathered) -> Made<F> {
         self.wait();
         let file = self.made.take().unwrap_or_else(|| make(&self.files, self.length))?;
@@ -174,11 +174,11 @@ impl<F: Files> StagingFile<F> {
     }
 }
 
-/// An abandoned snapshot whose file and memory another thread frees. Dropping this waits for it.
+/// Frees an abandoned snapshot's file and memory on another thread. Dropping this waits for it.
 pub(crate) struct Removal(Option<JoinHandle<()>>);
 
 impl Removal {
-    /// Begins to free them. `fail` is told if the file cannot be deleted.
+    /// Starts freeing them. `fail` is called if the file cannot be deleted.
     pub(crate) fn begin<F: Files>(
         gathered: Gathered,
         room: StagingFile<F>,
@@ -196,7 +196,7 @@ impl Removal {
         let (hand_over, handed) = channel::<Box<dyn FnOnce() + Send>>();
         let thread = thread::Builder::new().name("staging".to_owned());
         let thread = thread.spawn(move || handed.into_iter().for_each(|work| work()));
-        // A system that has no thread to give has everything wait.
+        // Without a thread, do it synchronously.
         if let Err(SendError(work)) = hand_over.send(Box::new(work)) {
             work();
         }
@@ -206,12 +206,12 @@ impl Removal {
 
 impl Drop for Removal {
     fn drop(&mut self) {
-        // After a panic the file is left to the next snapshot, or the next start.
+        // After a panic, the next snapshot or the next start cleans up the file.
         let _ended = self.0.take().map(JoinHandle::join);
     }
 }
 
-/// Leaves no file behind that found no room.
+/// Allocates the file, and removes it again if the disk is full.
 fn make<F: Files>(files: &F, length: u64) -> Made<F> {
     let made = fill_with_zeros(files, length);
     if made.as_ref().is_err_and(DiskError::is_full) {
@@ -223,7 +223,7 @@ fn make<F: Files>(files: &F, length: u64) -> Made<F> {
 fn fill_with_zeros<F: Files>(files: &F, length: u64) -> Made<F> {
     let fail = |doing| move |error| DiskError::io(files.path(STAGED), doing, error);
     let file = files.create(STAGED).map_err(fail("made"))?;
-    // The head is written when all else is there, and finds its room then.
+    // Reserve space for the header too, which is written last.
     let mut left = CONTENTS_AT.saturating_add(length);
     let zeros = vec![0; ZEROS_BYTES];
     let mut offset = 0;

@@ -1,30 +1,30 @@
-//! The rest of a snapshot that another thread writes.
+//! Deferred snapshot encoding.
 
 use std::fmt;
 use std::sync::Arc;
 
 use coracle::{Full, Sink};
 
-/// Writes all the rest of a snapshot, on another thread, while the state machine goes on.
+/// Writes the rest of a snapshot on another thread, while the state machine keeps running.
 ///
-/// A state machine that can freeze its state cheaply hands this to [`Sink::defer`] in
-/// [`StateMachine::snapshot`](coracle::StateMachine::snapshot), and is done if the answer is true. The function
-/// has the frozen state, and writes the same bytes each time it is called.
+/// A state machine that can freeze its state cheaply passes this to [`Sink::defer`] in
+/// [`StateMachine::snapshot`](coracle::StateMachine::snapshot), and is done if that returns true.
+/// The closure owns the frozen state, and must write the same bytes on every call.
 #[derive(Clone)]
 pub struct Later(pub Write);
 
 type Write = Arc<dyn Fn(&mut dyn Sink) -> Result<(), Full> + Send + Sync>;
 
 impl Later {
-    /// Has this written later.
+    /// Wraps a closure that writes the rest of the snapshot.
     pub fn new(write: impl Fn(&mut dyn Sink) -> Result<(), Full> + Send + Sync + 'static) -> Self {
         Self(Arc::new(write))
     }
 
-    /// Writes it now.
+    /// Runs the closure now.
     ///
     /// # Errors
-    /// `Full` when the sink takes no more.
+    /// `Full` if the sink runs out of space.
     pub fn write_to(&self, sink: &mut dyn Sink) -> Result<(), Full> {
         (self.0)(sink)
     }

@@ -1,20 +1,20 @@
-//! A storage for nodes on hosts, in a directory.
+//! Durable storage in a directory, for nodes on hosts.
 //!
-//! [`Disk`] is a [`coracle::Storage`] that writes on a thread of its own, so that a slow disk does
-//! not keep a node from sending heartbeats. Snapshots of the node's own state are written on one
-//! more thread, so that they delay no acknowledgement. Those of a leader are gathered in memory, and
-//! written when they are complete. Beneath it [`Medium`] does one thing at a time, and when a call
-//! returns its data is durable. Beneath that are [`Files`]: a real [`Directory`], or the imitation of
-//! a test. `format` describes every record.
+//! [`Disk`] implements [`coracle::Storage`] with a writer thread, so that a slow disk does not
+//! delay heartbeats. The node's own snapshots are written on a further thread, so that they do not
+//! delay acknowledgements. A leader's snapshot is buffered in memory, and written once it is
+//! complete. Below that, [`Medium`] is synchronous: data is durable when a call returns. It runs on
+//! [`Files`], which is a real [`Directory`] or a test's simulation. The module `format` defines
+//! every record.
 //!
-//! It promises that everything that was acknowledged is there after a crash of the process or of
-//! the machine. If something is missing or damaged, the node refuses to start, and says which file
-//! is wrong and where. What was never acknowledged may be there or not.
+//! Acknowledged data survives a crash of the process or of the machine; unacknowledged data may or
+//! may not. If anything is missing or damaged, the node refuses to start, and reports the file and
+//! the offset.
 //!
 //! # Example
 //!
-//! [`Disk::start_node`] starts a node from its directory, whatever that holds. Here a cluster of one takes a
-//! command, and has its state again when it is started the next time.
+//! [`Disk::start_node`] starts a node from its directory, whether that is empty or not. Here a
+//! single-node cluster applies a command, and recovers its state after a restart.
 //!
 //! ```
 //! use std::hash::{BuildHasher, Hasher, RandomState};

@@ -1,5 +1,4 @@
-//! The log on disk: records of entries, one after the other, in segments that were allocated
-//! before.
+//! The log on disk: records of entries, appended to preallocated segments.
 
 use coracle::{EntryId, Incarnation, Index};
 
@@ -14,42 +13,42 @@ use crate::names::{SNAPSHOT, SPARE, segment_name};
 use crate::options::Options;
 use crate::slots::Slots;
 
-/// The segment that is written to, and those before it.
+/// The current segment, and its predecessors.
 pub(crate) struct Log<F: Files> {
     files: F,
     file: F::File,
     head: SegmentHead,
-    /// Where the next record begins, and its number.
+    /// The offset of the next record. `sequence` is its number.
     offset: u64,
     sequence: u64,
-    /// The entry that was written last.
+    /// The last entry written.
     last: EntryId,
-    /// No entry of this segment or an earlier one stands above.
+    /// An upper bound on the indices in this and all earlier segments.
     highest: Index,
-    /// Earlier segments, each with the highest entry in it or before it.
+    /// Earlier segments, each with the highest index in it or before it.
     older: Vec<(u64, Index)>,
     /// Whether the mark of the last record is durable.
     is_settled: bool,
 }
 
-/// Room for the next segment, taken before it is needed.
+/// The next segment, allocated in advance.
 pub(crate) struct Reserve<F: Files> {
     files: F,
     pub(crate) options: Options,
     spare: Option<(F::File, u64)>,
 }
 
-/// Where a log goes on.
+/// The recovered end of a log.
 pub(crate) struct Tail {
     pub(crate) head: SegmentHead,
     pub(crate) offset: u64,
-    /// Where the last record begins, if there is one.
+    /// The offset of the last record, if there is one.
     pub(crate) last_at: u64,
     pub(crate) sequence: u64,
     pub(crate) last: EntryId,
     pub(crate) highest: Index,
     pub(crate) older: Vec<(u64, Index)>,
-    /// How many bytes behind the last record must be made zero.
+    /// The number of bytes after the last record that must be zeroed.
     pub(crate) torn: u64,
 }
 
@@ -69,7 +68,7 @@ impl SegmentStart {
 }
 
 impl<F: Files> Log<F> {
-    /// Begins a log behind an entry, as the segment of this number.
+    /// Starts a log in a new segment, after the entry `previous`.
     pub(crate) fn begin(
         reserve: &mut Reserve<F>,
         SegmentStart { number, first }: SegmentStart,
@@ -93,7 +92,7 @@ impl<F: Files> Log<F> {
         })
     }
 
-    /// Goes on behind what was read, which is durable when this returns.
+    /// Resumes a recovered log, and makes everything that was recovered durable.
     pub(crate) fn reopen(files: &F, tail: Tail) -> Result<Self, DiskError> {
         let Tail { head, offset, last_at, sequence, last, highest, older, torn } = tail;
         let name = segment_name(head.number);
@@ -105,8 +104,8 @@ impl<F: Files> Log<F> {
         zero(&file, offset, torn).map_err(fail("written"))?;
         if sequence > head.first {
             let place = offset.saturating_sub(MARK_BYTES as u64);
-            // What was read counts as confirmed from now on. Where a sync has failed before, it may
-            // be in the system's memory alone, and only what is written again is synced.
+            // The last record counts as confirmed from now on. After a failed sync it may exist
+            // only in the page cache, and a new sync covers only what is rewritten.
             let mut record = vec![0; usize::try_from(place - last_at).unwrap_or_default()];
             file.read_at(last_at, &mut record).map_err(fail("read"))?;
             file.write_at(last_at, &record).map_err(fail("written"))?;
@@ -127,30 +126,29 @@ impl<F: Files> Log<F> {
         self.head.number
     }
 
-    /// All records before this are durable.
+    /// The position before which all records are durable.
     pub(crate) const fn end(&self) -> LogEnd {
         let SegmentHead { incarnation, number, .. } = self.head;
         LogEnd { incarnation, segment: number, sequence: self.sequence }
     }
 
-    /// How many bytes of the segment are left.
+    /// The free bytes in the current segment.
     pub(crate) const fn left(&self) -> u64 {
         self.head.size.saturating_sub(self.offset)
     }
 
-    /// The first segment that has entries behind this one.
+    /// The first segment with entries after `base`.
     pub(crate) fn first_after(&self, base: Index) -> u64 {
         let older = self.older.iter().find(|(_, highest)| *highest > base);
         older.map_or(self.head.number, |(number, _)| *number)
     }
 
-    /// Whether this segment is there.
+    /// Whether this segment exists.
     pub(crate) fn has(&self, number: u64) -> bool {
         number == self.head.number || self.older.iter().any(|(older, _)| *older == number)
     }
 
-    /// Writes runs of entries, each of which replaces all from its index on; they are durable when
-    /// this returns.
+    /// Durably appends runs of entries. Each run replaces all entries from its first index.
     pub(crate) fn append<'a>(
         &mut self,
         runs: impl Iterator<Item = (Index, &'a [u8])>,
@@ -198,7 +196,7 @@ impl<F: Files> Log<F> {
         Ok(())
     }
 
-    /// Makes the mark of the last record durable: the next record would do the same.
+    /// Makes the last record's mark durable, as the next record would.
     pub(crate) fn settle(&mut self) -> Result<(), DiskError> {
         if !self.is_settled {
             self.file.sync().map_err(|error| self.fail("synced", error))?;
@@ -220,7 +218,7 @@ impl<F: Files> Log<F> {
         Ok(())
     }
 
-    /// Takes away the segments before this one. Those that a crash brings back do no harm.
+    /// Deletes the segments before this one. It is harmless if a crash brings them back.
     pub(crate) fn drop_before(&mut self, number: u64) -> Result<(), DiskError> {
         for (older, _) in self.older.extract_if(.., |(older, _)| *older < number) {
             remove(&self.files, &segment_name(older))?;
@@ -242,20 +240,21 @@ impl<F: Files> Reserve<F> {
         Self { files, options, spare: None }
     }
 
-    /// How many bytes of the next segment are sure.
+    /// The usable bytes already allocated for the next segment.
     pub(crate) fn left(&self) -> u64 {
         self.spare.as_ref().map_or(0, |(_, size)| size.saturating_sub(SEGMENT_HEAD_BYTES as u64))
     }
 
-    /// Takes room for the next segment, or as much as there is; perhaps none. A smaller one that was
-    /// taken when there was less grows.
+    /// Allocates as much of the next segment as fits, possibly nothing, or grows a partial
+    /// allocation.
     ///
-    /// The next snapshot keeps its room: without one the log in memory fills, and no command is taken any more.
+    /// It leaves space for the next snapshot. Without a snapshot the in-memory log fills, and no
+    /// more commands are accepted.
     pub(crate) fn prepare(&mut self) -> Result<(), DiskError> {
         let had = self.spare.as_ref().map_or(0, |(_, size)| *size);
         let mut more = self.options.segment_bytes.saturating_sub(had);
         if let Some(free) = self.files.free() {
-            // Two segments are to fit, so that the one before can go.
+            // Two segments must fit, so that the older one can be deleted.
             let most = free.saturating_sub(self.next_snapshot_bytes()) / 2;
             while more > most && more >= self.options.smallest() {
                 more = (more / 2).next_multiple_of(ALIGN as u64);
@@ -277,20 +276,20 @@ impl<F: Files> Reserve<F> {
         Ok(())
     }
 
-    /// How large the next snapshot may be: a little larger than the last one.
+    /// Estimates the next snapshot's size as slightly more than the last one's.
     fn next_snapshot_bytes(&self) -> u64 {
         let last = self.files.open(SNAPSHOT).and_then(|file| file.length()).unwrap_or_default();
         last + last / 16 + self.options.margin()
     }
 
-    /// Takes `more` bytes, behind those that were taken before.
+    /// Extends the allocation by `more` bytes.
     fn take(&mut self, more: u64) -> Result<(), DiskError> {
         let path = self.files.path(SPARE);
         let fail = |doing| {
             let path = path.clone();
             move |error| DiskError::io(path, doing, error)
         };
-        // Zeros that are written have their place, and writing over them moves nothing.
+        // Writing zeros allocates the blocks, so that later overwrites allocate nothing.
         if let Some((file, size)) = &mut self.spare {
             zero(file, *size, more).map_err(fail("written"))?;
             file.sync().map_err(fail("synced"))?;
@@ -304,14 +303,14 @@ impl<F: Files> Reserve<F> {
         Ok(())
     }
 
-    /// Keeps only what was all taken.
+    /// Undoes a partial extension.
     fn roll_back(&self) -> Result<(), DiskError> {
         let Some((file, size)) = &self.spare else { return remove(&self.files, SPARE) };
         let shortened = file.set_length(*size);
         shortened.map_err(|error| DiskError::io(self.files.path(SPARE), "shortened", error))
     }
 
-    /// Makes the spare the segment that this head describes.
+    /// Turns the spare file into the segment with this header.
     fn begin(&mut self, mut head: SegmentHead) -> Result<(F::File, SegmentHead), DiskError> {
         if self.spare.is_none() {
             self.prepare()?;
@@ -332,7 +331,7 @@ impl<F: Files> Reserve<F> {
     }
 }
 
-/// A record that is being put together: its head is written when its body is known.
+/// A record under construction. Its header is filled in last.
 struct Record(Vec<u8>);
 
 impl Record {
@@ -344,7 +343,7 @@ impl Record {
         self.0.len() == RECORD_HEAD_BYTES
     }
 
-    /// How many bytes of entries fit in one more run, if the segment has `left` bytes.
+    /// The bytes of entries that fit in one more run, given `left` free bytes in the segment.
     fn room(&self, left: u64) -> usize {
         let left = usize::try_from(left).unwrap_or(usize::MAX);
         let used = self.0.len() + SECTION_BYTES;
@@ -384,5 +383,5 @@ fn zero(file: &impl File, from: u64, length: u64) -> std::io::Result<()> {
 }
 
 const ZEROS: usize = 1 << 16;
-/// More entries than this become several records, each synced for itself.
+/// Larger batches are split into several records, each with its own sync.
 const RECORD_BYTES_MAX: usize = 1 << 20;

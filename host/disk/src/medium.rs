@@ -1,4 +1,4 @@
-//! A directory that is written to, one thing at a time. When a call returns, its data is durable.
+//! Synchronous writes to a directory. Data is durable when the call that writes it returns.
 
 use coracle::{Contents, EntryId, HardState, Incarnation, Index, Snapshot, Summary};
 
@@ -16,17 +16,17 @@ use crate::recovered::{Found, Recovered, find};
 use crate::slots::Slots;
 use crate::snapshot::CONTENTS_AT;
 
-/// Writes that become durable together: the last hard state, then runs of entries in order. Each
-/// run replaces all entries from its index on.
+/// Writes that become durable together: the latest hard state, then runs of entries in order. Each
+/// run replaces all entries from its first index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     /// The hard state, if it has changed.
     pub hard: Option<HardState>,
-    /// Runs of entries, each with the index of its first one.
+    /// Encoded runs of entries, each with its first index.
     pub runs: Vec<(Index, Vec<u8>)>,
 }
 
-/// A directory that is written to.
+/// A directory, open for synchronous writing.
 pub struct Medium<F: Files> {
     files: F,
     identity: Identity,
@@ -42,11 +42,11 @@ struct Written<F: Files> {
 }
 
 impl<F: Files> Medium<F> {
-    /// Continues with what a directory holds, or begins in an empty one. A record that was never
-    /// acknowledged is removed; everything else is durable when this returns.
+    /// Opens an existing or empty directory. A torn record, which was never acknowledged, is
+    /// removed. Everything else is durable when this returns.
     ///
     /// # Errors
-    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    /// [`DiskError`]. Nothing has changed, unless a write failed.
     pub fn open(
         files: F,
         identity: Identity,
@@ -96,10 +96,11 @@ impl<F: Files> Medium<F> {
         Ok(())
     }
 
-    /// Writes a batch.
+    /// Durably writes a batch.
     ///
     /// # Errors
-    /// [`DiskError`]: nothing of it must be acknowledged, and the medium must not be used any more.
+    /// After any [`DiskError`], the batch must not be acknowledged, and the medium must not be used
+    /// again.
     pub fn write(&mut self, batch: &Batch) -> Result<(), DiskError> {
         if let (Some(written), Some(hard)) = (&self.written, batch.hard)
             && hard.incarnation != written.slots.slot.hard.incarnation
@@ -124,8 +125,8 @@ impl<F: Files> Medium<F> {
         }
     }
 
-    /// The node goes on under another incarnation, which only one does that holds no entry: the
-    /// directory is as it was before the first hard state.
+    /// Returns the directory to its state before the first hard state, for a new incarnation. Only
+    /// a node without entries may change its incarnation.
     fn reset(&mut self) -> Result<(), DiskError> {
         if self.last() != EntryId::default() {
             let error = std::io::ErrorKind::InvalidInput.into();
@@ -137,7 +138,7 @@ impl<F: Files> Medium<F> {
         self.sync_names()
     }
 
-    /// The log is there before the state that counts on it.
+    /// Creates the log before the state file that refers to it.
     fn begin(&mut self, hard: HardState) -> Result<Written<F>, DiskError> {
         let first = SegmentStart::fresh(1);
         let log = Log::begin(&mut self.reserve, first, hard.incarnation, EntryId::default())?;
@@ -145,12 +146,12 @@ impl<F: Files> Medium<F> {
         Ok(Written { slots: Slots::create(&self.files, slot)?, log })
     }
 
-    /// Replaces the snapshot by one that `contents` writes, and deletes segments that it covers
-    /// completely. Returns its file, with the length and checksum of the contents; `None` if there
-    /// is no room, and then nothing has changed.
+    /// Replaces the snapshot with one that `contents` writes, and deletes the segments that it
+    /// fully covers. Returns its file, and the length and checksum of its contents. Returns `None`,
+    /// and changes nothing, if there is no space.
     ///
     /// # Errors
-    /// [`DiskError`]: the old snapshot is intact, and the medium must not be used any more.
+    /// The old snapshot is intact after any [`DiskError`], but the medium must not be used again.
     pub fn save(
         &mut self,
         snapshot: &Snapshot<'_>,
@@ -164,16 +165,16 @@ impl<F: Files> Medium<F> {
         Ok(saved)
     }
 
-    /// Begins to save a snapshot. Write its file with the plan that this returns, then call
-    /// [`finish_save`](Self::finish_save). `None` before the first hard state.
+    /// Starts saving a snapshot. Write its file with the returned plan, then call
+    /// [`finish_save`](Self::finish_save). Returns `None` before the first hard state.
     ///
-    /// Batches may be written meanwhile, and segments be allocated. The plan stays valid: segments
-    /// before the one that it names are never written to again, and have no entry behind the base.
-    /// Later writes replace no entry up to the base either, since those are applied. All segments
-    /// from the named one on are kept until the next snapshot is in place.
+    /// Batches may be written and segments allocated meanwhile. The plan stays valid, because
+    /// segments before the one that it names are never written again, and hold no entries after the
+    /// base. Later writes cannot replace entries up to the base either, since those are applied.
+    /// The named segment and all later ones are kept until the next snapshot is in place.
     ///
     /// # Errors
-    /// [`DiskError`]: the medium must not be used any more.
+    /// After any [`DiskError`], the medium must not be used again.
     pub fn begin_save(&mut self, snapshot: &Snapshot<'_>) -> Result<Option<Plan<F>>, DiskError> {
         let Some(written) = &mut self.written else { return Ok(None) };
         written.log.settle()?;
@@ -182,13 +183,12 @@ impl<F: Files> Medium<F> {
         Ok(Some(self.plan(snapshot, segment, incarnation, Origin::Own)))
     }
 
-    /// Puts a snapshot in place whose file is written, and deletes segments that it covers
-    /// completely.
+    /// Makes a written snapshot current, and deletes the segments that it fully covers.
     ///
     /// # Errors
-    /// [`DiskError`]: the old snapshot is intact, or the new one is in place; the medium must not
-    /// be used any more. It is also an error when the log was begun anew since
-    /// [`begin_save`](Self::begin_save); then nothing has changed.
+    /// After any [`DiskError`], either the old snapshot is intact or the new one is in place, and
+    /// the medium must not be used again. This also fails, changing nothing, if the log was
+    /// restarted since [`begin_save`](Self::begin_save).
     pub fn finish_save(&mut self, plan: &Plan<F>) -> Result<(), DiskError> {
         let is_there = |written: &Written<F>| written.log.has(plan.segment());
         if !self.written.as_ref().is_some_and(is_there) {
@@ -199,14 +199,13 @@ impl<F: Files> Medium<F> {
         written.map_or(Ok(()), |written| written.log.drop_before(plan.segment()))
     }
 
-    /// Replaces everything that is stored by a hard state of a new incarnation and a snapshot that
-    /// `contents` writes, and begins the log anew behind it. Returns the snapshot's file, with the
-    /// length and checksum of the contents; `None` if there is no room, and then nothing has
-    /// changed.
+    /// Replaces all stored data with a new incarnation's hard state and a snapshot that `contents`
+    /// writes, and restarts the log after it. Returns the snapshot's file, and the length and
+    /// checksum of its contents. Returns `None`, and changes nothing, if there is no space.
     ///
     /// # Errors
-    /// [`DiskError`]: the old state is intact, or the new one is in place; the medium must not be
-    /// used any more.
+    /// After any [`DiskError`], either the old state is intact or the new one is in place, and the
+    /// medium must not be used again.
     pub fn found(
         &mut self,
         hard: &HardState,
@@ -217,7 +216,7 @@ impl<F: Files> Medium<F> {
         Ok(saved.map(|(file, sums)| (file, sums.summary())))
     }
 
-    /// The same, with the checksum of each block.
+    /// Like `found`, but returns the checksum of each block.
     pub(crate) fn found_summed(
         &mut self,
         hard: &HardState,
@@ -238,7 +237,7 @@ impl<F: Files> Medium<F> {
                 remove(&self.files, SNAPSHOT_NEW)?;
                 return Ok(None);
             }
-            // With this name everything is done that the next start could not do.
+            // This rename is the commit point: the next start can finish the rest.
             self.replace(SNAPSHOT_NEW)?;
             if let Some(written) = &mut self.written {
                 written.slots.set_hard(*hard)?;
@@ -248,14 +247,13 @@ impl<F: Files> Medium<F> {
         Ok(saved)
     }
 
-    /// Drops what a snapshot stands for that is there, and begins the log anew behind it: the next
-    /// start does the same where there are no segments.
+    /// Deletes the log that the current snapshot replaces, and starts a new one after `base`. The
+    /// next start does the same if it finds no segments.
     fn restart_log_after(&mut self, base: EntryId) -> Result<(), DiskError> {
         let Some(Written { mut slots, mut log }) = self.written.take() else { return Ok(()) };
         let number = log.number() + 1;
         log.drop_before(number)?;
-        // The system has the room of a file back when nobody has it open, and the next segment may
-        // need it.
+        // A deleted file's space is freed only once it is closed, and the next segment may need it.
         drop(log);
         remove(&self.files, &segment_name(number - 1))?;
         let (next, incarnation) = (SegmentStart::fresh(number), slots.slot.hard.incarnation);
@@ -265,12 +263,11 @@ impl<F: Files> Medium<F> {
         Ok(())
     }
 
-    /// Makes the staged file, whose contents are complete, the snapshot, and begins the log anew
-    /// behind it.
+    /// Makes the completed staged file the snapshot, and restarts the log after it.
     ///
     /// # Errors
-    /// [`DiskError`]: the old snapshot and the entries are intact, or the new one is there; the
-    /// medium must not be used any more.
+    /// After any [`DiskError`], either the old snapshot and entries are intact or the new snapshot
+    /// is in place, and the medium must not be used again.
     pub fn install(
         &mut self,
         file: &F::File,
@@ -291,7 +288,7 @@ impl<F: Files> Medium<F> {
         file.write_at(0, &head).map_err(fail("written"))?;
         file.set_length(CONTENTS_AT + length).map_err(fail("written"))?;
         file.sync().map_err(fail("synced"))?;
-        // If there is room for what the log needs, nobody else takes it before that is begun.
+        // Reserve the new log's space first, so that nothing else takes it meanwhile.
         self.reserve.prepare()?;
         self.replace(STAGED)?;
         self.restart_log_after(snapshot.base)
@@ -330,27 +327,27 @@ impl<F: Files> Medium<F> {
         synced.map_err(|error| DiskError::io(self.files.path(""), "synced", error))
     }
 
-    /// Records where the log ends, in a file of its own. Then damage to the last batches is never
-    /// mistaken for a write that a crash has interrupted. Call it when idle and before a stop.
+    /// Records the log's end in a separate file, so that damage to the last batches is never
+    /// mistaken for a torn write. Call it when idle, and before stopping.
     ///
     /// # Errors
-    /// [`DiskError`]: the medium must not be used any more.
+    /// After any [`DiskError`], the medium must not be used again.
     pub fn settle(&mut self) -> Result<(), DiskError> {
         let unsettled = self.written.as_mut().filter(|it| !self.end.has_seen(it.log.end()));
         let Some(Written { log, .. }) = unsettled else { return Ok(()) };
-        // On a full disk the mark behind the last record has to do.
+        // On a full disk, fall back to the last record's mark.
         if self.end.record(log.end())? { Ok(()) } else { log.settle() }
     }
 
-    /// Whether this is already done.
+    /// Whether [`settle`](Self::settle) has nothing to do.
     pub fn is_settled(&self) -> bool {
         self.written.as_ref().is_none_or(|written| self.end.has_seen(written.log.end()))
     }
 
-    /// Allocates the next segment, or more of it, if there is room.
+    /// Allocates or grows the next segment, if there is space.
     ///
     /// # Errors
-    /// [`DiskError`]: the medium must not be used any more.
+    /// After any [`DiskError`], the medium must not be used again.
     pub fn prepare(&mut self) -> Result<(), DiskError> {
         self.reserve.prepare()
     }
@@ -361,8 +358,8 @@ impl<F: Files> Medium<F> {
         self.room() >= self.reserve.options.margin()
     }
 
-    /// How many more bytes of commands certainly fit, if they come in one batch. Some room beside
-    /// that is reserved for entries that a cluster needs without any command.
+    /// The bytes of commands that are guaranteed to fit in one batch. Some further space is
+    /// reserved for the cluster's own entries.
     #[must_use]
     pub fn room(&self) -> u64 {
         let here = self.written.as_ref().map_or(0, |written| written.log.left());
@@ -371,21 +368,21 @@ impl<F: Files> Medium<F> {
         usable.saturating_sub(self.reserve.options.margin())
     }
 
-    /// The same when a snapshot of a leader will have taken the place of the log.
+    /// Like `room`, after a leader's snapshot has replaced the log.
     pub(crate) fn room_after_install(&self) -> u64 {
         let waste = RECORD_OVERHEAD + self.reserve.options.entry_bytes;
         let usable = self.reserve.left().saturating_sub(waste);
         usable.saturating_sub(self.reserve.options.margin())
     }
 
-    /// The last entry that was written.
+    /// The last entry written.
     #[must_use]
     pub fn last(&self) -> EntryId {
         self.written.as_ref().map_or_else(EntryId::default, |written| written.log.last())
     }
 }
 
-/// Takes away what a crash has left behind and nobody needs.
+/// Deletes obsolete files left by a crash.
 pub(crate) fn clear<F: Files>(files: &F, void: &[u64]) -> Result<(), DiskError> {
     let sync_names =
         || files.sync_names().map_err(|error| DiskError::io(files.path(""), "synced", error));
@@ -393,7 +390,8 @@ pub(crate) fn clear<F: Files>(files: &F, void: &[u64]) -> Result<(), DiskError> 
         remove(files, name)?;
     }
     if !void.is_empty() {
-        // The rename that made them void may not be durable yet, if its process was killed.
+        // If the previous process was killed, the rename that made them obsolete may not be durable
+        // yet.
         sync_names()?;
     }
     void.iter().try_for_each(|number| remove(files, &segment_name(*number)))?;

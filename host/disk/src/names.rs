@@ -5,7 +5,7 @@ pub(crate) fn segment_name(number: u64) -> String {
     format!("{SEGMENT_PREFIX}{number:08}")
 }
 
-/// The number of a segment, if this is the name of one.
+/// Parses a segment's number from its file name.
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
     let number = name.strip_prefix(SEGMENT_PREFIX)?.parse().ok()?;
     (segment_name(number) == name).then_some(number)
@@ -18,6 +18,6 @@ pub(crate) const SPARE: &str = "spare";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const SNAPSHOT_NEW: &str = "snapshot.new";
 pub(crate) const STAGED: &str = "staged";
-/// The file whose lock says that the directory is in use.
+/// The file that is locked while the directory is in use.
 pub(crate) const LOCK: &str = "lock";
 const SEGMENT_PREFIX: &str = "log-";

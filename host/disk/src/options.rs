@@ -5,29 +5,28 @@ use crate::format::{RECORD_OVERHEAD, SEGMENT_HEAD_BYTES};
 /// The options of a directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The size of a segment of the log in bytes, if there is room. One more segment is always
-    /// allocated.
+    /// The size of a log segment in bytes, space permitting. One extra segment is always allocated.
     pub segment_bytes: u64,
-    /// The most bytes that an entry can have.
+    /// The maximum size of an entry in bytes.
     pub entry_bytes: u64,
     /// A random number that clients do not know.
     pub salt: u64,
 }
 
 impl Options {
-    /// Segments of 4 MiB, for a node that takes datagrams of this many bytes
+    /// Options with 4 MiB segments, for a node with this datagram size
     /// ([`coracle::Options::datagram`]). `salt` is a random number that clients do not know.
     #[must_use]
     pub fn new(datagram: u16, salt: u64) -> Self {
         Self { segment_bytes: 4 << 20, entry_bytes: u64::from(datagram), salt }
     }
 
-    /// No segment is smaller: it holds a few of the largest entries.
+    /// The minimum segment size, which holds a few of the largest entries.
     pub(crate) const fn smallest(&self) -> u64 {
         SEGMENT_HEAD_BYTES as u64 + 4 * (RECORD_OVERHEAD + self.entry_bytes)
     }
 
-    /// What is left for entries that are no commands; and by how much a small snapshot may grow.
+    /// The space reserved for entries other than commands, and for a small snapshot's growth.
     pub(crate) const fn margin(&self) -> u64 {
         self.segment_bytes / 64
     }

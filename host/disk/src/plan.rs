@@ -1,4 +1,4 @@
-//! A snapshot that is being saved. Its file is written beside the one that is kept.
+//! A snapshot that is being saved, in a new file next to the current one.
 
 use std::io;
 
@@ -11,18 +11,18 @@ use crate::names::SNAPSHOT_NEW;
 use crate::snapshot::FileSink;
 use crate::sums::Sums;
 
-/// A snapshot that [`Medium::begin_save`](crate::Medium::begin_save) has begun.
+/// A snapshot started by [`Medium::begin_save`](crate::Medium::begin_save).
 ///
-/// Another thread may write its file while the medium takes more batches.
-/// [`Medium::finish_save`](crate::Medium::finish_save) then puts it in place.
+/// Another thread may write its file while the medium accepts more batches.
+/// [`Medium::finish_save`](crate::Medium::finish_save) then makes it current.
 #[derive(Clone)]
 pub struct Plan<F> {
     files: F,
-    /// The length and the checksum are not known yet.
+    /// The header, still without the length and the checksum.
     head: SnapshotHead,
 }
 
-/// The file and what was written, or none for want of room.
+/// The written file and its checksums, or `None` if there was no space.
 pub(crate) type Outcome<F> = Result<Option<(<F as Files>::File, Sums)>, DiskError>;
 
 impl<F: Files> Plan<F> {
@@ -30,21 +30,22 @@ impl<F: Files> Plan<F> {
         Self { files, head }
     }
 
-    /// The first segment that counts beside it.
+    /// The first log segment that belongs with it.
     pub(crate) const fn segment(&self) -> u64 {
         self.head.segment
     }
 
-    /// Writes the file, and returns it with the length and checksum of its contents. `None` if
-    /// there is no room; then the file is deleted.
+    /// Writes the file, and returns it with the length and checksum of its contents. If there is no
+    /// space, deletes it and returns `None`.
     ///
     /// # Errors
-    /// [`DiskError`]: the kept snapshot is intact, and the medium must not be used any more.
+    /// The current snapshot is intact after any [`DiskError`], but the medium must not be used
+    /// again.
     pub fn write(&self, contents: Contents<'_>) -> Result<Option<(F::File, Summary)>, DiskError> {
         Ok(self.write_summed(contents)?.map(|(file, sums)| (file, sums.summary())))
     }
 
-    /// The same, with the checksum of each block.
+    /// Like `write`, but returns the checksum of each block.
     pub(crate) fn write_summed(&self, contents: Contents<'_>) -> Outcome<F> {
         match self.write_file(contents) {
             Ok(None) => {}
@@ -71,7 +72,7 @@ impl<F: Files> Plan<F> {
         Ok(Some((file, sums)))
     }
 
-    /// What a file with such contents begins with; none if the members do not fit.
+    /// Encodes the header for these contents. Returns `None` if the members do not fit.
     pub(crate) fn encode(&self, summary: Summary) -> Option<Vec<u8>> {
         let Summary { length, checksum } = summary;
         SnapshotHead { length, checksum, ..self.head.clone() }.encode()

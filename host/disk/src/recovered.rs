@@ -1,4 +1,4 @@
-//! Reads and checks a whole directory, and changes nothing.
+//! Reads and verifies a whole directory, without changing it.
 
 use coracle::{EntryId, HardState, Index, Members, Saved, Term};
 
@@ -15,10 +15,10 @@ use crate::scan::{End, Section, scan};
 use crate::slots::{self};
 use crate::snapshot::{self};
 
-/// What a directory holds, with which a node continues.
+/// The stored state that a node resumes from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// The node that it belongs to; `None` without a hard state.
+    /// The node that owns it; `None` without a hard state.
     pub identity: Option<Identity>,
     /// The hard state; `None` if nothing was ever acknowledged.
     pub hard: Option<HardState>,
@@ -28,18 +28,18 @@ pub struct Recovered {
     pub base: EntryId,
     /// The last entry.
     pub last: EntryId,
-    /// The encoded entries behind `base`.
+    /// The encoded entries after `base`.
     pub run: Vec<u8>,
-    /// How the log lies in its files.
+    /// The log's layout on disk.
     pub summary: Summary,
 }
 
-/// The kept snapshot.
+/// The stored snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// The last entry that is applied in it.
+    /// The last entry that it includes.
     pub applied: EntryId,
-    /// The entry that names the members.
+    /// The index of its configuration entry.
     pub configuration: Index,
     /// The members, encoded.
     pub members: Vec<u8>,
@@ -47,44 +47,44 @@ pub struct Kept {
     pub length: u64,
 }
 
-/// How the log lies in its files.
+/// A log's layout on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// The first segment that is still needed, and the last.
+    /// The first segment that is still needed, and the last one.
     pub segments: (u64, u64),
-    /// How many records they hold.
+    /// The number of records in them.
     pub records: u64,
-    /// How many bytes behind them belong to a record that was never acknowledged.
+    /// The size in bytes of a torn last record, which was never acknowledged.
     pub torn: u64,
-    /// Whether one copy of the hard state is damaged, or they differ; or the record of the log's end is
-    /// damaged. A start rewrites both.
+    /// Whether the copies of the hard state are damaged or differ, or the record of the log's end
+    /// is damaged. Startup rewrites both.
     pub is_state_repaired: bool,
 }
 
-/// What is found, and what storage must know to go on.
+/// The recovered state, and what the storage needs to resume writing.
 pub(crate) struct Found {
     pub(crate) recovered: Recovered,
     pub(crate) slot: Option<Slot>,
-    /// Whether the third copy of the hard state counts.
+    /// Whether the third copy of the hard state is valid.
     pub(crate) is_far_trusted: bool,
-    /// Where the log goes on; none if a new segment must be begun behind `base`.
+    /// The log's end, or `None` if a new segment must be started after `base`.
     pub(crate) tail: Option<Tail>,
-    /// The number of the first record of that new segment, and its own number.
+    /// Where that new segment starts.
     pub(crate) next: SegmentStart,
-    /// Segments that count no more.
+    /// Obsolete segments.
     pub(crate) void: Vec<u64>,
 }
 
 impl Recovered {
-    /// Reads a directory and checks every byte that is still needed. Nothing is changed.
+    /// Reads a directory and verifies every byte that is still needed, without changing anything.
     ///
     /// # Errors
-    /// [`DiskError`]: something is missing, damaged or of another version.
+    /// If something is missing, damaged or of another version.
     pub fn read<F: Files>(files: &F) -> Result<Self, DiskError> {
         find(files).map(|found| found.recovered)
     }
 
-    /// The same in the form that [`coracle::Raft::recover`] takes; `None` without a hard state.
+    /// Converts it for [`coracle::Raft::recover`]. Returns `None` without a hard state.
     #[must_use]
     pub fn saved(&self) -> Option<Saved<'_>> {
         let kept = self.snapshot.as_ref();
@@ -98,16 +98,16 @@ impl Recovered {
     }
 }
 
-/// The entries as far as they were replayed.
+/// The entries replayed so far.
 #[derive(Default)]
 struct Replay {
     start: Index,
-    /// The entry at `start`, if that is known.
+    /// The entry at `start`, if known.
     previous: Option<EntryId>,
     run: Vec<u8>,
-    /// Where each entry ends, and its term.
+    /// Each entry's end offset and term.
     ends: Vec<(usize, Term)>,
-    /// No entry so far stood above.
+    /// The highest index seen so far.
     highest: Index,
 }
 
@@ -123,7 +123,7 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
     let (mut slot, is_whole) = slots::read(files, has(STATE_NEW))?;
     let head = if has(SNAPSHOT) { Some(snapshot::read(files)?.0) } else { None };
     if let Some(head) = &head {
-        // Where a new cluster was founded a crash may have kept the state from being written.
+        // A crash while founding a cluster may have left the old hard state in place.
         if let Some(hard) = head.hard_after(slot.hard.incarnation) {
             slot.hard = hard;
         }
@@ -163,7 +163,7 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
         run: replay.run,
         summary,
     };
-    // Sequence numbers of segments that are void are never looked at again.
+    // The sequence numbers of obsolete segments are never read again.
     let is_far_trusted = has(STATE_NEW);
     Ok(Found {
         recovered,
@@ -175,7 +175,7 @@ pub(crate) fn find<F: Files>(files: &F) -> Result<Found, DiskError> {
     })
 }
 
-/// Without a state nothing was ever confirmed, or else the file is lost.
+/// Handles a missing state file: either nothing was ever confirmed, or the file was lost.
 fn without_state<F: Files>(
     files: &F,
     numbers: &[u64],
@@ -220,7 +220,7 @@ fn check_owner<F: Files>(files: &F, head: &SnapshotHead, slot: &Slot) -> Result<
     Err(DiskError::Foreign { file: files.path(SNAPSHOT), what })
 }
 
-/// All segments must be there, from the first that counts to the last that was begun.
+/// Checks that every segment exists, from the first that is needed to the last that was started.
 fn check_numbers<F: Files>(
     files: &F,
     numbers: &[u64],
@@ -238,7 +238,8 @@ fn check_numbers<F: Files>(
     }
 }
 
-/// The last segment must reach as far as it was confirmed. Earlier ones are checked against the next one's head.
+/// Checks that the last segment reaches its confirmed end. Earlier segments are checked against
+/// their successor's header.
 fn check_end<F: Files>(files: &F, tail: &Tail, end: LogEnd) -> Result<(), DiskError> {
     let is_meant = (end.incarnation, end.segment) == (tail.head.incarnation, tail.head.number);
     if !is_meant || tail.sequence >= end.sequence {
@@ -254,7 +255,7 @@ fn check_end<F: Files>(files: &F, tail: &Tail, end: LogEnd) -> Result<(), DiskEr
     Err(DiskError::Damaged(Damage { file, offset: tail.offset, what }))
 }
 
-/// Entries are written when the hard state of their term is durable.
+/// Checks that no entry is newer than the hard state, which is always made durable first.
 fn check_terms<F: Files>(files: &F, replay: &Replay, known: Term) -> Result<(), DiskError> {
     let highest = replay.ends.iter().map(|(_, term)| *term).max().unwrap_or_default();
     if highest <= known {
@@ -264,7 +265,7 @@ fn check_terms<F: Files>(files: &F, replay: &Replay, known: Term) -> Result<(), 
     Err(DiskError::Damaged(Damage { file: files.path(STATE), offset: 0, what }))
 }
 
-/// A segment's file, whose head is right and whose length is that of its head.
+/// Opens a segment, and verifies its header and length.
 fn open_segment<F: Files>(files: &F, number: u64) -> Result<(SegmentHead, F::File), DiskError> {
     let name = segment_name(number);
     let damage = |offset, what: &str| {
@@ -299,7 +300,7 @@ fn open_segment<F: Files>(files: &F, number: u64) -> Result<(SegmentHead, F::Fil
     Ok((head, file))
 }
 
-/// The whole segment; only one whose head is right is as long as its file says.
+/// Reads a whole segment. Its header is verified before its size is trusted.
 fn read_segment<F: Files>(files: &F, number: u64) -> Result<(SegmentHead, Vec<u8>), DiskError> {
     let (head, file) = open_segment(files, number)?;
     let mut bytes = vec![0; usize::try_from(head.size).unwrap_or(usize::MAX)];
@@ -309,7 +310,7 @@ fn read_segment<F: Files>(files: &F, number: u64) -> Result<(SegmentHead, Vec<u8
 }
 
 impl Replay {
-    /// Reads all segments, of which only one is in memory at a time, and checks all records.
+    /// Reads and verifies all segments, with only one in memory at a time.
     fn read_segments<F: Files>(
         &mut self,
         files: &F,
@@ -353,7 +354,7 @@ impl Replay {
         Ok(tail.map(|tail| Tail { older, ..tail }))
     }
 
-    /// Takes a run, which replaces all from its first index on.
+    /// Applies a run, which replaces all entries from its first index.
     fn take(&mut self, file: &str, (first, run, offset): Section<'_>) -> Result<(), Damage> {
         let damage = |offset, what: String| Damage { file: file.to_owned(), offset, what };
         if first == Index::ZERO || first > self.end().next() {
@@ -377,7 +378,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Leaves only what stands behind the snapshot's base, which must be there.
+    /// Drops the entries up to the snapshot's base, which the log must reach.
     fn rebase<F: Files>(
         &mut self,
         files: &F,

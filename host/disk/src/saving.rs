@@ -1,4 +1,4 @@
-//! The thread that writes the files of snapshots, so that appends to the log do not wait for them.
+//! Writes snapshot files on a separate thread, so that log appends do not wait for them.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::snapshot::Blocks;
 
 /// A snapshot whose file is being written.
 ///
-/// It has the directory's files, so that nobody else takes the directory before its thread ends.
+/// It holds the directory's files, which keeps the directory locked until its thread exits.
 pub(crate) struct PendingSave<F: Files> {
     plan: Plan<F>,
     progress: Progress<F>,
@@ -23,8 +23,8 @@ enum Progress<F: Files> {
 }
 
 impl<F: Files> PendingSave<F> {
-    /// Begins to write. `at_end` is dropped when [`end`](Self::end) need not wait any more, also
-    /// where the thread panics.
+    /// Starts writing. `at_end` is dropped once [`end`](Self::end) no longer has to wait, even if
+    /// the thread panics.
     pub(crate) fn begin(plan: Plan<F>, blocks: Blocks, at_end: impl Send + 'static) -> Self {
         let blocks = Arc::new(blocks);
         let there = (plan.clone(), Arc::clone(&blocks));
@@ -35,7 +35,7 @@ impl<F: Files> PendingSave<F> {
         });
         let progress = match thread {
             Ok(thread) => Progress::OnThread(thread),
-            // A system that has no thread to give has everything wait, and loses nothing.
+            // Without a thread, write synchronously: slow, but safe.
             Err(_) => Progress::Done(write(&plan, &blocks)),
         };
         Self { plan, progress }
@@ -56,7 +56,7 @@ impl<F: Files> PendingSave<F> {
         }
     }
 
-    /// What was planned and what came of it, as soon as nothing is written any more.
+    /// Waits for the write to finish, and returns the plan and its outcome.
     pub(crate) fn end(self) -> (Plan<F>, Outcome<F>) {
         let outcome = match self.progress {
             Progress::Done(outcome) => outcome,

@@ -1,9 +1,8 @@
-//! Reads a segment of the log, and tells complete, unfinished and damaged records apart.
+//! Parses a log segment, and tells complete, torn and damaged records apart.
 //!
-//! At most one record is being written at a time; the next follows when it is durable. So an
-//! incomplete record was either never acknowledged, and then it is the last one, or it is damaged.
-//! A mark behind each acknowledged record tells this of the last one too, and the file `end` does
-//! when the mark is lost with its record.
+//! A record is written only once the previous one is durable. So an incomplete record is either the
+//! last one and was never acknowledged, or it is damaged. A mark after each acknowledged record
+//! settles this for the last record too, and the file `end` does if the mark was lost with it.
 
 use coracle::Index;
 
@@ -13,24 +12,24 @@ use crate::format::{
     SegmentHead, marked, salted,
 };
 
-/// Where a segment ends.
+/// The end of a segment's records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct End {
-    /// Behind the last whole record and its mark.
+    /// The offset after the last complete record and its mark.
     pub(crate) offset: u64,
-    /// Where the last whole record begins; the same as `offset` if there is none.
+    /// The offset of the last complete record; equal to `offset` if there is none.
     pub(crate) last_at: u64,
-    /// The number of the record that would come next.
+    /// The sequence number of the next record.
     pub(crate) sequence: u64,
-    /// How many bytes from there on must be made zero again: a record that was never confirmed.
+    /// The bytes of a torn record at `offset`, which must be zeroed.
     pub(crate) torn: u64,
 }
 
-/// A run of entries, from this index on, at this offset of the file.
+/// A run's first index, its entries, and its offset in the file.
 pub(crate) type Section<'a> = (Index, &'a [u8], u64);
 
-/// Reads a segment. `following` is the number of the first record of the next segment, if there is
-/// one: then all before must be there.
+/// Parses a segment. `following` is the next segment's first sequence number, if there is a next
+/// segment; all earlier records must then be present.
 pub(crate) fn scan(
     file: &str,
     bytes: &[u8],
@@ -73,7 +72,7 @@ pub(crate) fn scan(
     Ok(End { offset, last_at, sequence, torn: to_u64(written) })
 }
 
-/// The body of the record of this number, and where the next one begins.
+/// Returns the body of the record with this sequence number, and the offset of the next record.
 fn record(bytes: &[u8], at: usize, salt: u64, sequence: u64) -> Option<(&[u8], usize)> {
     let head = RecordHead::decode(bytes.get(at..)?, salt)?;
     let from = at + RECORD_HEAD_BYTES;
@@ -91,8 +90,7 @@ fn section(body: &[u8]) -> Option<(Index, &[u8], &[u8])> {
     Some((Index(u64::from_le_bytes(*first)), run, rest))
 }
 
-/// How many bytes there are before nothing but zeros. Most of a segment is room that was taken and
-/// not used, so that blocks are compared whole.
+/// The length without trailing zeros. Most of a segment is unused, so this compares whole blocks.
 fn written(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     while let Some((before, block)) = rest.split_last_chunk()
@@ -103,8 +101,8 @@ fn written(bytes: &[u8]) -> usize {
     rest.len() - rest.iter().rev().take_while(|byte| **byte == 0).count()
 }
 
-/// Whether anything that begins in the first `written` bytes could only be written after the record of
-/// this number, which would stand at their front, had been confirmed.
+/// Whether the first `written` bytes hold a mark or a header that proves that the record
+/// `sequence`, which belongs at their start, was confirmed.
 fn was_confirmed(bytes: &[u8], written: usize, salt: u64, sequence: u64) -> bool {
     (0..written).step_by(ALIGN).filter_map(|at| bytes.get(at..)).any(|bytes| {
         marked(bytes, salt).is_some_and(|number| number >= sequence)

@@ -1,7 +1,7 @@
 //! Moves a node's files into a subdirectory, so that it starts blank and nothing is deleted.
 //!
-//! The unfinished subdirectory is the record of the intent: whoever takes the directory next finishes the
-//! move, so a crash never leaves half of a node behind.
+//! The unfinished subdirectory records the intent. The next process to take the directory finishes
+//! the move, so a crash never leaves half a node behind.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use crate::error::DiskError;
 
-/// Marks the data in this directory as obsolete. The next time that the directory is taken, the node's files
-/// move to the subdirectory that is returned, in place of any that were set aside before.
+/// Marks this directory's data as obsolete. When the directory is next taken, the node's files move
+/// to the returned subdirectory, replacing any that were set aside before.
 ///
 /// # Errors
-/// When the directory cannot be written.
+/// If the directory cannot be written.
 pub fn set_aside(path: &Path) -> Result<PathBuf, DiskError> {
     let unfinished = path.join(UNFINISHED);
     let marked = fs::create_dir_all(&unfinished).and_then(|()| sync(path));
@@ -21,7 +21,7 @@ pub fn set_aside(path: &Path) -> Result<PathBuf, DiskError> {
     Ok(path.join(FINISHED))
 }
 
-/// Finishes a move that was begun, of the files with these names. The directory must be locked.
+/// Finishes a pending move of these files. The directory must be locked.
 pub(crate) fn finish(path: &Path, names: impl Iterator<Item = impl AsRef<Path>>) -> io::Result<()> {
     let (unfinished, finished) = (path.join(UNFINISHED), path.join(FINISHED));
     if !unfinished.try_exists()? {

@@ -1,13 +1,13 @@
-//! The hard state, in several places of one file.
+//! The hard state, stored in several slots of one file.
 //!
-//! A change is written to the first place, synced, written to the others and synced again, and only
-//! then acknowledged. So acknowledged changes are in all places, and some of them may be unfinished or
-//! damaged.
+//! A change is written to the first slot and synced, then written to the others and synced again,
+//! and only then acknowledged. So every acknowledged change is in all slots, and survives if some
+//! of them are torn or damaged.
 //!
-//! Two places are next to each other, and a block that goes bad may take both. In new directories there
-//! is a third one, 64 KiB further. Earlier versions write the first two only, and would leave an old
-//! state in the third. But they remove a file `state.new` when they open a directory: so the third place
-//! counts only while that file is there.
+//! Two slots are adjacent, and one bad block may destroy both. New directories therefore have a
+//! third, 64 KiB away. Earlier versions write only the first two, and would leave a stale state in
+//! the third. But they delete `state.new` when they open a directory, so the third slot is trusted
+//! only while that file exists.
 
 use std::io;
 
@@ -18,17 +18,17 @@ use crate::files::{File, Files};
 use crate::format::{SLOT_BYTES, Slot, WITNESS_VERSION};
 use crate::names::{STATE, STATE_NEW};
 
-/// Both places, and what was written there last.
+/// The state file, and the last value written to it.
 pub(crate) struct Slots<F: Files> {
     files: F,
     file: F::File,
-    /// Those that are written to.
+    /// The offsets of the slots in use.
     places: &'static [u64],
     pub(crate) slot: Slot,
 }
 
 impl<F: Files> Slots<F> {
-    /// Takes the room that the file will need, before the log takes all that there is.
+    /// Allocates the file, before the log can take all free space.
     pub(crate) fn preallocate(files: &F) -> Result<(), DiskError> {
         let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
         let file = files.create(STATE_NEW).map_err(fail("made"))?;
@@ -36,12 +36,12 @@ impl<F: Files> Slots<F> {
         NEAR.into_iter().try_for_each(|at| file.write_at(at, &place)).map_err(fail("written"))
     }
 
-    /// Takes the room of the third place, if the log has left as much.
+    /// Allocates the third slot, if the log has left enough space.
     pub(crate) fn preallocate_far(files: &F) -> Result<(), DiskError> {
         let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
         let file = files.open(STATE_NEW).map_err(fail("made"))?;
         let near = NEAR.len() as u64 * PLACE_BYTES;
-        // Also what is between the places, so that they are as far apart on the device.
+        // Fill the gap too, so that the slots are as far apart on the device.
         let zeros = vec![0; usize::try_from(FAR + PLACE_BYTES - near).unwrap_or_default()];
         match file.write_at(near, &zeros).map_err(fail("written")) {
             Err(error) if error.is_full() => file.set_length(near).map_err(fail("shortened")),
@@ -49,7 +49,7 @@ impl<F: Files> Slots<F> {
         }
     }
 
-    /// Makes the file, where room was taken for it. It is not there before it is whole.
+    /// Atomically creates the state file from its preallocation.
     pub(crate) fn create(files: &F, slot: Slot) -> Result<Self, DiskError> {
         let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
         let file = files.open(STATE_NEW).map_err(fail("made"))?;
@@ -61,7 +61,7 @@ impl<F: Files> Slots<F> {
         Ok(slots)
     }
 
-    /// Goes on with a file that was read, and makes all places say the same, durably.
+    /// Resumes with a recovered file, and durably makes all slots equal.
     pub(crate) fn reopen(files: &F, slot: Slot, is_far_trusted: bool) -> Result<Self, DiskError> {
         let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
         let file = files.open(STATE).map_err(fail("opened"))?;
@@ -70,8 +70,8 @@ impl<F: Files> Slots<F> {
         let whole = |place: &u64| read_place(&slots.file, *place).ok().and_then(Result::ok);
         let counted = if is_far_trusted { places } else { &NEAR };
         let (first, others) = counted.split_at(1);
-        // The places that were written last may not be whole, or be whole in the system's memory
-        // alone. Where those are the others, the first is not touched before they are on the disk.
+        // The slots written last may be torn, or intact only in the page cache. If those are the
+        // later slots, make them durable before touching the first.
         if let Some(first) = first.iter().find_map(whole)
             && others.iter().filter_map(whole).all(|other| other == first)
         {
@@ -84,7 +84,8 @@ impl<F: Files> Slots<F> {
         Ok(slots)
     }
 
-    /// Has the third place count, if there is one: it is durable and says what the others say.
+    /// Marks the third slot as trusted, if there is one. It must be durable and equal to the
+    /// others.
     fn trust_far(&self) -> Result<(), DiskError> {
         let fail = |doing| move |error| DiskError::io(self.files.path(STATE_NEW), doing, error);
         if self.places.contains(&FAR) {
@@ -119,7 +120,7 @@ impl<F: Files> Slots<F> {
     }
 }
 
-/// What the file says, and whether a place must be written again.
+/// Returns the newest state, and whether all slots are intact and equal.
 pub(crate) fn read<F: Files>(files: &F, is_far_trusted: bool) -> Result<(Slot, bool), DiskError> {
     let fail = |doing| move |error| DiskError::io(files.path(STATE), doing, error);
     let file = files.open(STATE).map_err(fail("opened"))?;
@@ -169,12 +170,12 @@ pub(crate) fn unknown_format(file: String, version: u64) -> DiskError {
     DiskError::Foreign { file, what }
 }
 
-/// What a place says. Within, `Err` has the version, if it is another one.
+/// Reads a slot. The inner error is as for [`Slot::decode`].
 fn read_place(file: &impl File, place: u64) -> io::Result<Result<Slot, Option<u64>>> {
     Ok(read_bytes(file, place)?.map_or(Err(None), |bytes| Slot::decode(&bytes)))
 }
 
-/// The bytes of a place; none where the file is too short to have it.
+/// Reads a slot's bytes, or returns `None` if the file is too short.
 pub(crate) fn read_bytes(file: &impl File, place: u64) -> io::Result<Option<[u8; SLOT_BYTES]>> {
     let mut bytes = [0; SLOT_BYTES];
     match file.read_at(place, &mut bytes) {
@@ -184,7 +185,7 @@ pub(crate) fn read_bytes(file: &impl File, place: u64) -> io::Result<Option<[u8;
     }
 }
 
-/// The places that a file has.
+/// The offsets of this file's slots.
 fn places_of(file: &impl File) -> io::Result<&'static [u64]> {
     Ok(if file.length()? < FAR + PLACE_BYTES { &NEAR } else { &ALL })
 }
@@ -195,9 +196,9 @@ pub(crate) fn padded(slot: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Far enough apart that no device writes both at once.
+/// Far enough apart that no device writes two slots as one unit.
 pub(crate) const PLACE_BYTES: u64 = 4096;
-/// Far enough from the others that one bad block does not take all.
+/// Far enough from the others that one bad block cannot destroy all slots.
 pub(crate) const FAR: u64 = 65_536;
 const NEAR: [u64; 2] = [0, PLACE_BYTES];
 const ALL: [u64; 3] = [0, PLACE_BYTES, FAR];

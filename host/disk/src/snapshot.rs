@@ -1,4 +1,4 @@
-//! The file of a snapshot: a head of one block, then the contents that the node has written.
+//! The snapshot file: a one-block header, followed by the node's contents.
 
 use std::any::Any;
 use std::io;
@@ -13,17 +13,17 @@ use crate::later::Later;
 use crate::names::SNAPSHOT;
 use crate::sums::Sums;
 
-/// Where the node's own bytes begin.
+/// The offset of the contents.
 pub(crate) const CONTENTS_AT: u64 = SNAPSHOT_HEAD_BYTES as u64;
 
-/// Writes into a file behind the head, a block at a time, and sums up what it writes.
+/// Writes a snapshot's contents in blocks, and computes their checksums.
 ///
-/// It syncs every `UNSYNCED_BYTES_MAX` bytes, so that other files that are synced meanwhile wait for no
-/// more than that at the device, however large the snapshot is.
+/// It syncs every `UNSYNCED_BYTES_MAX` bytes, so that syncs of other files never queue behind more
+/// than that, however large the snapshot is.
 pub(crate) struct FileSink<'f, F> {
     file: &'f F,
     offset: u64,
-    /// How many of the bytes before `offset` are not synced.
+    /// The bytes written since the last sync.
     unsynced: usize,
     buffer: Vec<u8>,
     sums: Sums,
@@ -36,7 +36,7 @@ impl<'f, F: File> FileSink<'f, F> {
         Self { file, offset: CONTENTS_AT, unsynced: 0, buffer, sums: Sums::default(), error: None }
     }
 
-    /// What was written, when there is no more.
+    /// Flushes the last block, and returns the checksums.
     pub(crate) fn finish(&mut self) -> Result<Sums, Full> {
         self.flush()?;
         Ok(std::mem::take(&mut self.sums))
@@ -75,7 +75,7 @@ impl<F: File> Sink for FileSink<'_, F> {
     }
 }
 
-/// What a snapshot is of, for a thread that goes on when the node does.
+/// An owned copy of a [`Snapshot`], for the writer thread.
 pub(crate) struct SnapshotMeta {
     applied: EntryId,
     base: EntryId,
@@ -99,7 +99,7 @@ impl SnapshotMeta {
     }
 }
 
-/// The bytes of a snapshot in memory, in pieces that are never moved, and what writes the others later.
+/// A snapshot in memory, in blocks that never reallocate, with an optional deferred rest.
 pub(crate) struct Blocks {
     written: Vec<Vec<u8>>,
     rest: Option<Later>,
@@ -119,7 +119,7 @@ impl Blocks {
 impl Sink for Blocks {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Full> {
         if self.rest.is_some() {
-            // All the rest was to come later.
+            // Nothing may follow the deferred part.
             return Err(Full);
         }
         let mut rest = bytes;
@@ -143,14 +143,14 @@ impl Sink for Blocks {
     }
 }
 
-/// The contents of a directory's snapshot, for [`coracle::Node::restore`].
+/// The contents of a stored snapshot, for [`coracle::Node::restore`].
 pub struct SnapshotReader<F: Files> {
     pub(crate) path: String,
     pub(crate) reading: FileSource<Box<F::File>>,
 }
 
 impl<F: Files> SnapshotReader<F> {
-    /// Why a restore from this has failed: the file could not be read, or its contents were refused.
+    /// The reason that a restore from this reader failed: an I/O error, or rejected contents.
     #[must_use]
     pub fn into_error(self) -> StartError {
         match self.reading.error {
@@ -170,15 +170,15 @@ impl<F: Files> Source for SnapshotReader<F> {
     }
 }
 
-/// Reads the node's own bytes, in order.
+/// Reads a snapshot's contents sequentially.
 pub(crate) struct FileSource<T> {
     file: T,
     offset: u64,
     length: u64,
-    /// What was read ahead, and how much of it is used up.
+    /// The read buffer, of which `used` bytes are consumed.
     ahead: Vec<u8>,
     used: usize,
-    /// Why it could not be read.
+    /// The I/O error that ended reading, if any.
     error: Option<io::Error>,
 }
 
@@ -187,7 +187,7 @@ impl<T: Deref<Target: File>> FileSource<T> {
         Self { file, offset: 0, length, ahead: Vec::new(), used: 0, error: None }
     }
 
-    /// The next bytes; none at the end.
+    /// The next unread bytes; empty at the end.
     fn block(&mut self) -> io::Result<&[u8]> {
         if self.used == self.ahead.len() {
             let left = usize::try_from(self.length - self.offset).unwrap_or(usize::MAX);
@@ -228,7 +228,7 @@ impl<T: Deref<Target: File>> Source for FileSource<T> {
     }
 }
 
-/// Reads the snapshot's head and checks all of its bytes.
+/// Reads the snapshot's header, and verifies the whole file.
 pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, (F::File, Sums)), DiskError> {
     let path = || files.path(SNAPSHOT);
     let damage = |offset, what: &str| {

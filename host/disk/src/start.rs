@@ -1,4 +1,4 @@
-//! A node from its directory, in one call.
+//! Starts a node from its directory in one call.
 
 use std::path::Path;
 
@@ -16,20 +16,20 @@ use crate::options::Options;
 use crate::recovered::Recovered;
 
 impl Disk<Directory> {
-    /// Starts a node from its directory, which is created if it does not exist. If that holds nothing, the
-    /// node is new. Otherwise it goes on with everything that it has acknowledged, and with the state of its
-    /// snapshot if there is one.
+    /// Starts a node from its directory, creating that if needed. If it is empty, the node is new.
+    /// Otherwise it resumes with everything that it acknowledged, and restores its snapshot if
+    /// there is one.
     ///
-    /// - The cluster and the id are those of the options. The directory of another node is refused.
-    /// - `parts` are the log's memory, the random numbers and the seal.
+    /// - The cluster and the id come from the options. Another node's directory is refused.
+    /// - `parts` are the log's memory, the random number generator and the seal.
     /// - `machine` is the initial state machine.
-    /// - `wake` is called from another thread when the disk has done something. The node learns of that by
-    ///   [`tell_node`](Self::tell_node).
+    /// - `wake` is called from another thread when the disk has completed work. Pass that on to the
+    ///   node with [`tell_node`](Self::tell_node).
     ///
-    /// The crate's [front page](crate#example) has a whole program.
+    /// See the [crate documentation](crate#example) for a complete program.
     ///
     /// # Errors
-    /// [`StartError`]. Everything that was acknowledged is as it was.
+    /// Any [`StartError`] leaves acknowledged data unchanged.
     pub fn start_node<P, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         path: impl AsRef<Path>,
         members: (&NodeOptions, &[NodeId]),
@@ -48,10 +48,10 @@ impl Disk<Directory> {
 }
 
 impl<F: Files> Disk<F> {
-    /// As [`start_node`](Disk::start_node), on other files or with other options of the directory.
+    /// Like [`start_node`](Disk::start_node), with custom files or directory options.
     ///
     /// # Errors
-    /// [`StartError`]. Everything that was acknowledged is as it was.
+    /// Any [`StartError`] leaves acknowledged data unchanged.
     pub fn start_node_on<P, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         (files, disk_options): (F, Options),
         (options, others): (&NodeOptions, &[NodeId]),
@@ -79,19 +79,19 @@ impl<F: Files> Disk<F> {
         Ok(node)
     }
 
-    /// Tells a node what its disk has done since this was called last: which writes are durable, and whether a
-    /// snapshot is kept. Also frees a leader's snapshot that the node has abandoned. Call it in each turn,
-    /// before the node is polled.
+    /// Tells a node which writes have become durable, and whether its snapshot was saved. Also
+    /// frees an incoming snapshot that the node has abandoned. Call it on every turn of the event
+    /// loop, before polling the node.
     ///
     /// # Errors
-    /// [`DiskError`]: a write has failed, and the node must stop.
+    /// If a write has failed. The node must stop.
     pub fn tell_node<P, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
     ) -> Result<(), DiskError>
     where
         P: Platform<Storage = Self>,
     {
-        // The receipt of a leader's snapshot is among the others.
+        // An installed snapshot is reported through its receipt.
         let News { durable, saved, is_installed: _ } = node.storage_mut().take_news()?;
         if let Some(receipt) = durable {
             node.durable(receipt);
@@ -107,8 +107,9 @@ impl<F: Files> Disk<F> {
 }
 
 impl Recovered {
-    /// A [`Raft`] that goes on with what was found, or a new one if nothing was ever acknowledged. This is for
-    /// storages that have a [`Disk`] inside. [`coracle::Node::restore`] comes next if there is a snapshot.
+    /// Creates a [`Raft`] from the stored state, or a new one if nothing was ever acknowledged.
+    /// This is for storages that wrap a [`Disk`]. If there is a snapshot, call
+    /// [`coracle::Node::restore`] next.
     ///
     /// # Errors
     /// [`RaftError`]. Nothing has changed.
@@ -133,7 +134,7 @@ impl From<SetupError> for RaftError {
     }
 }
 
-/// That the log or the datagrams have become too small is an error of the options, whenever it is noticed.
+/// A shrunken log or datagram size is a setup error, whenever it is detected.
 impl From<RecoverError> for RaftError {
     fn from(error: RecoverError) -> Self {
         match error {

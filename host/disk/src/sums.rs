@@ -1,18 +1,18 @@
-//! Checksums of each block of a snapshot. They are kept in memory only, and let a node verify the parts
-//! that it reads for a follower: the file has a single checksum for everything.
+//! Per-block checksums of a snapshot, kept only in memory. The file has a single checksum, so a
+//! node needs these to verify the parts that it reads for a follower.
 
 use coracle::Summary;
 use crc32fast::Hasher;
 
-/// The checksums of the bytes that were added so far.
+/// The checksums of the bytes added so far.
 #[derive(Clone, Default)]
 pub(crate) struct Sums {
     length: u64,
     /// One for each full block.
     blocks: Vec<u32>,
-    /// Of all full blocks together.
+    /// The checksum of all full blocks.
     full: Hasher,
-    /// Of the bytes behind them.
+    /// The checksum of the partial last block.
     rest: Hasher,
 }
 
@@ -43,7 +43,7 @@ impl Sums {
         Summary { length: self.length, checksum: all.finalize() }
     }
 
-    /// Whether these are the bytes of the block with this number.
+    /// Whether these bytes match the checksum of this block.
     pub(crate) fn is_block(&self, number: u64, bytes: &[u8]) -> bool {
         let full = usize::try_from(number).ok().and_then(|number| self.blocks.get(number));
         crc32fast::hash(bytes) == full.copied().unwrap_or_else(|| self.rest.clone().finalize())

@@ -1,4 +1,4 @@
-//! The thread that writes what a witness keeps. A slow disk does not keep the witness from answering.
+//! A witness's writer thread, which keeps a slow disk from delaying its answers.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,9 +14,9 @@ use crate::files::Files;
 use crate::format::Identity;
 use crate::stepper::{Stepper, Steps};
 
-/// A witness's directory, with a thread that writes.
+/// A witness's directory, written by a background thread.
 ///
-/// Dropping this waits until everything that was submitted is written, unless a write has failed.
+/// Dropping it waits until everything submitted is written, unless a write has failed.
 pub struct WitnessDisk {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -28,7 +28,7 @@ struct Shared {
     changed: Condvar,
 }
 
-/// A later change takes the place of one that waits.
+/// Holds at most one pending change; a newer one replaces it.
 #[derive(Default)]
 struct Queue {
     next: Option<Change>,
@@ -48,11 +48,11 @@ struct Stepped<F: Files> {
 }
 
 impl WitnessDisk {
-    /// Continues with what a directory holds, or begins in an empty one. `wake` is called from another thread
-    /// whenever [`take_durable`](Self::take_durable) has news.
+    /// Opens an existing or empty directory. `wake` is called from another thread whenever
+    /// [`take_durable`](Self::take_durable) has something to report.
     ///
     /// # Errors
-    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    /// [`DiskError`]. Nothing has changed, unless a write failed.
     pub fn open<F: Files<File: Send>>(
         files: F,
         identity: Identity,
@@ -77,7 +77,7 @@ impl WitnessDisk {
     /// Like [`open`](Self::open), but starts no thread: the [`Stepper`] writes.
     ///
     /// # Errors
-    /// [`DiskError`]. Nothing has changed, unless the system refused a write.
+    /// [`DiskError`]. Nothing has changed, unless a write failed.
     pub fn open_stepped<F: Files>(
         files: F,
         identity: Identity,
@@ -88,10 +88,11 @@ impl WitnessDisk {
         Ok((Self { shared, thread: None }, Stepper::new(stepped), ballot))
     }
 
-    /// Has a change written. Of several that wait only the last one is, and its receipt stands for all.
+    /// Queues a change. Of several pending changes only the last is written, and its receipt covers
+    /// them all.
     ///
     /// # Errors
-    /// [`DiskError`]: an earlier write has failed.
+    /// If an earlier write has failed.
     pub fn submit(&self, write: &Write<'_>, receipt: Receipt) -> Result<(), DiskError> {
         let mut queue = self.shared.queue();
         if let Some(failure) = &queue.failure {
@@ -103,10 +104,10 @@ impl WitnessDisk {
         Ok(())
     }
 
-    /// The last receipt of a durable change, if there was one since this was called last.
+    /// Returns the receipt of the last change that became durable since the previous call.
     ///
     /// # Errors
-    /// [`DiskError`]: a write has failed, and the node must stop.
+    /// If a write has failed. The node must stop.
     pub fn take_durable(&self) -> Result<Option<Receipt>, DiskError> {
         let mut queue = self.shared.queue();
         queue.failure.clone().map_or_else(|| Ok(queue.durable.take()), Err)
@@ -118,9 +119,9 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes until it is closed, or something fails.
+    /// Writes until the queue is closed or a write fails.
     fn write_all<F: Files>(&self, mut ballots: Ballots<F>, wake: &impl Fn()) {
-        // The queue is unlocked before each `wake`: the loop that wakes up looks into it.
+        // Unlock the queue before each `wake`, because the woken loop locks it.
         if let Err(error) = self.write_until_closed(&mut ballots, wake) {
             self.queue().failure = Some(error);
             wake();
@@ -201,7 +202,7 @@ impl Drop for WitnessDisk {
         self.shared.queue().is_closed = true;
         self.shared.changed.notify_all();
         if let Some(thread) = self.thread.take() {
-            // Where it has panicked it has told so.
+            // A panic was already reported as a failure.
             let _ended = thread.join();
         }
     }

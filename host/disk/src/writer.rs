@@ -1,6 +1,6 @@
-//! The thread that writes. It does what has come while it was busy in order, and writes consecutive
-//! entries as one batch, with one sync. Only the file of a snapshot of the node's own state is
-//! written on another thread, and then put in place by this one.
+//! The writer thread. It runs queued jobs in order, and merges consecutive writes into one batch
+//! with one sync. Only the node's own snapshots are written on another thread, and then renamed
+//! into place by this one.
 
 mod queue;
 mod stepped;
@@ -20,12 +20,12 @@ pub(crate) use queue::{Complete, News};
 use queue::{Job, Queue, taken_by};
 pub(crate) use stepped::Stepped;
 
-/// What the node's thread and the writing thread share.
+/// The state shared by the node's thread and the writer thread.
 pub(crate) struct Shared<F: Files, T> {
     queue: Mutex<Queue<F, T>>,
-    /// Something in the queue has changed.
+    /// Signalled when the queue changes.
     changed: Condvar,
-    /// Locked while something is written.
+    /// Locked during writes.
     medium: Mutex<Medium<F>>,
     pub(crate) mode: Mode,
 }
@@ -57,7 +57,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         self.medium.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds to what is written next.
+    /// Queues a write, merging it into the last queued batch if possible.
     pub(crate) fn submit(&self, more: Batch, receipt: T) -> Result<(), DiskError> {
         let mut queue = self.healthy_queue()?;
         queue.room = queue.room.saturating_sub(taken_by(&more));
@@ -75,7 +75,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         Ok(())
     }
 
-    /// Has a snapshot of the node's own state kept.
+    /// Queues the saving of the node's own snapshot.
     pub(crate) fn save(&self, meta: SnapshotMeta, blocks: Blocks) -> Result<(), DiskError> {
         let mut queue = self.healthy_queue()?;
         queue.jobs.push_back(Job::Save(meta, blocks));
@@ -83,10 +83,10 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         Ok(())
     }
 
-    /// Has a leader's snapshot written and put in place.
+    /// Queues the installation of a leader's snapshot.
     pub(crate) fn install(&self, complete: Complete<F>, receipt: T) -> Result<(), DiskError> {
         let mut queue = self.healthy_queue()?;
-        // What is written before may take of the room that is there behind it.
+        // Earlier jobs may use up the space that would be left after the install.
         let is_next =
             !queue.is_writing && queue.jobs.iter().all(|job| matches!(job, Job::Close(_)));
         let behind = if is_next { queue.room_after_install } else { 0 };
@@ -96,14 +96,15 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         Ok(())
     }
 
-    /// Has a file closed.
+    /// Queues a file for closing.
     pub(crate) fn close_file(&self, file: Arc<F::File>) {
         let mut queue = self.queue();
         queue.jobs.push_back(Job::Close(file));
         self.wake_writer(queue);
     }
 
-    /// Has the writing thread look at the queue, which is unlocked first: it would wake up to wait for it.
+    /// Wakes the writer thread. Unlocks the queue first, or the thread would wake only to block on
+    /// it.
     fn wake_writer(&self, mut queue: MutexGuard<'_, Queue<F, T>>) {
         let was_sleeping = std::mem::take(&mut queue.is_sleeping);
         drop(queue);
@@ -120,7 +121,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         }
     }
 
-    /// What was done since it was asked for last.
+    /// Returns the work completed since the last call.
     pub(crate) fn take_news(&self) -> Result<News<F, T>, DiskError> {
         Ok(std::mem::replace(&mut self.healthy_queue()?.news, News::none()))
     }
@@ -129,8 +130,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         self.queue().room
     }
 
-    /// Does something with the medium when all that was submitted is done. What became of a snapshot
-    /// is not told any more.
+    /// Waits for all submitted jobs, then runs `act` on the medium. Unreported snapshot results are
+    /// discarded.
     pub(crate) fn after_all<R>(
         &self,
         act: impl FnOnce(&mut Medium<F>) -> Result<R, DiskError>,
@@ -154,24 +155,25 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         done
     }
 
-    /// Nothing is written any more, for this reason.
+    /// Stops all writing, for this reason.
     pub(crate) fn fail(&self, why: DiskError) {
         self.queue().failure.get_or_insert(why);
         self.changed.notify_all();
     }
 
-    /// Ends the thread when all is done.
+    /// Makes the thread exit once all jobs are done.
     pub(crate) fn close(&self) {
         self.queue().is_closed = true;
         self.changed.notify_all();
     }
 
-    /// Writes until it is closed, or something fails. `wake` is called when there is news. When this
-    /// returns nothing is written any more.
+    /// Runs jobs until the queue is closed or one fails, calling `wake` when there is news. Nothing
+    /// is written after this returns.
     pub(crate) fn run(self: &Arc<Self>, wake: &impl Fn()) {
         let mut saving = None;
         self.write_all(wake, &mut saving);
-        // Where something has failed a snapshot may still be written, and is not put in place.
+        // After a failure, wait for a snapshot that is still being written, but do not make it
+        // current.
         if let Some(saving) = saving {
             let _outcome = saving.end();
         }
@@ -179,7 +181,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
 
     fn write_all(self: &Arc<Self>, wake: &impl Fn(), saving: &mut Option<PendingSave<F>>) {
         let mut queue = self.queue();
-        // When room for the next segment was looked for last, and not found.
+        // When allocating the next segment last failed.
         let mut missed_at: Option<Instant> = None;
         loop {
             queue = self.notify(queue, wake);
@@ -199,7 +201,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             };
             let is_idle = queue.is_idle();
             if !is_prepared && missed_at.is_none_or(|at| at.elapsed() >= RESERVE_INTERVAL) {
-                // However busy it is: without a reserve no commands are taken in the end.
+                // Do this even when busy: without a reserve, commands are eventually refused.
                 queue = self.work(queue, |medium, _| medium.prepare());
                 missed_at = (!self.medium().is_prepared()).then(Instant::now);
             } else if is_idle && !is_settled {
@@ -255,8 +257,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         Ok(())
     }
 
-    /// Writes a leader's snapshot into its file. Where the disk is full this waits for room: the node
-    /// has acknowledged nothing of the snapshot, and goes on from it.
+    /// Writes a leader's snapshot to its file. If the disk is full, this waits for space: the node
+    /// already runs on the snapshot, but has not acknowledged it.
     fn fill(&self, complete: &mut Complete<F>) -> Result<F::File, DiskError> {
         let can_wait = self.mode == Mode::Threaded;
         loop {
@@ -269,9 +271,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         }
     }
 
-    /// Does something with the medium, while more may be submitted, and notes what came of it.
-    /// Nothing is done any more once something has failed: a later sync says nothing of what an
-    /// earlier one has lost.
+    /// Runs `act` on the medium with the queue unlocked, and records the result. Does nothing after
+    /// a failure, because a later sync says nothing about what an earlier one lost.
     fn work<'q>(
         &'q self,
         mut queue: MutexGuard<'q, Queue<F, T>>,
@@ -290,7 +291,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         queue
     }
 
-    /// Wakes those that wait for what was done. They would only wait for the queue if it stayed locked.
+    /// Wakes the threads that wait for results. Unlocks the queue first, or they would only block
+    /// on it.
     fn notify<'q>(
         &'q self,
         mut queue: MutexGuard<'q, Queue<F, T>>,
@@ -328,19 +330,19 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
     }
 }
 
-/// When it is dropped the file of a snapshot is written, or never will be.
+/// Queues `Job::Finish` on drop, when the snapshot's file is written or has failed.
 struct OnWritten<F: Files, T: Copy + Send + 'static>(Arc<Shared<F, T>>);
 
 impl<F: Files, T: Copy + Send + 'static> Drop for OnWritten<F, T> {
     fn drop(&mut self) {
-        // Another snapshot may stand at the front, and wait for it.
+        // Jump the queue: another snapshot may be at the front, waiting for this one.
         let mut queue = self.0.queue();
         queue.jobs.push_front(Job::Finish);
         self.0.wake_writer(queue);
     }
 }
 
-/// How long nothing is to be written before the log's end is recorded.
+/// How long the log must be idle before its end is recorded.
 const SETTLE_AFTER: Duration = Duration::from_millis(20);
-/// How often room for the next segment is looked for where there is none.
+/// The retry interval for allocations on a full disk.
 const RESERVE_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Which directories are synced, and which may refuse.
+//! Which ancestors are synced, and which failures are tolerated.
 
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use super::sync_above;
 
 const DATA: &str = "/var/lib/coracle/4";
 
-/// What is synced when the directory of this name answers in this way.
+/// The directories that are synced, and the result, when `refusing` fails with `kind`.
 fn synced(refusing: &str, kind: ErrorKind) -> (Vec<PathBuf>, Option<ErrorKind>) {
     let mut synced = Vec::new();
     let done = sync_above(Path::new(DATA), |parent| {

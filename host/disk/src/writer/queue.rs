@@ -1,4 +1,4 @@
-//! What the writing thread is to do, and what it has done.
+//! The writer thread's jobs and results.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,43 +13,42 @@ use crate::medium::{Batch, Medium};
 use crate::snapshot::{Blocks, SnapshotMeta};
 use crate::sums::Sums;
 
-/// Locked by either thread for a moment only.
+/// The shared queue. Both threads lock it only briefly.
 pub(super) struct Queue<F: Files, T> {
     pub(super) jobs: VecDeque<Job<F, T>>,
     pub(super) news: News<F, T>,
     pub(super) failure: Option<DiskError>,
-    /// How many bytes of commands are sure to find room beside all that was submitted.
+    /// The bytes of commands that are guaranteed to fit after everything submitted.
     pub(super) room: u64,
-    /// The same, as the medium is now, if a leader's snapshot takes the place of the log.
+    /// What `room` would be if a leader's snapshot replaced the log now.
     pub(super) room_after_install: u64,
     pub(super) is_writing: bool,
-    /// Whether a snapshot of the node's own state is under way. No other replaces the one that is
-    /// kept before that one has done so.
+    /// Whether the node's own snapshot is being saved. Other snapshots wait until it is in place.
     pub(super) is_saving: bool,
     pub(super) is_closed: bool,
-    /// Whether the writing thread waits for something to do: while it is busy it need not be woken.
+    /// Whether the writer thread is waiting for a job. A busy thread needs no wakeup.
     pub(super) is_sleeping: bool,
-    /// Whether the node's thread waits until all is done.
+    /// Whether the node's thread is waiting for all jobs to finish.
     pub(super) is_awaited: bool,
-    /// Whether there is something that the node was not woken for yet.
+    /// Whether there is news that the node has not been woken for.
     pub(super) needs_wake: bool,
 }
 
-/// Something to be done with the medium.
+/// An operation on the medium.
 pub(super) enum Job<F: Files, T> {
-    /// Writes a batch, which has this receipt.
+    /// Writes a batch with this receipt.
     Write(Batch, T),
-    /// Keeps a snapshot of the node's own state.
+    /// Starts saving the node's own snapshot.
     Save(SnapshotMeta, Blocks),
-    /// Puts it in place: its file is written.
+    /// Makes that snapshot current, once its file is written.
     Finish,
-    /// Writes a leader's snapshot and puts it in place.
+    /// Writes a leader's snapshot and makes it current.
     Install(Box<Complete<F>>, T),
-    /// Closes a file that another one has replaced: the system may take its time to free the room.
+    /// Closes a replaced file, since freeing its space may be slow.
     Close(Arc<F::File>),
 }
 
-/// A leader's snapshot of which all pieces have come.
+/// A leader's snapshot that was received completely.
 pub(crate) struct Complete<F: Files> {
     pub(crate) gathered: Arc<Gathered>,
     pub(crate) room: StagingFile<F>,
@@ -57,18 +56,18 @@ pub(crate) struct Complete<F: Files> {
     pub(crate) summary: Summary,
 }
 
-/// What is done and was not told.
+/// Completed work that has not been reported yet.
 pub(crate) struct News<F: Files, T> {
     /// The last receipt.
     pub(crate) durable: Option<T>,
-    /// The snapshot of the node's own state, or none for want of room.
+    /// The node's own snapshot, or `Some(None)` if there was no space.
     pub(crate) saved: Option<Option<(F::File, Sums)>>,
-    /// The file of a leader's snapshot that is in place, and the checksums of its contents.
+    /// The file and checksums of an installed snapshot.
     pub(crate) installed: Option<(F::File, Sums)>,
 }
 
 impl<F: Files, T> Queue<F, T> {
-    /// What is to be done next, if anything can be.
+    /// Removes the next job, if it is ready.
     pub(super) fn take_job(&mut self) -> Option<Job<F, T>> {
         if self.has_ready_job() { self.jobs.pop_front() } else { None }
     }
@@ -81,7 +80,7 @@ impl<F: Files, T> Queue<F, T> {
         }
     }
 
-    /// Whether all that was submitted is done.
+    /// Whether all submitted jobs are done.
     pub(super) fn is_done(&self) -> bool {
         self.jobs.is_empty() && !self.is_writing && !self.is_saving
     }
@@ -90,7 +89,7 @@ impl<F: Files, T> Queue<F, T> {
         self.is_closed && self.is_done()
     }
 
-    /// Whether there is nothing to do before something changes.
+    /// Whether there is nothing to do until something changes.
     pub(super) fn is_idle(&self) -> bool {
         !self.has_ready_job() && !self.is_at_end()
     }
@@ -109,7 +108,7 @@ impl<F: Files, T> Queue<F, T> {
         self.measure(medium);
     }
 
-    /// Takes the room that the medium has, less what has come meanwhile and is not written yet.
+    /// Recomputes `room` from the medium's space, less the queued writes.
     pub(super) fn measure(&mut self, medium: &Medium<F>) {
         self.room_after_install = medium.room_after_install();
         let install = self.jobs.iter().position(|job| matches!(job, Job::Install(..)));
@@ -144,7 +143,7 @@ impl<F: Files, T> News<F, T> {
     }
 }
 
-/// How many bytes a batch takes of the room for commands, at most.
+/// An upper bound on the log space that a batch needs.
 pub(super) fn taken_by(batch: &Batch) -> u64 {
     let bytes: usize = batch.runs.iter().map(|(_, run)| run.len()).sum();
     bytes as u64 + RECORD_OVERHEAD * (batch.runs.len() as u64).max(1)
