@@ -255,7 +255,7 @@ impl<F: Files> Reserve<F> {
         let mut more = self.options.segment_bytes.saturating_sub(had);
         if let Some(free) = self.files.free() {
             // Two segments must fit, so that the older one can be deleted.
-            let most = free.saturating_sub(self.next_snapshot_bytes()) / 2;
+            let most = free.saturating_sub(self.next_snapshot_bytes()?) / 2;
             while more > most && more >= self.options.smallest() {
                 more = (more / 2).next_multiple_of(ALIGN as u64);
             }
@@ -277,9 +277,13 @@ impl<F: Files> Reserve<F> {
     }
 
     /// Estimates the next snapshot's size as slightly more than the last one's.
-    fn next_snapshot_bytes(&self) -> u64 {
-        let last = self.files.open(SNAPSHOT).and_then(|file| file.length()).unwrap_or_default();
-        last + last / 16 + self.options.margin()
+    fn next_snapshot_bytes(&self) -> Result<u64, DiskError> {
+        let last = match self.files.open(SNAPSHOT).and_then(|file| file.length()) {
+            Ok(length) => length,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => 0,
+            Err(error) => return Err(DiskError::io(self.files.path(SNAPSHOT), "read", error)),
+        };
+        Ok(last + last / 16 + self.options.margin())
     }
 
     /// Extends the allocation by `more` bytes.

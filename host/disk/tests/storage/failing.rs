@@ -5,10 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::{EntryId, HardState, MemberId, Receipt, Storage, Term, Write};
-use coracle_disk::{Disk, DiskError};
+use coracle_disk::{Disk, DiskError, Medium};
 
 use crate::fake::Fake;
-use crate::script::{Player, open, script};
+use crate::script::{IDENTITY, OPTIONS, Player, open, script};
 use crate::slow::{Fault, Slow, begin, entries, is_soon, name_of, picture, wait_for};
 
 /// Something is confirmed, and how long the log is: a mark behind it waits to be made durable.
@@ -96,4 +96,16 @@ fn a_disk_that_refuses_a_leaders_snapshot_is_not_taken_for_a_full_one() {
     files.files.fail_at(files.files.steps(), ErrorKind::Other);
     let staged = disk.stage(name_of(&new), 0, &new.contents);
     assert!(staged.is_err(), "{staged:?}");
+}
+
+/// Taken for an empty one, it would let the log allocate the space of the next snapshot.
+#[test]
+fn a_snapshot_of_unknown_length_stops_the_allocation_of_a_segment() {
+    let files = Slow::default();
+    files.files.limit(Some(1 << 20));
+    let (mut medium, _) = Medium::open(files.clone(), IDENTITY, OPTIONS).unwrap();
+    medium.prepare().unwrap();
+    files.spoil("snapshot", Fault::Unopenable);
+    let error = medium.prepare().unwrap_err().to_string();
+    assert!(error.contains("snapshot cannot be read"), "{error}");
 }

@@ -50,6 +50,8 @@ enum Which {
 pub enum Fault {
     Fails,
     Panics,
+    /// Opening the file fails too.
+    Unopenable,
 }
 
 pub struct SlowFile {
@@ -148,7 +150,7 @@ impl Slow {
         trouble.waiting -= 1;
         match trouble.fault.filter(|(of, _)| name == Some(of)) {
             None => Ok(()),
-            Some((_, Fault::Fails)) => Err(io::ErrorKind::Other.into()),
+            Some((_, Fault::Fails | Fault::Unopenable)) => Err(io::ErrorKind::Other.into()),
             Some((_, Fault::Panics)) => panic!("this is planned"),
         }
     }
@@ -182,6 +184,9 @@ impl Files for Slow {
     }
 
     fn open(&self, name: &str) -> io::Result<SlowFile> {
+        if matches!(self.trouble().fault, Some((of, Fault::Unopenable)) if of == name) {
+            return Err(io::ErrorKind::Other.into());
+        }
         self.file(name, self.now().open(name))
     }
 
@@ -200,6 +205,10 @@ impl Files for Slow {
 
     fn path(&self, name: &str) -> String {
         self.files.path(name)
+    }
+
+    fn free(&self) -> Option<u64> {
+        self.files.free()
     }
 }
 
