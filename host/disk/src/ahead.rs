@@ -173,7 +173,7 @@ fn read_block(file: &impl File, sums: &Sums, number: u64) -> io::Result<Vec<u8>>
     if sums.is_block(number, &bytes) {
         return Ok(bytes);
     }
-    let what = format!("the {length} bytes from byte {at} on are not as they were written");
+    let what = format!("the {length} bytes at offset {at} are corrupt");
     Err(io::Error::new(io::ErrorKind::InvalidData, what))
 }
 

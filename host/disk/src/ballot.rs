@@ -215,7 +215,7 @@ fn read<F: Files>(files: &F) -> Result<Option<(F::File, Copies)>, DiskError> {
             Ok(Some(Ok(slot))) => intact.push((place, slot)),
             Ok(Some(Err(Some(version)))) if version == u64::from(VERSION) => {
                 let what =
-                    "it is that of a server, with its data: a witness needs another directory";
+                    "it belongs to a server, and holds its data: a witness needs another directory";
                 return Err(DiskError::Foreign { file: path, what: what.to_owned() });
             }
             Ok(Some(Err(Some(version)))) => return Err(unknown_format(path, version)),

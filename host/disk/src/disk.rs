@@ -93,7 +93,7 @@ impl<F: Files> Disk<F> {
         let path = disk.files.path("");
         let thread = thread.spawn(move || {
             if catch_unwind(AssertUnwindSafe(|| writer.run(&wake))).is_err() {
-                let panicked = io::Error::other("the thread that writes has panicked");
+                let panicked = io::Error::other("the writer thread panicked");
                 writer.fail(DiskError::io(path, "written", panicked));
                 wake();
             }

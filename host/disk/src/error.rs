@@ -109,10 +109,7 @@ impl fmt::Display for DiskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Io { file, doing, error } => {
-                write!(
-                    f,
-                    "{file} cannot be {doing} ({error}); what was not acknowledged may be lost"
-                )
+                write!(f, "{file} cannot be {doing} ({error}); unacknowledged writes may be lost")
             }
             Self::Unusable { directory, doing, error } => {
                 write!(f, "{directory} cannot be {doing} ({error}); nothing was changed")
@@ -142,8 +139,7 @@ impl fmt::Display for StartError {
             }
             Self::Snapshot(file) => write!(
                 f,
-                "{file} was written by a program with another state machine, or with room for more \
-                 members or sessions, or by a later version; nothing in it was changed"
+                "{file} was written by a program with another state machine, or with capacity for more members or sessions, or by a later version; nothing in it was changed"
             ),
         }
     }
@@ -163,8 +159,8 @@ impl std::error::Error for DiskError {}
 impl std::error::Error for RaftError {}
 impl std::error::Error for StartError {}
 
-const ADVICE: &str = "The node does not start, since data that it has acknowledged would be missing; \
-nothing was changed. If more than half of the members are well, move the whole directory away and \
-start this node with an empty one: it joins again, and gets everything from the others. Otherwise \
-keep the directory: it may hold the only copy of the data. Do not put back an older copy: it would \
+const ADVICE: &str = "The node refuses to start, because acknowledged data would be missing; \
+nothing was changed. If more than half of the members are healthy, move the whole directory away and \
+start this node with an empty one: it rejoins and gets all data from the others. Otherwise \
+keep the directory: it may hold the only copy of the data. Do not restore an older copy: it would \
 lack later votes and entries";

@@ -149,7 +149,7 @@ impl<F: Files> StagingFile<F> {
     pub(crate) fn wait(&mut self) {
         if let Some((thread, _)) = self.thread.take() {
             self.made = Some(thread.join().unwrap_or_else(|_| {
-                let panicked = io::Error::other("the thread that made it has panicked");
+                let panicked = io::Error::other("the staging thread panicked");
                 Err(DiskError::io(self.files.path(STAGED), "made", panicked))
             }));
         }

@@ -231,7 +231,7 @@ fn check_numbers<F: Files>(
     match (from..=last.max(from)).find(|number| !numbers.contains(number)) {
         None => Ok(()),
         Some(missing) => {
-            let what = "the file is missing, with entries that were confirmed".to_owned();
+            let what = "the file is missing, and held confirmed entries".to_owned();
             let file = files.path(&segment_name(missing));
             Err(DiskError::Damaged(Damage { file, offset: 0, what }))
         }
@@ -246,9 +246,9 @@ fn check_end<F: Files>(files: &F, tail: &Tail, end: LogEnd) -> Result<(), DiskEr
         return Ok(());
     }
     let what = match end.sequence - tail.sequence {
-        1 => "a record that was confirmed is not as it was written".to_owned(),
+        1 => "a confirmed record is corrupt".to_owned(),
         count => {
-            format!("the last {count} records that were confirmed are not as they were written")
+            format!("the last {count} confirmed records are corrupt")
         }
     };
     let file = files.path(&segment_name(end.segment));
@@ -278,13 +278,13 @@ fn open_segment<F: Files>(files: &F, number: u64) -> Result<(SegmentHead, F::Fil
     let file = files.open(&name).map_err(fail("opened"))?;
     let length = file.length().map_err(fail("read"))?;
     if length < SEGMENT_HEAD_BYTES as u64 {
-        return Err(damage(length, "the head ends here"));
+        return Err(damage(length, "the header is truncated"));
     }
     let mut bytes = [0; SEGMENT_HEAD_BYTES];
     file.read_at(0, &mut bytes).map_err(fail("read"))?;
     let head = match SegmentHead::decode(&bytes) {
         Ok(head) => head,
-        Err(None) => return Err(damage(0, "the head is not as it was written")),
+        Err(None) => return Err(damage(0, "the header is corrupt")),
         Err(Some(version)) => {
             let what = format!("it has the format {version}, which this program does not know");
             return Err(DiskError::Foreign { file: files.path(&name), what });
@@ -294,7 +294,7 @@ fn open_segment<F: Files>(files: &F, number: u64) -> Result<(SegmentHead, F::Fil
         return Err(damage(0, &format!("this is segment {}, not {number}", head.number)));
     }
     if head.size != length {
-        let what = format!("the file ends here, and not at {}", head.size);
+        let what = format!("the file ends here instead of at {}", head.size);
         return Err(damage(length.min(head.size), &what));
     }
     Ok((head, file))
@@ -358,7 +358,7 @@ impl Replay {
     fn take(&mut self, file: &str, (first, run, offset): Section<'_>) -> Result<(), Damage> {
         let damage = |offset, what: String| Damage { file: file.to_owned(), offset, what };
         if first == Index::ZERO || first > self.end().next() {
-            let what = format!("entries from {first} on stand behind entry {}", self.end());
+            let what = format!("entry {first} follows entry {}", self.end());
             return Err(damage(offset, what));
         }
         if first <= self.start {
@@ -369,7 +369,7 @@ impl Replay {
         self.run.truncate(self.ends.last().map_or(0, |(end, _)| *end));
         for entry in walk(run, first) {
             let Some(entry) = entry else {
-                return Err(damage(offset, "these are no entries".to_owned()));
+                return Err(damage(offset, "the entries are malformed".to_owned()));
             };
             self.run.extend(entry.bytes);
             self.ends.push((self.run.len(), entry.id.term));
@@ -396,7 +396,7 @@ impl Replay {
             Err(DiskError::Damaged(Damage { file, offset: 0, what }))
         };
         if self.start > base.index {
-            return damage(format!("the log begins behind {}, not {}", self.start, base.index));
+            return damage(format!("the log begins after {}, not {}", self.start, base.index));
         }
         let is_same = match self.place(base.index) {
             None => self.previous.is_none_or(|previous| previous == base),

@@ -62,7 +62,7 @@ impl<F: Files> PendingSave<F> {
             Progress::Done(outcome) => outcome,
             Progress::Deferred(blocks) => write(&self.plan, &blocks),
             Progress::OnThread(thread) => thread.join().unwrap_or_else(|_| {
-                let panicked = io::Error::other("the thread that wrote it has panicked");
+                let panicked = io::Error::other("the snapshot thread panicked");
                 Err(self.plan.fail("written", panicked))
             }),
         };

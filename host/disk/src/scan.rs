@@ -49,7 +49,8 @@ pub(crate) fn scan(
         let mut from = at + RECORD_HEAD_BYTES;
         let mut rest = body;
         while !rest.is_empty() {
-            let section = section(rest).ok_or_else(|| damage(from, "no run of entries"))?;
+            let section =
+                section(rest).ok_or_else(|| damage(from, "a run of entries is malformed"))?;
             let (first, run, more) = section;
             take((first, run, to_u64(from + SECTION_BYTES)))?;
             from += rest.len() - more.len();
@@ -61,13 +62,13 @@ pub(crate) fn scan(
     let (offset, last_at) = (to_u64(at), to_u64(last_at));
     if let Some(next) = following {
         if next != sequence {
-            return Err(damage(at, "a record is not as it was written"));
+            return Err(damage(at, "a record is corrupt"));
         }
         return Ok(End { offset, last_at, sequence, torn: 0 });
     }
     let written = written(rest);
     if was_confirmed(rest, written, head.salt, sequence) {
-        return Err(damage(at, "a record that was confirmed is not as it was written"));
+        return Err(damage(at, "a confirmed record is corrupt"));
     }
     Ok(End { offset, last_at, sequence, torn: to_u64(written) })
 }

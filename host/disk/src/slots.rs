@@ -152,7 +152,7 @@ pub(crate) fn read<F: Files>(files: &F, is_far_trusted: bool) -> Result<(Slot, b
         (Some(slot), None, _) => Ok((slot, is_whole)),
         (_, Some(WITNESS_VERSION), _) => {
             let what =
-                "it is that of a witness, which has no data: a server needs another directory"
+                "it belongs to a witness, and holds no data: a server needs another directory"
                     .to_owned();
             Err(DiskError::Foreign { file, what })
         }

@@ -238,20 +238,23 @@ pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, (F::File, Sums)
     let file = files.open(SNAPSHOT).map_err(fail("opened"))?;
     let length = file.length().map_err(fail("read"))?;
     if length < CONTENTS_AT {
-        return Err(damage(length, "the head ends here"));
+        return Err(damage(length, "the header is truncated"));
     }
     let mut bytes = vec![0; SNAPSHOT_HEAD_BYTES];
     file.read_at(0, &mut bytes).map_err(fail("read"))?;
     let head = match SnapshotHead::decode(&bytes) {
         Ok(head) => head,
-        Err(None) => return Err(damage(0, "the head is not as it was written")),
+        Err(None) => return Err(damage(0, "the header is corrupt")),
         Err(Some(version)) => {
             let what = format!("it has the format {version}, which this program does not know");
             return Err(DiskError::Foreign { file: path(), what });
         }
     };
     if length != CONTENTS_AT + head.length {
-        return Err(damage(length.min(CONTENTS_AT + head.length), "it has another length"));
+        return Err(damage(
+            length.min(CONTENTS_AT + head.length),
+            "its length differs from its header's",
+        ));
     }
     let mut sums = Sums::default();
     let mut reading = FileSource::new(&file, head.length);
@@ -264,7 +267,7 @@ pub(crate) fn read<F: Files>(files: &F) -> Result<(SnapshotHead, (F::File, Sums)
         reading.used = reading.ahead.len();
     }
     if sums.summary().checksum != head.checksum {
-        return Err(damage(CONTENTS_AT, "the contents are not as they were written"));
+        return Err(damage(CONTENTS_AT, "the contents are corrupt"));
     }
     Ok((head, (file, sums)))
 }

@@ -63,7 +63,7 @@ impl WitnessDisk {
         let (ballots, ballot) = Ballots::open(files, identity)?;
         let shared = Arc::new(Shared::default());
         let (writer, failed) =
-            (Arc::clone(&shared), fail(io::Error::other("its thread has panicked")));
+            (Arc::clone(&shared), fail(io::Error::other("the writer thread panicked")));
         let thread = thread::Builder::new().name("disk".to_owned()).stack_size(STACK_BYTES);
         let thread = thread.spawn(move || {
             if catch_unwind(AssertUnwindSafe(|| writer.write_all(ballots, &wake))).is_err() {

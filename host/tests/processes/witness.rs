@@ -269,9 +269,9 @@ fn a_witness_and_a_server_do_not_take_each_others_directories() {
         ended.errors
     };
     let told = refused("3", WITNESS, &[]);
-    assert!(told.contains("it is that of a witness, which has no data"), "{told}");
+    assert!(told.contains("it belongs to a witness, and holds no data"), "{told}");
     let told = refused("1", 0, &["--witness"]);
-    assert!(told.contains("it is that of a server, with its data"), "{told}");
+    assert!(told.contains("it belongs to a server, and holds its data"), "{told}");
 }
 
 #[test]

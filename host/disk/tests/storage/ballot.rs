@@ -227,10 +227,10 @@ fn a_witness_and_a_server_refuse_each_others_directories_and_change_nothing() {
     let steps = (of_witness.steps(), of_server.steps());
     let refusal = |error: DiskError| error.to_string();
     let server = Medium::open(of_witness.clone(), IDENTITY, OPTIONS).map(|_| ()).map_err(refusal);
-    assert!(server.unwrap_err().contains("that of a witness"));
+    assert!(server.unwrap_err().contains("belongs to a witness"));
     assert!(Recovered::read(&of_witness).is_err());
     let witness = reopen(&of_server).map(|_| ()).map_err(refusal);
-    assert!(witness.unwrap_err().contains("that of a server"));
+    assert!(witness.unwrap_err().contains("belongs to a server"));
     assert_eq!(Ballot::read(&of_server).unwrap(), None);
     assert_eq!((of_witness.steps(), of_server.steps()), steps);
 }

@@ -318,7 +318,7 @@ fn damage_to_what_was_settled_is_never_taken_for_an_interrupted_write() {
 fn what_cannot_stand_in_a_log_is_found_with_its_place() {
     let (gap, nothing) = (vec![3, 0, 1, 0, 77], vec![3, 0, 0, 0, 77]);
     for (first, run, what) in
-        [(6, gap, "entries from 6 on stand behind entry 4"), (5, nothing, "these are no entries")]
+        [(6, gap, "entry 6 follows entry 4"), (5, nothing, "the entries are malformed")]
     {
         let (files, _) = log_of(3);
         let (mut medium, _) = open(&files).unwrap();

@@ -92,7 +92,7 @@ fn a_file_that_is_longer_than_memory_is_damaged_before_it_is_read() {
     // It takes no room: nothing is written there.
     segment.set_len(1 << 42).unwrap();
     let error = Recovered::read(&ReadOnly::look(&path).unwrap()).unwrap_err().to_string();
-    assert!(error.contains("damaged at byte 4096: the file ends here, and not at"), "{error}");
+    assert!(error.contains("damaged at byte 4096: the file ends here instead of at"), "{error}");
     std::fs::remove_dir_all(&path).unwrap();
 }
 

@@ -41,7 +41,7 @@ fn a_damaged_snapshot_is_an_error_and_can_be_replaced() {
                 assert!(error.is_some() || into == expected, "{origin}: byte {at} is handed out");
                 error
             });
-            assert!(error.unwrap().to_string().contains("are not as they were written"));
+            assert!(error.unwrap().to_string().contains("are corrupt"));
             assert!(disk.can_replace_snapshot());
             save(&mut disk, &kept);
             wait_for(&mut disk, |news| news.saved.is_some());

@@ -55,7 +55,7 @@ fn a_bad_last_block_of_the_log_is_not_taken_for_a_torn_write() {
     for byte in [0xa5, 0] {
         log.write_at(&[byte; 4096], (used / 4096 * 4096) as u64).unwrap();
         let errors = nodes.refused(0);
-        assert!(errors.contains("records that were confirmed are not as they were"), "{errors}");
+        assert!(errors.contains("confirmed records are corrupt"), "{errors}");
     }
 }
 
