@@ -44,8 +44,8 @@
 //! use core::mem::MaybeUninit;
 //!
 //! use coracle::{
-//!     Array, BadSnapshot, Checksum, ClusterId, Full, Node, NodeId, Options, Platform, RandomFn, Sink,
-//!     Source, StateMachine, Ticks, Timing,
+//!     Array, BadSnapshot, Checksum, ClusterId, Full, Node, NodeId, Options, Platform, RandomFn,
+//!     Sink, Source, StateMachine, Ticks, Timing,
 //! };
 //! use coracle_flash::{Flash, Layout, StartError};
 //! # use std::{cell::RefCell, convert::Infallible, rc::Rc};

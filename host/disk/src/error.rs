@@ -139,7 +139,8 @@ impl fmt::Display for StartError {
             }
             Self::Snapshot(file) => write!(
                 f,
-                "{file} was written by a program with another state machine, or with capacity for more members or sessions, or by a later version; nothing in it was changed"
+                "{file} was written by a program with another state machine, or with capacity for \
+                 more members or sessions, or by a later version; nothing in it was changed"
             ),
         }
     }
@@ -160,7 +161,7 @@ impl std::error::Error for RaftError {}
 impl std::error::Error for StartError {}
 
 const ADVICE: &str = "The node refuses to start, because acknowledged data would be missing; \
-nothing was changed. If more than half of the members are healthy, move the whole directory away and \
-start this node with an empty one: it rejoins and gets all data from the others. Otherwise \
+nothing was changed. If more than half of the members are healthy, move the whole directory away \
+and start this node with an empty one: it rejoins and gets all data from the others. Otherwise \
 keep the directory: it may hold the only copy of the data. Do not restore an older copy: it would \
 lack later votes and entries";

@@ -23,8 +23,8 @@
 //! use std::time::{Duration, Instant};
 //!
 //! use coracle::{
-//!     Array, BadSnapshot, Checksum, ClusterId, Full, Node, NodeId, Options, Platform, RandomFn, Sink,
-//!     Source, StateMachine, Ticks, Timing,
+//!     Array, BadSnapshot, Checksum, ClusterId, Full, Node, NodeId, Options, Platform, RandomFn,
+//!     Sink, Source, StateMachine, Ticks, Timing,
 //! };
 //! use coracle_disk::{Directory, Disk, StartError};
 //!

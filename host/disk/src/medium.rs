@@ -5,9 +5,7 @@ use coracle::{Contents, EntryId, HardState, Incarnation, Index, Snapshot, Summar
 use crate::end::EndFile;
 use crate::error::DiskError;
 use crate::files::{File, Files, remove};
-use crate::format::{
-    Founding, Identity, Origin, RECORD_OVERHEAD, SEGMENT_HEAD_BYTES, Slot, SnapshotHead,
-};
+use crate::format::{Founding, Identity, Origin, RECORD_OVERHEAD, Slot, SnapshotHead};
 use crate::log::{Log, Reserve, SegmentStart, Tail};
 use crate::names::{SNAPSHOT, SNAPSHOT_NEW, SPARE, STAGED, STATE, STATE_NEW, segment_name};
 use crate::options::Options;
