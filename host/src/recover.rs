@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
-use coracle::{EntryId, Index, Member, NodeId, Status};
+use coracle::{EntryId, Index, NodeId, Status};
 use coracle_disk::{Kept, Recovered};
 use coracle_server::address::server;
 use coracle_server::{Failure, Recovery};
@@ -92,7 +92,7 @@ fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
     let Some(identity) = seen.identity else {
         return Err(End::Nothing("the directory holds no state".to_owned()));
     };
-    say(&format_args!("{report}\n\n{}", warning(identity.id, &seen)))?;
+    say(&format_args!("{report}\n\n{}", warning(identity.id, &seen)?))?;
     ask(is_wanted)?;
     recovery.run().map_err(|failure| match failure {
         Failure::Refused(why) => End::Nothing(why),
@@ -106,7 +106,7 @@ fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
 }
 
 /// What may be lost, and what must be seen to.
-fn warning(id: NodeId, seen: &Recovered) -> String {
+fn warning(id: NodeId, seen: &Recovered) -> Result<String, End> {
     let mut text = format!(
         "This starts a new cluster that consists of node {id} alone, with the data shown above:"
     );
@@ -123,23 +123,23 @@ fn warning(id: NodeId, seen: &Recovered) -> String {
         );
     }
     let _written = write!(text, "\n{LOST}");
-    let others: Vec<String> = others(id, seen).iter().map(ToString::to_string).collect();
+    let others: Vec<String> = others(id, seen)?.iter().map(ToString::to_string).collect();
     if !others.is_empty() {
         let _written =
             write!(text, "\n- The other members were: {}. {NEVER_AGAIN}", others.join(", "));
     }
-    text
+    Ok(text)
 }
 
-fn members(seen: &Recovered) -> Vec<Member> {
-    coracle_server::members(seen).and_then(|(_, members)| members).unwrap_or_default()
-}
-
-fn others(id: NodeId, seen: &Recovered) -> Vec<NodeId> {
-    let mut others: Vec<NodeId> = members(seen).iter().map(|member| member.member.id).collect();
+/// The other members. Without this list, the operator would not be warned to stop them.
+fn others(id: NodeId, seen: &Recovered) -> Result<Vec<NodeId>, End> {
+    let Some((_, Some(members))) = coracle_server::members(seen) else {
+        return Err(End::Nothing("the directory holds no readable list of members".to_owned()));
+    };
+    let mut others: Vec<NodeId> = members.iter().map(|member| member.member.id).collect();
     others.dedup();
     others.retain(|other| *other != id);
-    others
+    Ok(others)
 }
 
 fn recover_live(name: &str, arguments: &RecoverArguments) -> Result<String, End> {

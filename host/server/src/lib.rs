@@ -142,7 +142,7 @@ pub use socket::{Endpoint, enlarge_buffers};
 pub use span::Span;
 pub use steps::Steps;
 pub use storage::{HostStorage, members};
-pub use survivor::{Recovery, recover, survivor};
+pub use survivor::{Recovery, Restore, recover, survivor};
 pub use traffic::{Counted, Traffic};
 pub use view::View;
 pub use witness::{Anything, Witness};

@@ -1,5 +1,8 @@
 //! A new cluster from the directory of one stopped member.
 
+mod owner;
+mod restore;
+
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,6 +21,9 @@ use crate::session::found_error;
 use crate::settings::{Settings, memory};
 use crate::storage::{HostStorage, log_needed, members, restore, stated_log};
 use crate::traffic::Traffic;
+use owner::Owner;
+
+pub use restore::Restore;
 
 /// Starts a new cluster from the directory of a stopped member, after a majority is permanently lost. Returns
 /// the new cluster's first entry.
@@ -28,6 +34,8 @@ use crate::traffic::Traffic;
 ///
 /// Commands that this member lacks are lost. **Never start another member with its old directory again**: it
 /// could go on as a second cluster. [`Recovery`] does the same in two steps, so that an operator can confirm.
+///
+/// If this process runs as root, the new files get the owner of the old ones.
 ///
 /// # Errors
 /// [`Failure::Refused`] leaves the data as it was: the directory is in use, damaged, empty or full, or holds
@@ -58,6 +66,9 @@ impl<M: StateMachine> Recovery<M> {
             return Err(refused(format!("{path} holds no entries: there is nothing to recover")));
         };
         check_entries(&path, &stored, &machine).map_err(refused)?;
+        if let Some((index, None)) = members(&stored) {
+            return Err(refused(undecodable(&path, index)));
+        }
         Ok(Self { path, identity, stored, machine })
     }
 
@@ -71,20 +82,44 @@ impl<M: StateMachine> Recovery<M> {
     /// # Errors
     /// As [`recover`]. It is also refused if the member has run since the directory was read.
     pub fn run(self) -> Result<EntryId, Failure> {
-        let Self { path, identity, stored, machine } = self;
-        let address = own_address(&stored, identity.id);
-        let (mut node, found) = survivor(&path, identity, address, machine).map_err(refused)?;
-        if (found.hard, found.last) != (stored.hard, stored.last) {
-            return Err(refused("the directory has changed in the meantime: look again"));
-        }
-        node.found_alone().map_err(|error| {
-            // A storage that has failed says how.
-            match node.poll(&mut vec![0; usize::from(DATAGRAM_BYTES)]) {
-                Err(NodeError::Storage(error)) => Failure::Unknown(error.to_string()),
-                Ok(_) | Err(_) => refused(found_error(error)),
-            }
+        let path = self.path.clone();
+        let owner = Owner::of(&path.join("state")).map_err(refused)?;
+        let recovered = self.rewrite();
+        // Opening the directory creates files even if the recovery is then refused.
+        let Err(error) = owner.take_files(&path) else { return recovered };
+        Err(match recovered {
+            Ok(_) => Failure::Unknown(format!("recovered, but {error}; fix that with chown")),
+            Err(Failure::Refused(why)) => Failure::Refused(format!("{why}; also, {error}")),
+            Err(Failure::Unknown(why)) => Failure::Unknown(format!("{why}; also, {error}")),
         })
     }
+
+    fn rewrite(self) -> Result<EntryId, Failure> {
+        let Self { path, identity, stored, machine } = self;
+        let address = own_address(&stored, identity.id);
+        let (mut node, now) = survivor(&path, identity, address, machine).map_err(refused)?;
+        if (now.hard, now.last) != (stored.hard, stored.last) {
+            return Err(refused("the directory has changed in the meantime: look again"));
+        }
+        found(&mut node)
+    }
+}
+
+/// Makes the node a cluster of its own, durably.
+fn found<M: StateMachine>(node: &mut HostNode<M>) -> Result<EntryId, Failure> {
+    node.found_alone().map_err(|error| {
+        // Polling reveals the error of a failed storage.
+        match node.poll(&mut vec![0; usize::from(DATAGRAM_BYTES)]) {
+            Err(NodeError::Storage(error)) => Failure::Unknown(error.to_string()),
+            Ok(_) | Err(_) => refused(found_error(error)),
+        }
+    })
+}
+
+/// The options of a node that never runs, so its timing does not matter.
+fn options(Identity { cluster, id }: Identity, address: Address) -> Options {
+    let timing = Timing::from_heartbeat(Ticks(1));
+    Options { datagram: DATAGRAM_BYTES, address, ..Options::new(cluster, id, timing) }
 }
 
 /// The node of this directory, which is to start a new cluster. It has no network. Nodes that join it
@@ -101,10 +136,7 @@ pub fn survivor<M: StateMachine>(
     let opened = HostStorage::open(path, identity, &mut random()?, || (), Traffic::default());
     let (storage, recovered) = opened.map_err(io::Error::other)?;
     check_entries(path, &recovered, &machine)?;
-    let Identity { cluster, id } = identity;
-    let timing = Timing::from_heartbeat(Ticks(1));
-    let options =
-        Options { datagram: DATAGRAM_BYTES, address, ..Options::new(cluster, id, timing) };
+    let options = options(identity, address);
     let start = |(bytes, entries)| -> io::Result<_> {
         Ok(recovered.raft(&options, &[], (memory(bytes, entries), random()?, FastChecksum)))
     };
@@ -129,13 +161,15 @@ fn check_entries<M: StateMachine>(path: &Path, stored: &Recovered, machine: &M) 
     let unknown = entries
         .filter(|stored| stored.id.index > applied)
         .find(|it| it.entry().is_none_or(|entry| !HostNode::<M>::can_decode(machine, &entry)));
-    let Some(unknown) = unknown else { return Ok(()) };
-    Err(io::Error::other(format!(
-        "this program cannot decode entry {} in {}, which another program or a later version has \
-         written: recover it with that program (`coracle_server::recover`)",
-        unknown.id.index,
+    unknown.map_or(Ok(()), |unknown| Err(io::Error::other(undecodable(path, unknown.id.index))))
+}
+
+fn undecodable(path: &Path, index: Index) -> String {
+    format!(
+        "this program cannot decode entry {index} in {}, which another program or a later version \
+         has written: recover it with that program (`coracle_server::recover`)",
         path.display()
-    )))
+    )
 }
 
 /// The bytes and entries of the survivor's log, which the new cluster keeps: those that it had, or else those

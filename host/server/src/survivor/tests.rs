@@ -108,6 +108,48 @@ fn an_entry_that_does_not_decode_is_refused_and_nothing_is_written() {
 }
 
 #[test]
+fn a_member_list_that_does_not_decode_is_refused() {
+    let folder = directory(&[voters(&[(1, 256), (2, 256)]), entry(1, &[0xff; 3]), add(3)]);
+    let Err(Failure::Refused(why)) = Recovery::read(folder.path(), SUM) else { panic!() };
+    assert!(why.contains("cannot decode entry 2 in "), "{why}");
+}
+
+#[test]
+fn a_restored_directory_holds_the_state_far_beyond_the_old_log() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir_all(folder.path().join(".restore/left by a crash")).unwrap();
+    let last = EntryId { term: Term(7), index: Index(1 << 49) };
+    let restore = Restore::new(folder.path(), 1).log(1 << 16, 256);
+    let first = restore.clone().run(Sum::<1>(5), last).unwrap();
+    assert!(first.index.since(last.index) >= 1 << 40 && first.term > last.term, "{first:?}");
+    let (node, found) = open(&folder).unwrap();
+    assert_eq!((node.machine().0, found.last), (5, first));
+    assert_eq!(stated_log(&found), Some(LogSize::new(1 << 16, 256)));
+    drop(node);
+    assert!(!folder.path().join(".restore").exists());
+
+    let Err(Failure::Refused(why)) = restore.run(SUM, last) else { panic!() };
+    assert!(why.contains("is not empty"), "{why}");
+    assert_eq!(open(&folder).unwrap().0.machine().0, 5);
+}
+
+#[test]
+fn a_restore_that_was_interrupted_is_not_taken_for_an_empty_directory() {
+    let folder = tempfile::tempdir().unwrap();
+    let last = EntryId { term: Term(1), index: Index(1) };
+    Restore::new(folder.path(), 1).run(SUM, last).unwrap();
+    // The reverse of the order in which they arrive.
+    let mut names: Vec<_> =
+        fs::read_dir(folder.path()).unwrap().map(|it| it.unwrap().path()).collect();
+    names.retain(|name| !name.ends_with("snapshot") && !name.ends_with("lock"));
+    names.sort_by_key(|name| !name.ends_with("state"));
+    for name in names {
+        fs::remove_file(&name).unwrap();
+        assert!(open(&folder).is_err(), "without {}", name.display());
+    }
+}
+
+#[test]
 fn the_core_founds_no_cluster_on_an_entry_that_does_not_decode() {
     let folder = directory(&[voters(&[(1, 256), (2, 256)]), add(2), entry(2, &[0, 1, 1])]);
     let (storage, found) = open_storage(&folder);

@@ -1,0 +1,63 @@
+//! Gives the files that root has written into a data directory to the node's user.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
+use std::path::Path;
+
+use rustix::fs::{Mode, OFlags, open};
+
+/// A user and a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub user: u32,
+    pub group: u32,
+}
+
+impl Owner {
+    /// The owner of a file or directory.
+    pub fn of(path: &Path) -> io::Result<Self> {
+        let metadata = fs::metadata(path).map_err(|error| named(path, &error))?;
+        Ok(Self { user: metadata.uid(), group: metadata.gid() })
+    }
+
+    /// Takes over root's files in `directory`. Does nothing unless this process runs as root.
+    pub fn take_files(self, directory: &Path) -> io::Result<()> {
+        for entry in fs::read_dir(directory).map_err(|error| named(directory, &error))? {
+            let entry = entry?;
+            if entry.file_type()?.is_file() {
+                self.take(&entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes over one file or directory of root. Does nothing unless this process runs as root.
+    ///
+    /// The user can write to the directory, so links are skipped: they could lead to any file.
+    pub fn take(self, path: &Path) -> io::Result<()> {
+        if self.user == ROOT || !rustix::process::geteuid().is_root() {
+            return Ok(());
+        }
+        let change = || {
+            let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+            let file = File::from(open(path, flags, Mode::empty())?);
+            let metadata = file.metadata()?;
+            if metadata.uid() != ROOT || !metadata.is_dir() && metadata.nlink() != 1 {
+                return Ok(());
+            }
+            fchown(&file, Some(self.user), Some(self.group))?;
+            file.sync_all()
+        };
+        change().map_err(|error: io::Error| {
+            let why = format!("cannot give {} to user {}: {error}", path.display(), self.user);
+            io::Error::new(error.kind(), why)
+        })
+    }
+}
+
+fn named(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+const ROOT: u32 = 0;

@@ -1,0 +1,172 @@
+//! Starts a new cluster from a saved state, such as a backup.
+
+use std::error::Error;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use coracle::{
+    Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, Node,
+    NodeId, Raft, Saved, Sizes, StateMachine, encode_members,
+};
+use coracle_disk::{Batch, Directory, Files, Identity, Medium};
+use rand_core::Rng;
+
+use super::owner::Owner;
+use super::{found, options, refused};
+use crate::failure::Failure;
+use crate::limits::DATAGRAM_BYTES;
+use crate::platform::{CLUSTER, HostNode, random};
+use crate::seal::FastChecksum;
+use crate::settings::{Settings, memory};
+use crate::storage::HostStorage;
+use crate::traffic::Traffic;
+
+/// Creates the data directory of a new one-member cluster that holds a given state.
+///
+/// Start the member on it at any address. It leads alone, and others join with empty directories.
+/// As after a [recovery](crate::recover), the cluster has a new epoch and no sessions, and its log
+/// continues at least 2^40 entries after the old one.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Restore {
+    path: PathBuf,
+    id: NodeId,
+    log_bytes: usize,
+    log_entries: usize,
+    owner: Option<Owner>,
+}
+
+impl Restore {
+    /// Prepares to create the directory of member `id`. It must be empty or missing.
+    pub fn new(path: impl Into<PathBuf>, id: u32) -> Self {
+        let Settings { log_bytes, log_entries, .. } = Settings::default();
+        Self { path: path.into(), id: NodeId(id), log_bytes, log_entries, owner: None }
+    }
+
+    /// Sets the smallest [log](crate::Server::log) that the member may be started with.
+    pub const fn log(mut self, bytes: usize, entries: usize) -> Self {
+        (self.log_bytes, self.log_entries) = (bytes, entries);
+        self
+    }
+
+    /// Sets who gets the directory and its files if this process runs as root. The default is the
+    /// owner of the directory, or of its nearest existing parent.
+    pub const fn owner(mut self, user: u32, group: u32) -> Self {
+        self.owner = Some(Owner { user, group });
+        self
+    }
+
+    /// Writes the directory, and returns the new cluster's first entry. `last` is the last entry
+    /// that was applied to `machine`, or a later one of the old cluster.
+    ///
+    /// # Errors
+    /// After [`Failure::Refused`] the directory holds nothing new. After [`Failure::Unknown`] it may
+    /// hold part of the state, on which a member refuses to start: empty it and restore again.
+    pub fn run<M: StateMachine>(self, machine: M, last: EntryId) -> Result<EntryId, Failure> {
+        let (directory, owner) = self.take_directory().map_err(refused)?;
+        // A member that found a half-written directory could take it for an empty cluster.
+        let staging = self.path.join(STAGING);
+        let written = self.write(&staging, machine, last);
+        let first =
+            match written.and_then(|first| Ok(owner.take_files(&staging).map(|()| first)?)) {
+                Ok(first) => first,
+                Err(why) => {
+                    return Err(match remove(&staging) {
+                        Ok(()) => refused(why),
+                        Err(left) => refused(format!("{why}; {left}")),
+                    });
+                }
+            };
+        move_up(&staging, &self.path, &directory).map_err(|error| {
+            let path = self.path.display();
+            Failure::Unknown(format!("{path} is incomplete ({error}): empty it and restore again"))
+        })?;
+        Ok(first)
+    }
+
+    /// Creates and locks the directory, and checks that it is empty.
+    fn take_directory(&self) -> Result<(Directory, Owner), Box<dyn Error>> {
+        let path = std::path::absolute(&self.path)?;
+        let missing = path.ancestors().take_while(|it| !it.exists()).count();
+        let existing = path.ancestors().nth(missing).unwrap_or(&path);
+        let owner = self.owner.map_or_else(|| Owner::of(existing), Ok)?;
+        let directory = Directory::take(&path)?;
+        let is_data = |name: &String| !name.starts_with('.') && !IGNORED.contains(&name.as_str());
+        if let Some(name) = directory.list()?.into_iter().filter(is_data).min() {
+            let path = self.path.display();
+            return Err(
+                format!("{path} is not empty (it holds {name}): use a new directory").into()
+            );
+        }
+        for made in path.ancestors().take(missing.max(1)) {
+            owner.take(&made.canonicalize()?)?;
+        }
+        owner.take(&path.join(LOCK))?;
+        remove(&path.join(STAGING))?;
+        Ok((directory, owner))
+    }
+
+    /// Recovers an imaginary survivor whose log ends at `last` and whose state is `machine`.
+    fn write<M: StateMachine>(
+        &self,
+        path: &Path,
+        machine: M,
+        last: EntryId,
+    ) -> Result<EntryId, Box<dyn Error>> {
+        let identity = Identity::new(CLUSTER, self.id);
+        let (incarnation, epoch, term) = (STORED, Epoch(1), last.term);
+        let hard = HardState { incarnation, epoch, term, ..HardState::default() };
+        let disk_options = coracle_disk::Options::new(DATAGRAM_BYTES, random()?.next_u64());
+        let (mut medium, _) = Medium::open(Directory::take(path)?, identity, disk_options)?;
+        medium.write(&Batch { hard: Some(hard), runs: Vec::new() })?;
+        drop(medium);
+        let (storage, _) =
+            HostStorage::open(path, identity, &mut random()?, || (), Traffic::default())?;
+
+        let log = LogSize::new(self.log_bytes, self.log_entries);
+        let member = MemberId { id: self.id, incarnation };
+        let member = Member::voter(member, Sizes { datagram: DATAGRAM_BYTES, log });
+        let mut space = [0; DATAGRAM_BYTES as usize];
+        let length = encode_members(&[member], &mut space);
+        let members = length.and_then(|length| Members::parse(space.get(..length)?));
+        let saved =
+            Saved { hard, applied: last.index, base: last, configuration: last.index, members };
+        let (options, memory) =
+            (options(identity, Address::EMPTY), memory(self.log_bytes, self.log_entries));
+        let raft = Raft::recover(&options, &[], memory, random()?, FastChecksum, &saved)?;
+        let mut node: Box<HostNode<M>> = Box::new(Node::new(raft, storage, machine));
+        Ok(found(&mut node).map_err(Failure::why)?)
+    }
+}
+
+/// Moves the files into the data directory. A member refuses a snapshot without a hard state, so the
+/// snapshot goes first and the hard state last.
+fn move_up(staging: &Path, path: &Path, directory: &Directory) -> Result<(), Box<dyn Error>> {
+    let names = fs::read_dir(staging)?.map(|entry| entry.map(|entry| entry.file_name()));
+    let mut names = names.collect::<Result<Vec<_>, _>>()?;
+    names.retain(|name| name != LOCK);
+    names.sort_by_key(|name| (name != "snapshot", name == "state"));
+    for name in names {
+        fs::rename(staging.join(&name), path.join(&name))?;
+        directory.sync_names()?;
+    }
+    Ok(remove(staging)?)
+}
+
+fn remove(staging: &Path) -> Result<(), String> {
+    match fs::remove_dir_all(staging) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(format!("cannot remove {}: {error}", staging.display()))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// Hidden, so that a member ignores what an interrupted restore has left.
+const STAGING: &str = ".restore";
+/// Any incarnation of a member with a disk; the new one inherits only that.
+const STORED: Incarnation = Incarnation(0xd15c << 48 | 1);
+const _: () = assert!(STORED.is_stored());
+const LOCK: &str = "lock";
+const IGNORED: [&str; 2] = [LOCK, "lost+found"];
