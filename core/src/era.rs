@@ -155,6 +155,12 @@ impl Era {
         if self.owes_time { last } else { last.plus(interval.clamp(MIN_STAMP_GAP, MAX_STAMP_GAP)) }
     }
 
+    /// Continues from the moment at which a state was copied, as when restoring a backup. Call it
+    /// before a node has the machine.
+    pub const fn resume(&mut self, moment: Moment) {
+        self.moment = moment;
+    }
+
     /// The cluster time at this reading of the local clock.
     pub(crate) fn now(&self, clock: Ticks) -> Time {
         let (time, from) = self.counted_from;

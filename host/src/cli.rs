@@ -7,6 +7,7 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, CommandFactory, Parser, Subcommand};
 use log::LevelFilter;
 
+use crate::backup::BackupArguments;
 use crate::bench::{BenchArguments, FloorArguments};
 #[cfg(feature = "zeromq")]
 use crate::broker::BrokerArguments;
@@ -25,6 +26,7 @@ use crate::manual::{CompletionsArguments, ManualArguments};
 use crate::member::{MemberArguments, TransferArguments};
 use crate::node::NodeArguments;
 use crate::recover::RecoverArguments;
+use crate::restore::RestoreArguments;
 use crate::status::StatusArguments;
 
 /// A replicated key-value store, locks and service failover for small clusters
@@ -60,6 +62,7 @@ impl Action {
                 self,
                 Self::Holds(_)
                     | Self::Inspect(_)
+                    | Self::Restore(_)
                     | Self::Floor(_)
                     | Self::Completions(_)
                     | Self::Manual(_)
@@ -190,12 +193,29 @@ pub enum Action {
     /// members.
     #[command(verbatim_doc_comment)]
     Key(KeyArguments),
-    /// Verify a stopped node's data directory and show its contents
+    /// Save a consistent copy of a running cluster's store
+    ///
+    /// One node freezes its state and keeps serving. The file has every change that was
+    /// acknowledged before the command started, and a checksum. It replaces FILE only when it is
+    /// complete, and only its owner can read it. Check it with `coracle inspect`.
+    ///
+    /// Exit status: 0 saved; 1 not saved; 4 saved, but the answer could not be written.
+    Backup(BackupArguments),
+    /// Create a new cluster from a backup
+    ///
+    /// Writes the data directory of the first node, which then leads alone at any address. The
+    /// other nodes join it with empty directories. Versions continue far above those of the old
+    /// cluster, which must be stopped.
+    ///
+    /// Exit status: 0 done; 1 nothing was restored; 3 the directory is incomplete; 4 done, but the
+    /// answer could not be written.
+    Restore(RestoreArguments),
+    /// Verify a stopped node's data directory, or a backup, and show its contents
     ///
     /// Changes nothing. For a running node, use `coracle status`.
     ///
-    /// Exit status: 0 if a node could start from the directory; 1 if it is missing, empty, in use,
-    /// from another version or damaged. For damage, the error names the file and offset.
+    /// Exit status: 0 if a node could start from it; 1 if it is missing, empty, in use, from
+    /// another version or damaged. For damage in a directory, the error names the file and offset.
     Inspect(InspectArguments),
     /// Start a new cluster from one survivor after a majority is permanently lost
     ///

@@ -4,7 +4,7 @@ mod arguments;
 mod lease;
 mod list;
 mod outcome;
-mod progress;
+pub mod progress;
 mod together;
 mod trouble;
 mod watch;

@@ -1,5 +1,6 @@
 //! `coracle inspect`: checks the data directory of a stopped node, and shows what it holds.
 
+pub mod backup;
 mod witness;
 
 use std::fmt;
@@ -19,8 +20,8 @@ use crate::print::{failed, give};
 /// `coracle inspect`.
 #[derive(Args)]
 pub struct InspectArguments {
-    /// Data directory of a stopped node
-    #[arg(value_name = "DIR")]
+    /// Data directory of a stopped node, or a backup (- for standard input)
+    #[arg(value_name = "DIR|FILE")]
     directory: PathBuf,
     /// Also print each entry of the log
     #[arg(long)]
@@ -32,12 +33,22 @@ pub struct InspectArguments {
 
 /// Shows what a directory holds, once every byte that counts is checked.
 pub fn run(arguments: &InspectArguments) -> ExitCode {
-    let shown = match witness::look(&arguments.directory) {
-        Ok(Some(witness)) => Ok(show(&witness, arguments.json)),
-        Ok(None) => read(arguments).map(|report| show(&report, arguments.json)),
-        Err(why) => Err(why),
-    };
-    shown.unwrap_or_else(|why| failed(format_args!("error: {why}")))
+    inspect(arguments).unwrap_or_else(|why| failed(format_args!("error: {why}")))
+}
+
+fn inspect(arguments: &InspectArguments) -> Result<ExitCode, String> {
+    let InspectArguments { directory: path, entries, json } = arguments;
+    if backup::is_file(path) {
+        let report = backup::Report::new(path)?;
+        if *entries {
+            return Err("--entries is for a data directory: a backup has no log".to_owned());
+        }
+        return Ok(show(&report, *json));
+    }
+    Ok(match witness::look(path)? {
+        Some(witness) => show(&witness, *json),
+        None => show(&look(path, *entries)?.1, *json),
+    })
 }
 
 fn show<T: fmt::Display + Serialize>(report: &T, is_json: bool) -> ExitCode {
@@ -48,10 +59,6 @@ fn show<T: fmt::Display + Serialize>(report: &T, is_json: bool) -> ExitCode {
         Ok(text) => give(&text),
         Err(error) => failed(format_args!("error: the answer cannot be written: {error}")),
     }
-}
-
-fn read(arguments: &InspectArguments) -> Result<Report, String> {
-    look(&arguments.directory, arguments.entries).map(|(_, report)| report)
 }
 
 /// What a directory holds, and the same for people. Nothing is changed.

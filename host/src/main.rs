@@ -1,5 +1,6 @@
 //! `coracle`: Raft nodes over UDP, clients of them, and a local cluster with a prompt.
 
+mod backup;
 mod bench;
 #[cfg(feature = "zeromq")]
 mod broker;
@@ -33,8 +34,10 @@ mod notify;
 mod print;
 mod prompt;
 mod recover;
+mod restore;
 mod servers;
 mod signals;
+mod sizes;
 mod status;
 mod timing;
 
@@ -101,6 +104,8 @@ fn run(action: Action) -> ExitCode {
         Action::Key(arguments) => end(key::run(&arguments)),
         Action::Inspect(arguments) => inspect::run(&arguments),
         Action::Recover(arguments) => recover::run(&arguments),
+        Action::Backup(arguments) => backup::run(&arguments),
+        Action::Restore(arguments) => restore::run(&arguments),
         Action::Status(arguments) => status::run(&arguments),
         Action::Member(arguments) => member::run(&arguments),
         Action::Transfer(arguments) => member::transfer(&arguments),
@@ -128,6 +133,8 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Key(_)
         | Action::Inspect(_)
         | Action::Recover(_)
+        | Action::Backup(_)
+        | Action::Restore(_)
         | Action::Status(_)
         | Action::Member(_)
         | Action::Transfer(_)

@@ -8,6 +8,7 @@
 //! A key's **version** is the index of the entry that last changed it, so versions only grow, even
 //! if a key is deleted and set again.
 
+mod backup;
 mod room;
 mod small;
 mod takeover;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 use crate::{bytes, integer::Integer, machine::Refusal};
 
+pub use backup::{BACKUP_CHUNK_BYTES, BackupReply, BackupStep};
 pub use room::{LOCK_MARKER, is_lock_key};
 pub use small::SmallStore;
 pub use takeover::{Takeover, lease_limit};
@@ -391,6 +393,13 @@ pub enum Query<K = crate::Key> {
     Renew(LeaseId),
     /// How full the store is; answered by `Usage`. Nodes that know only level 2 refuse it.
     Usage,
+    /// Downloads a backup from the node that is asked; answered by `Backup`. It works at every level.
+    Backup {
+        /// A random number that the client uses for all steps of one download.
+        id: u64,
+        /// The step.
+        step: BackupStep,
+    },
 }
 
 /// The answer to a query, borrowed from the state or from the datagram.
@@ -452,6 +461,8 @@ pub enum Answer<'a> {
         /// The number of leases.
         leases: u64,
     },
+    /// The answer to one step of a backup.
+    Backup(BackupReply),
 }
 
 /// A position in the history of changes.

@@ -430,6 +430,7 @@ mod tests {
             (keys, bytes)
         };
         assert_eq!(capacity(""), (1 << 20, 64 << 20));
+        assert_eq!(capacity(""), (crate::sizes::STORE_KEYS, crate::sizes::STORE_BYTES));
         assert_eq!(capacity(" --store-keys 10 --store-bytes 1GiB"), (10, 1 << 30));
         assert!(node("-m 8001 -o 8002 --store-keys 0").is_err());
     }

@@ -1,5 +1,6 @@
 //! The store's blocking client.
 
+mod backup;
 mod change;
 pub(crate) mod clock;
 mod error;

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod backup;
 mod client;
 pub mod health;
 pub mod integer;
@@ -15,6 +16,7 @@ mod numbers;
 mod shared;
 mod watches;
 
+pub use backup::{Backup, BackupError};
 pub use client::{
     Applied, Change, Client, Content, Do, Event, Found, Is, Item, Lease, LeaseKeeper, Listing,
     Page, StoreError, Until, Usage, Watch, What,

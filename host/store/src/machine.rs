@@ -2,6 +2,7 @@
 
 mod answers;
 mod changes;
+mod exports;
 mod history;
 mod key;
 mod limits;
@@ -26,6 +27,7 @@ use coracle_disk::Later;
 
 pub use key::Key;
 
+use exports::Exports;
 use history::History;
 use records::Records;
 use renewals::Renewals;
@@ -65,6 +67,7 @@ pub struct Store {
     /// This and the fields below are not replicated.
     history: History,
     renewals: Renewals,
+    exports: Exports,
     /// The buffer for the lease list in the leader's own commands.
     errand: Vec<u8>,
 }
@@ -87,6 +90,7 @@ impl Store {
             moment: Moment::default(),
             history: History::default(),
             renewals: Renewals::default(),
+            exports: Exports::default(),
             errand: Vec::new(),
         }
     }
@@ -219,6 +223,9 @@ impl StateMachine for Store {
                 capacity: self.capacity,
                 leases: self.records.leases().len() as u64,
             },
+            Query::Backup { id, step } => {
+                Answer::Backup(self.exports.answer(*id, *step, || (self.now(), self.freeze())))
+            }
             // Unreachable: this version cannot decode later queries.
             _ => Answer::Value(None),
         }
@@ -235,7 +242,8 @@ impl StateMachine for Store {
         let mut history = std::mem::take(&mut self.history);
         history.interrupt();
         let (init, wanted, era) = (self.init, self.wanted, self.era.clone());
-        *self = Self { era, history, ..Self::new(init, wanted) };
+        let exports = std::mem::take(&mut self.exports);
+        *self = Self { era, history, exports, ..Self::new(init, wanted) };
         let thawed = restored?;
         self.function = thawed.function;
         self.records = thawed.records;

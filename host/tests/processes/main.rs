@@ -1,6 +1,7 @@
 //! The program as a user meets it: real processes, real datagrams, standard input and output.
 
 mod addresses;
+mod backup;
 mod bench;
 #[cfg(feature = "zeromq")]
 mod broker;

@@ -309,8 +309,29 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 }
 
 #[test]
+fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
+    let [backup, inspect, restore, node, _, _, _, _] = commands("operate/recovery.md");
+    let machines = Machines::new("backup-page");
+    let trio = Trio::start(&[]);
+    trio.done(&["add", "5"]);
+    let file = format!("{}/store.backup", machines.folder.path());
+    let [backup, inspect, restore, node] = [backup, inspect, restore, node].map(|it| {
+        let command = it.command.replace("10.0.0.1:9000,10.0.0.2:9000", &trio.servers());
+        machines
+            .here(&command, &["10.0.1.1:9000"], "/var/lib/coracle/")
+            .replace("store.backup", &file)
+    });
+    for command in [backup, inspect, restore] {
+        let ended = run(&arguments(&command));
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
+    let _alone = machines.start(&node, 1);
+    assert_eq!(machines.done(1, &["get"]), "5\n");
+}
+
+#[test]
 fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
-    let [inspect, recover, _, _] = commands("operate/recovery.md");
+    let [_, _, _, _, inspect, recover, _, _] = commands("operate/recovery.md");
     let machines = Machines::new("recovery-page");
     let [first, second, third] = &machines.addresses;
     let start = format!(

@@ -250,6 +250,7 @@ where
                 let used = Capacity { keys: wide(size.keys), bytes: wide(size.bytes) };
                 Answer::Usage { used, capacity: self.capacity, leases: wide(self.leases.len()) }
             }
+            Query::Backup { .. } => Answer::Backup(super::BackupReply::Unable),
         }
     }
 

@@ -3,25 +3,22 @@
 use std::str::FromStr;
 
 use clap::Args;
-use coracle::{Lease, MIN_LOG_SLOTS, TableLimits};
+use coracle::{Lease, TableLimits};
 use coracle_machines::store::Capacity;
 use coracle_server::limits::{MAX_PENDING, MAX_SESSIONS};
 use coracle_server::{Server, ThreadMachine};
 
+use crate::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_size};
 use crate::timing::Profile;
 
 /// What a node may hold and send.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Limits")]
 pub struct LimitArguments {
-    /// Size of the in-memory log; older entries are replaced by a snapshot
-    #[arg(long, value_name = "BYTES", default_value = "16MiB", value_parser = parse_bytes)]
-    log_bytes: usize,
-    /// Maximum entries in the in-memory log; a power of two
-    #[arg(long, value_name = "COUNT", default_value_t = 1 << 19, value_parser = parse_entries)]
-    log_entries: usize,
+    #[command(flatten)]
+    log: LogArguments,
     /// Maximum unacknowledged bytes per follower
-    #[arg(long, value_name = "BYTES", default_value = "64KiB", value_parser = parse_bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "64KiB", value_parser = parse_buffer_size)]
     window: usize,
     /// Maximum snapshot datagrams per heartbeat [default: 256; 1280 for wan, 2560 for quiet]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
@@ -47,12 +44,12 @@ pub struct LimitArguments {
     #[arg(
         long,
         value_name = "COUNT",
-        default_value_t = 1 << 20,
+        default_value_t = STORE_KEYS,
         value_parser = clap::value_parser!(u64).range(1..)
     )]
     store_keys: u64,
     /// Maximum size of the store: keys, values and four bytes per key. The leader's setting applies
-    #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_store_bytes)]
+    #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse_size)]
     store_bytes: u64,
     /// Let the leader answer reads without contacting a majority. Use it on every node that may
     /// lead, and never on virtual machines that may be paused
@@ -74,7 +71,7 @@ impl LimitArguments {
     /// The server with these limits, and the usual ones for such links.
     pub fn apply<M: ThreadMachine>(&self, server: Server<M>, profile: Profile) -> Server<M> {
         let server = server
-            .log(self.log_bytes, self.log_entries)
+            .log(self.log.log_bytes, self.log.log_entries)
             .window(self.window)
             .snapshot_chunks(self.snapshot_chunks.unwrap_or(profile.snapshot_chunks()))
             .tables(self.tables());
@@ -118,76 +115,9 @@ impl FromStr for Drift {
     }
 }
 
-/// A number of bytes, with a unit or without.
-fn parse_size(text: &str) -> Result<usize, String> {
-    let wrong = || format!("{text:?} is not a number of bytes: write 65536, 64KiB or 16MiB");
-    let at = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(at);
-    let factor = match unit {
-        "" => 1,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        _ => return Err(wrong()),
-    };
-    let number: usize = number.parse().map_err(|_| wrong())?;
-    number.checked_mul(factor).ok_or_else(wrong)
-}
-
-fn parse_store_bytes(text: &str) -> Result<u64, String> {
-    parse_size(text).map(|bytes| bytes as u64)
-}
-
-fn parse_bytes(text: &str) -> Result<usize, String> {
-    let bytes = parse_size(text)?;
-    if !(LEAST_BYTES..=MOST_BYTES).contains(&bytes) {
-        return Err(format!(
-            "{text} is out of range: it must be from {LEAST_BYTES} bytes to {} MiB",
-            MOST_BYTES >> 20
-        ));
-    }
-    Ok(bytes)
-}
-
-fn parse_entries(text: &str) -> Result<usize, String> {
-    let count: usize = text.parse().map_err(|_| format!("{text:?} is not a number of entries"))?;
-    if !count.is_power_of_two() || !(MIN_LOG_SLOTS..=MOST_ENTRIES).contains(&count) {
-        return Err(format!(
-            "{count} is not a power of two from {MIN_LOG_SLOTS} to {MOST_ENTRIES}"
-        ));
-    }
-    Ok(count)
-}
-
-/// An entry takes at most a quarter of the log, and the largest key with the largest value must
-/// fit.
-const LEAST_BYTES: usize = 8 << 10;
-const MOST_BYTES: usize = 2048 << 20;
-const MOST_ENTRIES: usize = 1 << 28;
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn bytes_have_units_and_borders() {
-        assert_eq!(parse_bytes("8KiB"), Ok(8 << 10));
-        assert_eq!(parse_bytes("8192"), Ok(8 << 10));
-        assert_eq!(parse_bytes("2048MiB"), Ok(2048 << 20));
-        for wrong in ["8191", "2049MiB", "", "KiB", "-1", "1.5MiB", "16MB", "99999999999999999999"]
-        {
-            assert!(parse_bytes(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn entries_are_a_power_of_two() {
-        assert_eq!(parse_entries("16"), Ok(16));
-        assert_eq!(parse_entries("268435456"), Ok(MOST_ENTRIES));
-        for wrong in ["8", "17", "536870912", "", "x"] {
-            assert!(parse_entries(wrong).is_err(), "{wrong}");
-        }
-    }
 
     #[test]
     fn a_drift_is_a_percentage() {

@@ -1,5 +1,6 @@
 //! The client with three members, as programs use them: real sockets on the loopback interface.
 
+mod backup;
 #[path = "../../../server/tests/server/built.rs"]
 mod built;
 mod cluster;

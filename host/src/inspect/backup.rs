@@ -1,0 +1,87 @@
+//! Verifies and describes a backup file.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use coracle_store::{Backup, BackupError, STANDARD_CAPACITY, Store};
+use num_bigint::BigInt;
+use serde::Serialize;
+
+use crate::machine::machine;
+
+/// Whether the path names standard input, or anything that exists and is not a directory.
+pub fn is_file(path: &Path) -> bool {
+    path == Path::new("-") || path.metadata().is_ok_and(|metadata| !metadata.is_dir())
+}
+
+/// Reads a backup from a file, or from standard input for `-`, and decodes its state.
+///
+/// # Errors
+/// Names the file, and says why it cannot be restored.
+pub fn load(path: &Path) -> Result<(Backup, Store), String> {
+    let (name, backup) = if path == Path::new("-") {
+        ("standard input".to_owned(), Backup::read(io::stdin().lock()))
+    } else {
+        let file = File::open(path).map_err(BackupError::from);
+        (path.display().to_string(), file.and_then(Backup::read))
+    };
+    let named = |error| format!("{name}: {error}");
+    let backup = backup.map_err(named)?;
+    let store = backup.load(machine(&BigInt::ZERO, STANDARD_CAPACITY)).map_err(named)?;
+    Ok((backup, store))
+}
+
+/// The description of a verified backup.
+#[derive(Serialize)]
+pub struct Report {
+    backup: String,
+    bytes: usize,
+    /// Seconds since 1970.
+    created: u64,
+    epoch: String,
+    level: u8,
+    /// None at level 1.
+    version: Option<u64>,
+    /// Including coracle's own keys, such as those of locks.
+    keys: usize,
+    store_bytes: u64,
+}
+
+impl Report {
+    /// Verifies the backup at `path`.
+    ///
+    /// # Errors
+    /// As [`load`].
+    pub fn new(path: &Path) -> Result<Self, String> {
+        let (backup, store) = load(path)?;
+        Ok(Self {
+            backup: path.display().to_string(),
+            bytes: backup.as_bytes().len(),
+            created: backup.created().as_secs(),
+            epoch: backup.epoch().to_string(),
+            level: backup.level(),
+            version: Some(backup.version()).filter(|version| *version > 0),
+            keys: store.len(),
+            store_bytes: store.used_bytes(),
+        })
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { backup, bytes, created, epoch, level, version, keys, store_bytes } = self;
+        writeln!(f, "backup        {backup}, {bytes} bytes, its checksum is right")?;
+        match i64::try_from(*created).map(jiff::Timestamp::from_second) {
+            Ok(Ok(date)) => writeln!(f, "taken         {date}")?,
+            Ok(Err(_)) | Err(_) => writeln!(f, "taken         {created} seconds after 1970")?,
+        }
+        writeln!(f, "epoch         {epoch}")?;
+        writeln!(f, "level         {level}")?;
+        if let Some(version) = version {
+            writeln!(f, "version       {version}")?;
+        }
+        write!(f, "keys          {keys}, in {store_bytes} bytes")
+    }
+}
