@@ -25,6 +25,7 @@ use crate::key::KeyArguments;
 use crate::manual::{CompletionsArguments, ManualArguments};
 use crate::member::{MemberArguments, TransferArguments};
 use crate::node::NodeArguments;
+use crate::print::complain;
 use crate::recover::RecoverArguments;
 use crate::restore::RestoreArguments;
 use crate::status::StatusArguments;
@@ -51,6 +52,10 @@ pub struct Cli {
     /// CORACLE_KEY_FILE, or no encryption]
     #[arg(long, global = true, value_name = "FILE", display_order = 900)]
     pub key_file: Option<PathBuf>,
+    /// Accept key and token files that all users can read, as Docker and Kubernetes mount them
+    /// [default: CORACLE_ALLOW_READABLE_SECRETS]
+    #[arg(long, global = true, display_order = 900)]
+    pub allow_readable_secrets: bool,
 }
 
 impl Action {
@@ -104,7 +109,7 @@ pub enum Action {
     ZeromqNode(BrokerArguments),
     /// Send one command to a cluster
     ///
-    ///   set KEY VALUE              set a key, optionally with a condition, TTL or lease
+    ///   set KEY VALUE              set a key, optionally with a condition, TTL or lease; or put
     ///   get KEY, del KEY           read or delete a key
     ///   list [PREFIX]              list the matching keys, as a consistent snapshot
     ///   watch [PREFIX]             print each change to the matching keys, until interrupted
@@ -280,13 +285,24 @@ impl Cli {
             let status = match subcommand(&words) {
                 Some((_, verb)) if verb == "client" && error.use_stderr() => 1,
                 Some((_, verb)) if verb == "health" && error.use_stderr() => 3,
-                _ => error.exit(),
+                _ => error.exit_code(),
             };
-            // There is nowhere to report a failure to print.
-            let _printed = error.print();
-            std::process::exit(status)
+            exit(&error, status)
         })
     }
+}
+
+/// Prints a usage error or the help, and exits.
+fn exit(error: &clap::Error, status: i32) -> ! {
+    let mut typed = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    if error.use_stderr() && typed.any(|word| word.contains(char::is_control)) {
+        // clap echoes arguments as they are, in among its own colours.
+        complain(error.render().to_string().trim_end());
+    } else {
+        // There is nowhere to report a failure to print.
+        let _printed = error.print();
+    }
+    std::process::exit(status)
 }
 
 /// Replaces the error for a subcommand that this build lacks with one that names its feature.
@@ -346,9 +362,9 @@ fn part_operands(words: &[OsString], client: usize) -> Vec<OsString> {
             operands.extend(after);
             break;
         }
-        let is_set = operands.get(1).is_some_and(|verb| verb == "set");
-        let is_operand = is_set && !is_option_of_set(&word, operands.len() > 2);
-        match option(&word, is_set && operands.len() < 4).filter(|_| !is_operand) {
+        let in_set = operands.get(1).is_some_and(|verb| is_set(verb));
+        let is_operand = in_set && !is_option_of_set(&word, operands.len() > 2);
+        match option(&word, in_set && operands.len() < 4).filter(|_| !is_operand) {
             Some(takes_value) => {
                 let is_whole = !takes_value || word.to_string_lossy().contains('=');
                 options.push(word);
@@ -357,11 +373,15 @@ fn part_operands(words: &[OsString], client: usize) -> Vec<OsString> {
             None => operands.push(word),
         }
     }
-    if operands.get(1).is_none_or(|verb| verb != "set") {
+    if operands.get(1).is_none_or(|verb| !is_set(verb)) {
         return words.to_vec();
     }
     options.extend(operands);
     options
+}
+
+fn is_set(verb: &OsStr) -> bool {
+    verb == "set" || verb == "put"
 }
 
 fn is_option_of_set(word: &OsStr, has_key: bool) -> bool {
@@ -375,7 +395,9 @@ pub fn refuse(subcommand: &str, why: String) -> ! {
     let mut command = Cli::command();
     command.build();
     let command = command.find_subcommand_mut(subcommand).cloned().unwrap_or_default();
-    command.bin_name(format!("coracle {subcommand}")).error(ErrorKind::ValueValidation, why).exit()
+    let mut command = command.bin_name(format!("coracle {subcommand}"));
+    let error = command.error(ErrorKind::ValueValidation, why);
+    exit(&error, error.exit_code())
 }
 
 const AFTER_HELP: &str = "\

@@ -93,6 +93,7 @@ impl Task {
     /// Why the arguments are no command, or what they ask for.
     fn of(arguments: &ClientArguments) -> Result<Self, String> {
         let verb = arguments.words.first().map_or("", |word| split_verb(word).0);
+        let verb = if verb == "put" { "set" } else { verb };
         let has_source = arguments.change.stdin || arguments.change.file.is_some();
         if has_source && (verb != "set" || arguments.words.len() != 2) {
             return Err(TAKEN.to_owned());

@@ -60,11 +60,34 @@ pub fn parse_set(rest: &str) -> Result<Encoded, LineError> {
 /// # Errors
 /// If one is missing, or a quote is not closed.
 pub fn split_set(rest: &str) -> Result<(String, String), LineError> {
+    let pair = split_pair(rest, "set KEY VALUE")?;
+    // As on the command line, a single word is a value whatever it looks like.
+    let (_, value) = split_word(rest).map_err(LineError::OpenQuote)?;
+    if value == pair.1
+        && value.contains(char::is_whitespace)
+        && let Some(option) = value.split_whitespace().find_map(set_option)
+    {
+        return Err(LineError::MisplacedOption(option));
+    }
+    Ok(pair)
+}
+
+/// Splits a key from the rest of the line. `form` is the usage of the whole command.
+///
+/// # Errors
+/// `LineError` when one is missing, or a quote is not closed.
+pub fn split_pair(rest: &str, form: &'static str) -> Result<(String, String), LineError> {
     let (key, value) = split_word(rest).map_err(LineError::OpenQuote)?;
     if key.is_empty() || value.is_empty() {
-        return Err(LineError::Usage("set KEY VALUE"));
+        return Err(LineError::Usage(form));
     }
     Ok((key, unquoted(value).into_owned()))
+}
+
+/// The lifetime or condition option of `set` that this word is, with or without `=VALUE`.
+pub fn set_option(word: &str) -> Option<&'static str> {
+    let options = ["--ttl", "--lease", "--if-absent", "--if-version", "--if-value"];
+    options.into_iter().find(|option| word.split('=').next() == Some(option))
 }
 
 /// Checks the length limits that every version of the store accepts.
@@ -176,6 +199,8 @@ pub enum LineError {
     },
     /// A value of several words was not quoted on the command line.
     LooseValue,
+    /// An option of `set` follows the key, where it would become part of the value.
+    MisplacedOption(&'static str),
     /// A word starts with this quote, which is never closed.
     OpenQuote(char),
     /// The key has too many bytes.
@@ -205,6 +230,9 @@ impl fmt::Display for LineError {
             }
             Self::LooseValue => {
                 f.write_str("a value of several words needs quotes: set KEY \"A B\"")
+            }
+            Self::MisplacedOption(option) => {
+                write!(f, "{option} goes before the key; to store it in the value, quote the value")
             }
             Self::OpenQuote(quote) => write!(f, "the quote {quote} is not closed"),
             Self::KeyTooLong { most } => write!(f, "the key has more than {most} bytes"),

@@ -9,6 +9,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use coracle::NodeId;
+use coracle_server::address::normalize;
 
 use crate::lines::decode;
 
@@ -126,29 +127,26 @@ fn node(text: &str) -> Result<(NodeId, String), String> {
     if let Some((host, port)) = address.rsplit_once(':') {
         address = format!("{host}:{}", port.trim_start_matches(is_space));
     }
-    check_address(&address)?;
-    Ok((NodeId(number), address))
+    Ok((NodeId(number), checked_address(&address)?))
 }
 
-fn check_address(address: &str) -> Result<(), String> {
-    let wrong = |why| Err(format!("{FORM}; {address:?} {why}"));
+fn checked_address(address: &str) -> Result<String, String> {
     if address.is_empty() {
         return Err(format!("{FORM}; the address is missing"));
     }
     if address.contains(char::REPLACEMENT_CHARACTER) {
-        return wrong("is not UTF-8");
+        return Err(format!("{FORM}; {address:?} is not UTF-8"));
     }
-    let Some((host, port)) = address.rsplit_once(':') else { return wrong("has no port") };
-    if host.is_empty() {
-        return wrong("has no host");
+    if address.contains(char::is_whitespace) {
+        return Err(format!("{FORM}; {address:?} is not an address"));
     }
-    if host.contains(|letter: char| letter.is_whitespace() || letter == '/') {
-        return wrong("is not an address");
-    }
-    if !port.parse::<u16>().is_ok_and(|port| port > 0) {
+    if let Some((_, port)) = address.rsplit_once(':')
+        && !port.contains([']', '/'])
+        && !port.parse::<u16>().is_ok_and(|port| port > 0)
+    {
         return Err(format!("{port:?} is not a port: it must be a number from 1 to 65535"));
     }
-    Ok(())
+    normalize(address).map_err(|error| format!("{FORM}; {error}"))
 }
 
 /// What is left without the spaces around it and without its quotes.
@@ -196,6 +194,7 @@ mod tests {
             "NODE2:localhost:18812",
             "node2 = localhost:18812",
             "node2=localhost:18812",
+            "node2: udp://localhost:18812",
             "node2 localhost:18812",
             "node 2: localhost:18812",
             "node2\t:\tlocalhost:18812",
@@ -217,6 +216,13 @@ mod tests {
         ] {
             assert_eq!(parse(line), Ok(vec![(2, "localhost:18812".to_owned())]), "{line}");
         }
+    }
+
+    #[test]
+    fn a_host_or_a_port_may_be_missing() {
+        let nodes = [(0, "a:50051"), (1, "[::1]:50051"), (2, ":7")];
+        let expected = nodes.map(|(id, address)| (id, address.to_owned())).into();
+        assert_eq!(parse("node0: a\nnode1: [::1]\nnode2: :7"), Ok(expected));
     }
 
     #[test]
@@ -242,13 +248,12 @@ mod tests {
             ("node1.example.com:1", FORM),
             ("m\u{fc}de1: localhost:1", FORM),
             ("node1:", "a line has the form node0: host:port; the address is missing"),
-            ("node1: localhost", "a line has the form node0: host:port; \"localhost\" has no port"),
+            ("node1: 9000", FORM),
             (
                 "node1: caf\u{fffd}:1",
                 "a line has the form node0: host:port; \"caf\u{fffd}:1\" is not",
             ),
             ("node1: http://localhost:1", FORM),
-            ("node1: :1", FORM),
             ("node1: local host:1", FORM),
             ("node1: localhost:0", "\"0\" is not a port"),
             ("node1: localhost:65536", "\"65536\" is not a port"),

@@ -91,7 +91,7 @@ fn understand(line: &str) -> Result<Request, String> {
         Err(error) => Err(match (error, split_verb(line)) {
             (_, ("", _)) => "the line has only spaces: an empty one ends this node".to_owned(),
             (_, ("quit" | "exit", _)) => "an empty line ends this node".to_owned(),
-            (_, ("set" | "del" | "get", _)) => {
+            (_, ("set" | "put" | "del" | "get", _)) => {
                 format!("keys are for `coracle client`: here {FORMS}")
             }
             (error @ LineError::Unknown(_), _) => format!("{error}: {FORMS}"),

@@ -8,6 +8,7 @@ use std::env;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Command};
+use coracle_server::address::DEFAULT_PORT;
 
 /// The words of a command line, and behind them what the environment adds.
 ///
@@ -67,7 +68,7 @@ fn added(
         return Ok(more);
     }
     let mut known = vec![id];
-    for peer in peers.split(',') {
+    for peer in peers.trim_end().strip_suffix(',').unwrap_or(peers).split(',') {
         let peer = number(PEERS, peer)?;
         if known.contains(&peer) {
             let why = if peer == id {
@@ -112,12 +113,11 @@ fn number(name: &str, text: &str) -> Result<u32, String> {
 }
 
 fn address(id: u32) -> String {
-    format!("node{id}:{PORT}")
+    format!("node{id}:{DEFAULT_PORT}")
 }
 
 const ID: &str = "NODE_ID";
 const PEERS: &str = "PEER_IDS";
-const PORT: u16 = 50051;
 /// Any one member is enough, and each unknown name costs a lookup.
 const MOST_ASKED: usize = 5;
 
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_container_is_told_its_nodes() {
-        let told = with("coracle node --no-console", Some("1"), Some("2, 3"));
+        let told = with("coracle node --no-console", Some("1"), Some("2, 3,"));
         let expected = "--id 1 --listen node1:50051 --peer 2=node2:50051 --peer 3=node3:50051";
         assert_eq!(told.as_deref(), Ok(expected));
         let listens = with("coracle node --listen 0.0.0.0:50051", Some("3"), Some("1"));
@@ -179,7 +179,7 @@ mod tests {
             (Some("node1"), Some("2"), "\"node1\" in NODE_ID is not a number"),
             (Some(""), Some("2"), "\"\" in NODE_ID is not a number"),
             (Some("1"), Some(""), "PEER_IDS is empty, and node 1 has no node before it"),
-            (Some("1"), Some("2,"), "\"\" in PEER_IDS is not a number"),
+            (Some("1"), Some("2,,3"), "\"\" in PEER_IDS is not a number"),
             (Some("1"), Some("2 3"), "\"2 3\" in PEER_IDS is not a number"),
             (Some("1"), Some("1,2"), "1 in PEER_IDS is the NODE_ID of this node"),
             (Some("1"), Some("2,3,2"), "2 in PEER_IDS is given twice"),

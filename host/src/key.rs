@@ -4,7 +4,7 @@ use std::env;
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -52,14 +52,46 @@ enum Kind {
 ///
 /// # Errors
 /// If a file is named but unusable.
-pub fn take(file: Option<PathBuf>) -> io::Result<()> {
+pub fn take(file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
+    let _first = ALLOWS_READABLE.set(allow_readable || is_enabled(READABLE_VARIABLE)?);
     let file =
         file.or_else(|| env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from));
-    if let Some(file) = file {
-        let _first = KEYS.set(Keyring::open(&file)?);
-        let _first = FILE.set(file);
+    file.map_or(Ok(()), load)
+}
+
+/// Whether files with secrets may be readable by all users.
+pub fn allows_readable_secrets() -> bool {
+    ALLOWS_READABLE.get() == Some(&true)
+}
+
+fn is_enabled(variable: &str) -> io::Result<bool> {
+    let value = env::var_os(variable).unwrap_or_default();
+    match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
+        "1" | "true" | "yes" | "on" => Ok(true),
+        "" | "0" | "false" | "no" | "off" => Ok(false),
+        _ => Err(io::Error::other(format!("{variable} is {value:?}: set it to 1 or 0"))),
     }
+}
+
+fn load(file: PathBuf) -> io::Result<()> {
+    let keys = if allows_readable_secrets() {
+        Keyring::open_readable(&file)?
+    } else {
+        Keyring::open(&file).map_err(|error| {
+            let hint = ", or in a container pass --allow-readable-secrets";
+            let is_mode =
+                error.kind() == io::ErrorKind::PermissionDenied && is_only_readable(&file);
+            io::Error::new(error.kind(), format!("{error}{}", if is_mode { hint } else { "" }))
+        })?
+    };
+    let _first = KEYS.set(keys);
+    let _first = FILE.set(file);
     Ok(())
+}
+
+/// Whether all users can read this file, but not write it.
+fn is_only_readable(file: &Path) -> bool {
+    fs::metadata(file).is_ok_and(|metadata| metadata.is_file() && metadata.mode() & 0o006 == 0o004)
 }
 
 /// Loads the key in `file`, creating one if the file is empty or missing.
@@ -79,7 +111,7 @@ pub fn take_or_make(file: &Path) -> io::Result<()> {
         let mut open = options.write(true).create(true).mode(0o600).open(file).map_err(named)?;
         writeln!(open, "{}", line(&new()?)).map_err(named)?;
     }
-    take(Some(file.to_owned()))
+    load(file.to_owned())
 }
 
 /// The path of this process's key file.
@@ -96,6 +128,9 @@ pub fn keys() -> Option<&'static Keyring> {
 pub fn pass_on(command: &mut Command) {
     if let Some(file) = FILE.get() {
         command.env(VARIABLE, file);
+    }
+    if allows_readable_secrets() {
+        command.env(READABLE_VARIABLE, "1");
     }
 }
 
@@ -194,7 +229,9 @@ fn protect_output() -> io::Result<()> {
 }
 
 const VARIABLE: &str = "CORACLE_KEY_FILE";
+const READABLE_VARIABLE: &str = "CORACLE_ALLOW_READABLE_SECRETS";
 
 /// Set once, from the command line.
 static KEYS: OnceLock<Keyring> = OnceLock::new();
+static ALLOWS_READABLE: OnceLock<bool> = OnceLock::new();
 static FILE: OnceLock<PathBuf> = OnceLock::new();

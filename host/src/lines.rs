@@ -66,33 +66,45 @@ fn unmarked(text: &str) -> &str {
 /// # Errors
 /// Those of `input`.
 pub fn read_line<R: BufRead>(input: &mut R) -> io::Result<Line> {
-    let mut bytes = Vec::with_capacity(128);
-    if input.take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)? == 0 {
-        return Ok(Line::End);
+    if let Some(line) = read_bounded_line(input)? {
+        return Ok(line);
     }
+    input.skip_until(b'\n')?;
+    Ok(Line::Unreadable("the line is too long"))
+}
+
+/// Like [`read_line`], but returns `None` as soon as the line is too long, since it may never end.
+///
+/// # Errors
+/// Those of `input`.
+pub fn read_bounded_line<R: BufRead>(input: &mut R) -> io::Result<Option<Line>> {
+    let mut bytes = Vec::with_capacity(128);
+    input.take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)?;
+    let is_cut = bytes.len() as u64 == MAX_LINE_BYTES && !bytes.ends_with(b"\n");
+    Ok((!is_cut).then(|| classify(bytes)))
+}
+
+fn classify(mut bytes: Vec<u8>) -> Line {
     if bytes.last() == Some(&b'\n') {
         bytes.pop();
-    } else if bytes.len() as u64 == MAX_LINE_BYTES {
-        input.skip_until(b'\n')?;
-        return Ok(Line::Unreadable("the line is too long"));
-    } else if bytes == [0] {
-        // The second half of a newline in UTF-16.
-        return Ok(Line::End);
+    } else if bytes.is_empty() || bytes == [0] {
+        // A lone zero is the second half of a UTF-16 newline.
+        return Line::End;
     } else if bytes.trim_ascii_end().contains(&b'\r') {
-        return Ok(Line::Unreadable("lines end with carriage returns: end them with newlines"));
+        return Line::Unreadable("lines end with carriage returns: end them with newlines");
     }
     if utf16_unit(&bytes).is_some() {
-        return Ok(Line::Unreadable("the input is UTF-16: save it as UTF-8"));
+        return Line::Unreadable("the input is UTF-16: save it as UTF-8");
     }
-    Ok(match String::from_utf8(bytes) {
+    match String::from_utf8(bytes) {
         Ok(text) => Line::Text(unmarked(&text).to_owned()),
         Err(_) => Line::Unreadable("the line is not UTF-8"),
-    })
+    }
 }
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// More than the longest command.
-const MAX_LINE_BYTES: u64 = 64 * 1024;
+pub const MAX_LINE_BYTES: u64 = 64 * 1024;
 
 #[cfg(test)]
 mod tests {

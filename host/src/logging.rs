@@ -14,6 +14,7 @@ use std::time::Duration;
 use env_logger::{Builder, Env, Target};
 use log::LevelFilter;
 
+use crate::print::inert;
 use queue::Queue;
 
 /// Starts logging at `level` if given, otherwise as `RUST_LOG` says, otherwise at `usual`.
@@ -27,8 +28,8 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
         None => Builder::from_env(Env::default().default_filter_or(usual.as_str())),
     };
     let builder = builder.target(Target::Pipe(Box::new(Log))).format(|out, record| {
-        let time = out.timestamp_millis().to_string();
-        writeln!(out, "[{}] - {} - {}", readable(&time), record.level(), record.args())
+        let (time, message) = (out.timestamp_millis().to_string(), record.args().to_string());
+        writeln!(out, "[{}] - {} - {}", readable(&time), record.level(), inert(&message))
     });
     builder.init();
     // The default hook writes directly, and could block forever on a stalled reader.
@@ -57,6 +58,7 @@ pub fn say_within(line: String, limit: Duration) {
 }
 
 fn enqueue(line: String, limit: Option<Duration>) {
+    let line = inert(&line).into_owned();
     match queue() {
         Some(queue) => queue.say(line.into_bytes(), limit),
         // If standard error is closed, there is nowhere to report that.

@@ -51,7 +51,7 @@ use print::failed;
 use prompt::Prompt;
 
 fn main() -> ExitCode {
-    let Cli { action, log, key_file } = Cli::read();
+    let Cli { action, log, key_file, allow_readable_secrets } = Cli::read();
     #[cfg(target_os = "linux")]
     if let Action::Guard(arguments) = &action {
         // It can enter a namespace only while it has no other thread.
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     }
     logging::start(log, usual_level(&action));
     if action.uses_keys()
-        && let Err(error) = key::take(key_file)
+        && let Err(error) = key::take(key_file, allow_readable_secrets)
     {
         let status = match &action {
             Action::Health(arguments) => arguments.fail(&error),

@@ -48,7 +48,7 @@ impl ServersArguments {
 pub fn look_up_one(origin: &str, name: &str) -> io::Result<SocketAddr> {
     let why = match plain(name).split(',').count() {
         _ if plain(name).is_empty() => "is empty: it must have the form HOST:PORT",
-        1 => return any_address(name),
+        1 => return any_address(&plain(name)),
         _ => "must be one address, HOST:PORT, and not several",
     };
     Err(Error::new(ErrorKind::InvalidInput, format!("{origin} {why}")))
@@ -89,8 +89,8 @@ mod tests {
         }
         let error = look_up_one("--server", "a:1, b:2").unwrap_err().to_string();
         assert_eq!(error, "--server must be one address, HOST:PORT, and not several");
-        let error = look_up_one("--server", "nowhere").unwrap_err().to_string();
-        assert_eq!(error, "nowhere: it must have the form HOST:PORT");
+        let error = look_up_one("--server", "9000").unwrap_err().to_string();
+        assert_eq!(error, "9000: it must have the form HOST:PORT");
         assert!(look_up_one("--server", "127.0.0.1:1").is_ok());
     }
 

@@ -105,7 +105,8 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
     let text = if arguments.json {
         serde_json::to_string(&report).map_err(|error| Silence::Output(error.into()))?
     } else if arguments.watch.is_some() && io::stdout().is_terminal() {
-        format!("{CLEAR}{report}")
+        crate::print::clear_screen().map_err(Silence::Output)?;
+        report.to_string()
     } else {
         report.to_string()
     };
@@ -117,6 +118,4 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
     }
 }
 
-/// Clears a terminal and goes to its first line.
-const CLEAR: &str = "\u{1b}[2J\u{1b}[H";
 const USAGE_LIMIT: Duration = Duration::from_millis(500);

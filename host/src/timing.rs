@@ -218,7 +218,7 @@ mod tests {
         ] {
             assert_eq!(text.parse(), Ok(Span(micros)), "{text}");
         }
-        for text in ["", "ms", "-5ms", "5 ms", "1.5us", ".5s", "1.s", "1e3ms", "1.0001ms"] {
+        for text in ["", "ms", "-5ms", "5 5ms", "1.5us", ".5s", "1.s", "1e3ms", "1.0001ms"] {
             assert!(text.parse::<Span>().is_err(), "{text}");
         }
         assert!(format!("{}s", u64::MAX).parse::<Span>().is_err());
@@ -238,7 +238,7 @@ mod tests {
         for (text, micros) in [("5", 5_000_000), ("0.5", 500_000), ("0", 0), ("300ms", 300_000)] {
             assert_eq!(in_seconds(text), Ok(Span(micros)), "{text}");
         }
-        for text in ["", ".", "5.", "-5", "five", "5 s", "0.0000001"] {
+        for text in ["", ".", "5.", "-5", "five", "5 5s", "0.0000001"] {
             assert!(in_seconds(text).is_err(), "{text}");
         }
         assert!("5".parse::<Span>().is_err());

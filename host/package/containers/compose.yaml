@@ -1,4 +1,8 @@
 # Five nodes on one machine, each of which keeps its state in a volume. See docs/use/install.md.
+#
+# To encrypt their traffic, run `coracle key new > cluster.key`, give each node `secrets: [coracle]` and
+# `CORACLE_KEY_FILE: /run/secrets/coracle`, and add `secrets: {coracle: {file: cluster.key}}` below. The
+# image sets CORACLE_ALLOW_READABLE_SECRETS, so the secret's mode may be 0444.
 
 x-node: &node
   image: coracle

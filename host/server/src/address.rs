@@ -2,6 +2,7 @@
 
 mod family;
 mod lookup;
+mod notation;
 mod own;
 
 use std::io::{self, Error, ErrorKind};
@@ -15,6 +16,9 @@ use log::warn;
 use crate::environment::Network;
 use crate::limits::MAX_NODES;
 pub(crate) use lookup::Lookup;
+use notation::bare;
+pub(crate) use notation::split;
+pub use notation::{DEFAULT_PORT, normalize};
 pub(crate) use own::{OWN_NAME, Own};
 
 /// Where a node with this port is on this machine.
@@ -43,7 +47,10 @@ pub fn from_here(listen: SocketAddr) -> SocketAddr {
 /// # Errors
 /// When it is not found. The error says what was looked up.
 pub fn listen_address(name: &str) -> io::Result<SocketAddr> {
-    preferred(name, &look_up(name)?)
+    match split(name)? {
+        ("", port) => Ok((Ipv4Addr::UNSPECIFIED, port).into()),
+        _ => preferred(name, &look_up(name)?),
+    }
 }
 
 /// Looks up where a client reaches `HOST:PORT`. Where a name has addresses of both families, the IPv6 one
@@ -187,10 +194,8 @@ fn one_of(older: Vec<SocketAddr>, newer: Vec<SocketAddr>) -> Vec<SocketAddr> {
 /// system knows of it.
 pub(crate) fn look_up_other(name: &str) -> io::Result<Vec<SocketAddr>> {
     let mut addresses = look_up(name)?;
-    if let Some((host, port)) = bare(name).rsplit_once(':')
-        && host.eq_ignore_ascii_case("localhost")
-        && let Ok(port) = port.parse()
-    {
+    let (host, port) = split(name)?;
+    if host.is_empty() || host.eq_ignore_ascii_case("localhost") {
         for own in [loopback(port), loopback_v6(port)] {
             if of_family(&addresses, own.is_ipv4()).is_none() {
                 addresses.push(own);
@@ -203,39 +208,18 @@ pub(crate) fn look_up_other(name: &str) -> io::Result<Vec<SocketAddr>> {
 /// An error of the kind `InvalidInput` says that this never can be an address; `AddrNotAvailable`, that it is
 /// not known yet.
 fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
-    let name = bare(name);
-    let wrong = |why: String| Error::new(ErrorKind::InvalidInput, why);
-    if name.is_empty() {
-        return Err(wrong("an address is empty: it must have the form HOST:PORT".to_owned()));
+    let (host, port) = split(name)?;
+    if host.is_empty() {
+        return Ok(vec![loopback(port)]);
     }
-    let (host, port) = name
-        .rsplit_once(':')
-        .filter(|(host, _)| !host.is_empty() && !host.contains('/'))
-        .ok_or_else(|| wrong(format!("{name}: it must have the form HOST:PORT")))?;
-    if host.contains(':') && !host.starts_with('[') {
-        return Err(wrong(format!("{name}: an IPv6 address has brackets, as in [::1]:7000")));
-    }
-    match port.parse::<u16>() {
-        Ok(1..) => {}
-        Ok(0) | Err(_) => {
-            return Err(wrong(format!("{name}: the port must be a number from 1 to 65535")));
-        }
-    }
-    let later = |error| Error::new(ErrorKind::AddrNotAvailable, format!("{name}: {error}"));
-    Ok(name.to_socket_addrs().map_err(later)?.collect())
+    let later = |error| Error::new(ErrorKind::AddrNotAvailable, format!("{}: {error}", bare(name)));
+    Ok(format!("{host}:{port}").to_socket_addrs().map_err(later)?.collect())
 }
 
 /// The servers on these ports of this machine, in the family in which they answer.
 pub fn local_servers(ports: impl Iterator<Item = u16> + Clone) -> Vec<Server<SocketAddr>> {
     let found = one_of(ports.clone().map(loopback).collect(), ports.map(loopback_v6).collect());
     found.into_iter().map(server).collect()
-}
-
-/// Without spaces and quotes, which files of settings keep around their values, and without the marks that
-/// nobody sees.
-fn bare(name: &str) -> &str {
-    let around = ['"', '\'', '\u{feff}', '\u{200b}'];
-    name.trim_matches(|letter: char| letter.is_whitespace() || around.contains(&letter))
 }
 
 /// Looks up addresses that are separated by commas, semicolons or spaces: all of one family, since a
@@ -280,9 +264,10 @@ fn parse_servers(list: &str) -> io::Result<Vec<Server<SocketAddr>>> {
     Ok(servers)
 }
 
-/// The entries of a list; an empty one is between two commas.
+/// The entries of a list; an empty one is between two commas. A trailing comma is ignored.
 fn names_of(list: &str) -> impl Iterator<Item = &str> {
-    list.split([',', ';']).map(bare).flat_map(|entry| match entry {
+    let entries = bare(list).strip_suffix([',', ';']).unwrap_or(list);
+    entries.split([',', ';']).map(bare).flat_map(|entry| match entry {
         "" => vec![""],
         entry => entry.split_whitespace().map(bare).collect(),
     })
@@ -357,6 +342,7 @@ mod tests {
         for names in [
             "127.0.0.1:1, 127.0.0.2:2",
             "127.0.0.1:1;127.0.0.2:2",
+            ":1,udp://127.0.0.2:2, ",
             "127.0.0.1:1 127.0.0.2:2\n",
             "\"127.0.0.1:1,127.0.0.2:2\"",
             "'127.0.0.1:1', '127.0.0.2:2'",
@@ -365,6 +351,14 @@ mod tests {
             assert_eq!(addresses(names), Ok(expected.clone().into()), "{names}");
         }
         assert_eq!(addresses("[::1]:1"), Ok(vec!["[::1]:1".to_owned()]));
+    }
+
+    #[test]
+    fn a_missing_host_is_every_interface_only_for_a_listener() {
+        assert_eq!(listen_address(":8080").unwrap().to_string(), "0.0.0.0:8080");
+        assert_eq!(address_like(":8080", loopback(1)).unwrap(), loopback(8080));
+        assert_eq!(address_like(":8080", loopback_v6(1)).unwrap(), loopback_v6(8080));
+        assert_eq!(listen_address("127.0.0.1").unwrap(), loopback(DEFAULT_PORT));
     }
 
     /// Answers whatever comes, at a port that is closed in the other family.
@@ -410,8 +404,8 @@ mod tests {
             let error = addresses(names).unwrap_err();
             assert!(error.starts_with(why), "{names}: {error}");
         }
-        let error = look_up_servers("here", "127.0.0.1:1,").unwrap_err().to_string();
-        assert!(error.starts_with("here: entry 2 of \"127.0.0.1:1,\" is empty"), "{error}");
+        let error = look_up_servers("here", "127.0.0.1:1,,").unwrap_err().to_string();
+        assert!(error.starts_with("here: entry 2 of \"127.0.0.1:1,,\" is empty"), "{error}");
         let many: Vec<String> = (1..=33).map(|port| format!("127.0.0.1:{port}")).collect();
         assert!(addresses(&many.join(",")).unwrap_err().contains("more than 32"));
         assert_eq!(addresses(&many[..32].join(",")).map(|all| all.len()), Ok(32));

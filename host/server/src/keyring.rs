@@ -1,7 +1,7 @@
 //! The keys that seal a program's datagrams, from a file that may change while the program runs.
 
 use std::fs;
-use std::io::{self, Error, ErrorKind};
+use std::io::{self, Error, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,7 +27,7 @@ type Secrets = Zeroizing<Vec<Key>>;
 #[derive(Debug)]
 struct Shared {
     /// Where they are from.
-    file: Option<(PathBuf, Mutex<FileWatch>)>,
+    file: Option<(KeyFile, Mutex<FileWatch>)>,
     /// Whether the file has changed and cannot be loaded.
     is_stale: AtomicBool,
     keys: Mutex<Secrets>,
@@ -35,6 +35,13 @@ struct Shared {
     version: AtomicU32,
     /// Whether a thread looks for changes of the file.
     is_watched: AtomicBool,
+}
+
+#[derive(Debug)]
+struct KeyFile {
+    path: PathBuf,
+    /// Whether all users may be able to read it.
+    allows_readable: bool,
 }
 
 impl Keyring {
@@ -50,13 +57,25 @@ impl Keyring {
     /// # Errors
     /// When it cannot be read, holds something else, or everybody on this machine may read it.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
-        let path = path.into();
-        let watch = FileWatch::new(vec![path.clone()]);
-        let keys = read(&path, false)?;
-        Ok(Self::with(Some((path, Mutex::new(watch))), keys))
+        Self::from_file(KeyFile { path: path.into(), allows_readable: false })
     }
 
-    fn with(file: Option<(PathBuf, Mutex<FileWatch>)>, keys: Secrets) -> Self {
+    /// Like [`open`](Self::open), but accepts a file that all users can read. Docker and Kubernetes
+    /// mount secrets that way.
+    ///
+    /// # Errors
+    /// If it cannot be read, holds something else, or all users can write it.
+    pub fn open_readable(path: impl Into<PathBuf>) -> io::Result<Self> {
+        Self::from_file(KeyFile { path: path.into(), allows_readable: true })
+    }
+
+    fn from_file(file: KeyFile) -> io::Result<Self> {
+        let watch = FileWatch::new(vec![file.path.clone()]);
+        let keys = read(&file, false)?;
+        Ok(Self::with(Some((file, Mutex::new(watch))), keys))
+    }
+
+    fn with(file: Option<(KeyFile, Mutex<FileWatch>)>, keys: Secrets) -> Self {
         let (version, is_watched) = (AtomicU32::new(0), AtomicBool::new(false));
         let is_stale = AtomicBool::new(false);
         Self(Arc::new(Shared { file, is_stale, keys: Mutex::new(keys), version, is_watched }))
@@ -123,14 +142,14 @@ impl Shared {
 
     /// Reloads the file if it has changed. An invalid one leaves the old keys in use.
     fn update(&self, is_member: bool) {
-        let Some((path, watch)) = &self.file else { return };
+        let Some((file, watch)) = &self.file else { return };
         let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(result) = watch.reload(|_| read(path, is_member)) else { return };
+        let Some(result) = watch.reload(|_| read(file, is_member)) else { return };
         let is_stale = result.is_err();
         match result {
             Ok(keys) => {
                 let names: Vec<String> = keys.iter().map(|key| key.name().to_string()).collect();
-                info!("{}: the keys are {} now", path.display(), names.join(", "));
+                info!("{}: the keys are {} now", file.path.display(), names.join(", "));
                 self.set(keys);
             }
             Err(error) => warn!("the keys stay as they were: {error}"),
@@ -139,10 +158,10 @@ impl Shared {
     }
 }
 
-fn read(path: &Path, is_member: bool) -> io::Result<Secrets> {
+fn read(KeyFile { path, allows_readable }: &KeyFile, is_member: bool) -> io::Result<Secrets> {
     let named = |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
-    check_is_private(path).map_err(named)?;
-    let bytes = Zeroizing::new(fs::read(path).map_err(named)?);
+    check_is_private(path, *allows_readable).map_err(named)?;
+    let bytes = Zeroizing::new(read_bounded(path).map_err(named)?);
     let keys = parse(&bytes).and_then(|keys| {
         Key::check_all(&keys, is_member).map_err(|error| error.to_string())?;
         Ok(keys)
@@ -150,11 +169,23 @@ fn read(path: &Path, is_member: bool) -> io::Result<Secrets> {
     keys.map_err(|why| named(Error::new(ErrorKind::InvalidData, why)))
 }
 
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    // Growing would leave copies of the keys behind.
+    let mut bytes = Vec::with_capacity(MAX_FILE_BYTES + 1);
+    fs::File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > MAX_FILE_BYTES {
+        let why = format!("a key file has at most {MAX_FILE_BYTES} bytes, and this one has more");
+        return Err(Error::new(ErrorKind::InvalidData, why));
+    }
+    Ok(bytes)
+}
+
 #[cfg(unix)]
-fn check_is_private(path: &Path) -> io::Result<()> {
+fn check_is_private(path: &Path, allows_readable: bool) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     let data = fs::metadata(path)?;
-    if data.is_file() && data.permissions().mode() & 0o007 != 0 {
+    let forbidden = if allows_readable { 0o002 } else { 0o007 };
+    if data.is_file() && data.permissions().mode() & forbidden != 0 {
         let why = "everybody on this machine may use it: protect it with `chmod 600`";
         return Err(Error::new(ErrorKind::PermissionDenied, why));
     }
@@ -162,7 +193,7 @@ fn check_is_private(path: &Path) -> io::Result<()> {
 }
 
 #[cfg(not(unix))]
-fn check_is_private(_: &Path) -> io::Result<()> {
+fn check_is_private(_: &Path, _: bool) -> io::Result<()> {
     Ok(())
 }
 
@@ -217,6 +248,7 @@ fn decode(digits: &str) -> Option<[u8; 32]> {
 }
 
 const FORM: &str = "it must be member, operator or client and a key, or plain";
+const MAX_FILE_BYTES: usize = 64 << 10;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
@@ -264,6 +296,7 @@ mod tests {
         set(0o644);
         let error = Keyring::open(&path).unwrap_err().to_string();
         assert!(error.contains("chmod 600"), "{error}");
+        let mounted = Keyring::open_readable(&path).unwrap();
         set(0o600);
         let keyring = Keyring::open(&path).unwrap();
         assert_eq!((keyring.keys(), keyring.version()), (vec![Key::Plain], 0));
@@ -284,6 +317,8 @@ mod tests {
         set(0o644);
         keyring.0.update(true);
         assert!(keyring.is_stale() && keyring.version() == 1);
+        mounted.0.update(true);
+        assert_eq!(mounted.keys(), [Key::Member([2; 32])]);
         set(0o600);
         keyring.0.update(true);
         assert_eq!((keyring.keys(), keyring.is_stale()), (vec![Key::Member([2; 32])], false));

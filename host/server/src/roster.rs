@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use coracle::{NodeId, Server};
 use log::{info, warn};
 
-use crate::address::{OWN_NAME, loopback, preferred, reached_from};
+use crate::address::{OWN_NAME, listen_address, loopback, preferred, reached_from, split};
 use crate::environment::Network;
 use crate::system::SystemNetwork;
 
@@ -81,7 +81,10 @@ impl Roster {
         others: &[(NodeId, String)],
         network: &dyn Network,
     ) -> io::Result<Self> {
-        let listen = preferred(own, &network.resolve_own(own)?)?;
+        let listen = match split(own)? {
+            ("", _) => listen_address(own)?,
+            _ => preferred(own, &network.resolve_own(own)?)?,
+        };
         let names: Vec<&str> = others.iter().map(|(_, name)| name.as_str()).collect();
         let found = network.resolve_others(&names);
         let peer = |((id, name), found): (&(NodeId, String), io::Result<Vec<SocketAddr>>)| {
@@ -163,8 +166,10 @@ fn reachable(name: &str, listen: SocketAddr, others: &[Peer]) -> SocketAddr {
 
 /// Whether this always means the same address.
 fn is_lasting(name: &str) -> bool {
-    let is_local = |(host, _): (&str, &str)| host.eq_ignore_ascii_case("localhost");
-    name.parse::<SocketAddr>().is_ok() || name.rsplit_once(':').is_some_and(is_local)
+    split(name).is_ok_and(|(host, port)| {
+        let is_local = host.is_empty() || host.eq_ignore_ascii_case("localhost");
+        is_local || format!("{host}:{port}").parse::<SocketAddr>().is_ok()
+    })
 }
 
 fn id_of_port(port: u16) -> NodeId {
@@ -211,7 +216,7 @@ mod tests {
 
     #[test]
     fn what_is_no_address_says_so() {
-        for name in ["localhost", "127.0.0.1:", "127.0.0.1:0", "127.0.0.1:65536", "::1"] {
+        for name in ["9000", "127.0.0.1:", "127.0.0.1:0", "127.0.0.1:65536", "::1"] {
             let error = look_up(name, &[]).unwrap_err();
             assert!(error.starts_with(&format!("{name}: ")), "{error}");
         }

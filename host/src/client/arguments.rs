@@ -158,8 +158,17 @@ impl ClientArguments {
 }
 
 /// The options of `client` that count behind the key of a `set` too, where all others are the value.
-pub const ANYWHERE: [&str; 8] =
-    ["--servers", "--server", "--timeout", "--retry", "--log", "--key-file", "--help", "-h"];
+pub const ANYWHERE: [&str; 9] = [
+    "--allow-readable-secrets",
+    "--servers",
+    "--server",
+    "--timeout",
+    "--retry",
+    "--log",
+    "--key-file",
+    "--help",
+    "-h",
+];
 
 /// The options that a `set` has of its own.
 pub const OF_SET: [&str; 9] = [

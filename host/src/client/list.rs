@@ -10,7 +10,7 @@ use super::arguments::ListArguments;
 use super::progress;
 use super::trouble::Trouble;
 use crate::commands::printable;
-use crate::print::{complain, delivered, failed};
+use crate::print::{complain, delivered, failed, inert};
 
 /// Lists the keys that begin with a prefix, or one page of them.
 ///
@@ -42,7 +42,7 @@ pub fn run(
     bar.finish_and_clear();
     let mut output = io::BufWriter::new(io::stdout().lock());
     let mut lines = items.iter().map(|item| line(item, *is_brief, is_json, client.epoch()));
-    let written = lines.try_for_each(|line| writeln!(output, "{line}"));
+    let written = lines.try_for_each(|line| writeln!(output, "{}", inert(&line)));
     if let Err(why) = delivered(written.and_then(|()| output.flush())) {
         return Ok(failed(why));
     }

@@ -88,9 +88,11 @@ impl Outcome {
         let (command, entry, response) = match self {
             Self::Integer(value) => return value.to_string(),
             Self::Value { key, value: Some(value), .. } => {
-                return format!("{key} = {}", printable(value));
+                return format!("{} = {}", printable(key.as_bytes()), printable(value));
             }
-            Self::Value { key, value: None, .. } => return format!("{key} is not set"),
+            Self::Value { key, value: None, .. } => {
+                return format!("{} is not set", printable(key.as_bytes()));
+            }
             Self::Changed { what, entry, was_set } => return committed(what, *entry, *was_set),
             Self::Applied { command, entry, response } => (command, *entry, *response),
         };

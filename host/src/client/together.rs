@@ -11,8 +11,10 @@ use super::outcome::Outcome;
 use super::progress;
 use super::trouble::Trouble;
 use super::wish::{check_value, checked_key};
-use crate::commands::{LineError, only_word, printable, split_set, split_verb, split_word};
-use crate::lines::{Line, in_utf8, read_line};
+use crate::commands::{
+    LineError, only_word, printable, set_option, split_pair, split_set, split_verb, split_word,
+};
+use crate::lines::{Line, MAX_LINE_BYTES, in_utf8, read_bounded_line};
 
 /// A change, and the lines that its conditions stand on.
 #[derive(Debug)]
@@ -57,10 +59,16 @@ impl Together {
         let mut input = in_utf8(input).map_err(failed)?;
         let mut read = Self { change: Change::default(), lines: Vec::new() };
         for number in 1.. {
-            let line = match read_line(&mut input).map_err(failed)? {
-                Line::Text(line) => line,
-                Line::Unreadable(why) => return Err(format!("line {number}: {why}")),
-                Line::End => break,
+            let line = match read_bounded_line(&mut input).map_err(failed)? {
+                Some(Line::Text(line)) => line,
+                Some(Line::Unreadable(why)) => return Err(format!("line {number}: {why}")),
+                Some(Line::End) => break,
+                None => {
+                    return Err(format!(
+                        "line {number}: a line must be shorter than {MAX_LINE_BYTES} bytes; store \
+                         a longer value with set --file"
+                    ));
+                }
             };
             read.take(&line, number).map_err(|why| format!("line {number}: {why}"))?;
         }
@@ -117,7 +125,7 @@ fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Is)>, LineError>
         }
         "if-value" => {
             let form = "if-value KEY VALUE";
-            let (key, value) = split_set(rest).map_err(|error| in_form(error, form))?;
+            let (key, value) = split_pair(rest, form)?;
             check_value(value.as_bytes())?;
             (checked_key(&key, form)?, Is::Value(value.into_bytes()))
         }
@@ -129,7 +137,7 @@ fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Is)>, LineError>
 fn operation(verb: &str, rest: &str) -> Result<Do, String> {
     let said = |error: LineError| error.to_string();
     match verb {
-        "set" => {
+        "set" | "put" => {
             let (life, rest) = life(rest)?;
             let (key, value) = split_set(rest).map_err(said)?;
             check_value(value.as_bytes()).map_err(said)?;
@@ -149,21 +157,33 @@ fn operation(verb: &str, rest: &str) -> Result<Do, String> {
     }
 }
 
-/// The options of a `set`, and what stands behind them. A key that looks like one stands in quotes.
-fn life(rest: &str) -> Result<(Life, &str), String> {
-    let (name, behind) = split_verb(rest);
-    let (value, behind) = match name {
-        "--ttl" | "--lease" => split_verb(behind),
-        "--" => return Ok((Life::Forever, behind)),
-        _ => return Ok((Life::Forever, rest)),
-    };
-    let life = if name == "--ttl" {
-        span(parse_life(value)?)
-    } else {
-        let id = value.parse().map_err(|_| format!("{value:?} is not the id of a lease"))?;
-        Life::Lease(LeaseId(id))
-    };
-    Ok((life, behind))
+/// Parses the options of a `set`, and returns the rest of the line. A key that looks like an option
+/// must be quoted, or follow `--`.
+fn life(mut rest: &str) -> Result<(Life, &str), String> {
+    let mut life = Life::Forever;
+    loop {
+        let (word, after) = split_verb(rest);
+        let Some(option) = set_option(word) else {
+            return Ok((life, if word == "--" { after } else { rest }));
+        };
+        let value;
+        (value, rest) = word.split_once('=').map_or_else(|| split_verb(after), |it| (it.1, after));
+        life = match (option, life) {
+            ("--ttl", Life::Forever) => span(parse_life(value)?),
+            ("--lease", Life::Forever) => {
+                let id =
+                    value.parse().map_err(|_| format!("{value:?} is not the id of a lease"))?;
+                Life::Lease(LeaseId(id))
+            }
+            ("--ttl" | "--lease", _) => {
+                return Err("a key can have only one --ttl or --lease".to_owned());
+            }
+            _ => {
+                let verb = option.trim_start_matches('-');
+                return Err(format!("a condition has a line of its own: start it with {verb} KEY"));
+            }
+        };
+    }
 }
 
 /// An operation as it is typed; a long value is not shown.
@@ -176,10 +196,6 @@ fn told(operation: &Do) -> String {
         Do::Delete { key } => format!("del {}", printable(key)),
         _ => "something else".to_owned(),
     }
-}
-
-fn in_form(error: LineError, form: &'static str) -> LineError {
-    if matches!(error, LineError::Usage(_)) { LineError::Usage(form) } else { error }
 }
 
 #[cfg(test)]
@@ -216,6 +232,19 @@ mod tests {
     }
 
     #[test]
+    fn only_a_quoted_or_single_word_value_may_look_like_an_option() {
+        for (line, value, life) in [
+            ("put k 'v --ttl 1s'", "v --ttl 1s", Life::Forever),
+            ("set k --ttl", "--ttl", Life::Forever),
+            ("set k ls --all", "ls --all", Life::Forever),
+            ("set --ttl=1m30s -- k v", "v", Life::Span(90_000)),
+        ] {
+            let expected = Do::Set { key: b"k".to_vec(), value: value.into(), life };
+            assert_eq!(read(line).unwrap().change.operations, [expected], "{line}");
+        }
+    }
+
+    #[test]
     fn a_wrong_line_is_named() {
         for (text, why) in [
             ("set a 1\n\nfrob", "line 3: unknown command \"frob\"; use "),
@@ -224,6 +253,11 @@ mod tests {
             ("if-version a b", "line 1: the command has the form if-version KEY VERSION"),
             ("if-value a", "line 1: the command has the form if-value KEY VALUE"),
             ("del 'a", "line 1: the quote ' is not closed"),
+            ("set k v --ttl 1s", "line 1: --ttl goes before the key"),
+            ("set k 'v' --lease=7", "line 1: --lease goes before the key"),
+            ("set k --ttl 1s v", "line 1: --ttl goes before the key"),
+            ("set --if-absent k v", "line 1: a condition has a line of its own"),
+            ("set --ttl 1s --lease 7 k v", "line 1: a key can have only one --ttl or --lease"),
             ("set --ttl soon a b", "line 1: \"soon\" is not a duration"),
             ("set a 1\ndel \0lock", "line 2: keys that begin with a zero byte are coracle's own"),
             ("if-absent '\0lock'\nset a 1", "line 1: keys that begin with a zero byte"),

@@ -53,10 +53,10 @@ impl Wish {
             [line] if line.trim().contains(char::is_whitespace) => parse_line(line, has_source),
             ["get"] => Ok(Self::Integer),
             ["get", key] => Ok(Self::Value { key: checked_key(key, "get KEY")? }),
-            ["set", key] if has_source => {
+            ["set" | "put", key] if has_source => {
                 Ok(Self::Set { key: checked_key(key, "set KEY")?, value: None })
             }
-            ["set", key, value] => {
+            ["set" | "put", key, value] => {
                 let key = checked_key(key, "set KEY VALUE")?;
                 check_value(value.as_bytes())?;
                 Ok(Self::Set { key, value: Some(value.as_bytes().to_vec()) })
@@ -71,8 +71,8 @@ impl Wish {
             ["add", left, right] => sum(left, right),
             [left, right] if commands::is_numeric(left) => sum(left, right),
             ["get", ..] => Err(LineError::Usage("get or get KEY")),
-            ["set", _, _, ..] => Err(LineError::LooseValue),
-            ["set", ..] => Err(LineError::Usage("set KEY VALUE")),
+            ["set" | "put", _, _, ..] => Err(LineError::LooseValue),
+            ["set" | "put", ..] => Err(LineError::Usage("set KEY VALUE")),
             ["del", ..] => Err(LineError::Usage("del KEY")),
             ["list", ..] => Err(LineError::Usage("list [PREFIX]")),
             ["watch", ..] => Err(LineError::Usage("watch [PREFIX]")),
@@ -92,7 +92,7 @@ impl Wish {
 fn parse_line(line: &str, has_source: bool) -> Result<Wish, LineError> {
     let (verb, rest) = split_verb(line);
     let words = match verb {
-        "set" if !has_source => {
+        "set" | "put" if !has_source => {
             let (key, value) = split_set(rest)?;
             vec![verb.to_owned(), key, value]
         }

@@ -4,6 +4,7 @@
 mod integer;
 mod joining;
 mod limits;
+mod peers;
 mod storage;
 mod witness;
 
@@ -28,6 +29,7 @@ use crate::timing::TimingArguments;
 use integer::IntegerArguments;
 use joining::JoiningArguments;
 use limits::LimitArguments;
+use peers::{Peers, fits};
 use storage::StorageArguments;
 use witness::WitnessArguments;
 
@@ -41,7 +43,8 @@ pub struct NodeArguments {
     /// Numeric id of this node
     #[arg(long, value_name = "ID", requires = "listen")]
     id: Option<u32>,
-    /// UDP address to listen on; overrides the one in --config
+    /// UDP address to listen on; overrides the one in --config. The default port is 50051, and
+    /// :PORT means all interfaces
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -49,9 +52,10 @@ pub struct NodeArguments {
         value_parser = clap::builder::NonEmptyStringValueParser::new()
     )]
     listen: Option<String>,
-    /// Id and address of another node; repeat for each
-    #[arg(long = "peer", value_name = "ID=HOST:PORT", requires = "id", value_parser = parse_peer)]
-    peers: Vec<(NodeId, String)>,
+    /// Id and address of another node; repeat it, or separate several with commas. The list may
+    /// include this node
+    #[arg(long = "peer", value_name = "ID=HOST:PORT", requires = "id")]
+    peers: Vec<Peers>,
     /// File with one line per node, such as `node0: localhost:18812`
     #[arg(long, value_name = "FILE", requires = "number")]
     config: Option<PathBuf>,
@@ -132,7 +136,7 @@ impl NodeArguments {
             check_different("port", port, others)?;
         }
         if let Some(id) = self.id {
-            let peers: Vec<u32> = self.peers.iter().map(|(id, _)| id.0).collect();
+            let peers: Vec<u32> = self.split_peers().1.iter().map(|(id, _)| id.0).collect();
             check_different("id", id, &peers)?;
         }
         self.timing.timing()
@@ -200,7 +204,7 @@ impl NodeArguments {
         if self.listen.is_none() || !roster.listen.ip().is_unspecified() {
             return Ok(None);
         }
-        let listed = self.listed()?.map(|(_, listed, _)| listed);
+        let listed = self.listed()?.map(|(_, listed, _)| listed).or(self.split_peers().0);
         Ok(listed.filter(|listed| address_like(listed, roster.listen).is_ok()))
     }
 
@@ -213,10 +217,23 @@ impl NodeArguments {
             return Roster::look_up(number, self.listen.as_ref().unwrap_or(&listed), &others);
         }
         if let (Some(id), Some(listen)) = (self.id, &self.listen) {
-            return Roster::look_up(NodeId(id), listen, &self.peers);
+            return Roster::look_up(NodeId(id), listen, &self.split_peers().1);
         }
         let others = self.others.as_deref().unwrap_or_default();
         Ok(Roster::of_ports(self.port.unwrap_or_default(), others))
+    }
+
+    /// This node's address in `--peer`, if it is there, and the other nodes.
+    ///
+    /// An entry with this node's id but another address stays among the others, where it is
+    /// refused: two machines probably have the same id.
+    fn split_peers(&self) -> (Option<String>, Vec<(NodeId, String)>) {
+        let mut peers: Vec<_> = self.peers.iter().flat_map(|list| list.0.clone()).collect();
+        let own = || self.listen.as_deref().into_iter().chain(self.joining.advertised());
+        let place = peers
+            .iter()
+            .position(|(id, listed)| Some(id.0) == self.id && own().any(|own| fits(listed, own)));
+        (place.map(|place| peers.remove(place).1), peers)
     }
 
     /// The node, its address and the others, as the file lists them, if there is one.
@@ -260,16 +277,6 @@ fn parse_other_port(text: &str) -> Result<u16, &'static str> {
         return Err("give each port as a separate argument, as in -o 8002 8003");
     }
     text.parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535")
-}
-
-fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
-    let form = "it must have the form ID=HOST:PORT";
-    let (id, address) = text.split_once('=').ok_or(form)?;
-    let id = id
-        .trim()
-        .parse()
-        .map_err(|_| format!("{id:?} is not an id: {form}, where ID is a number"))?;
-    Ok((NodeId(id), address.to_owned()))
 }
 
 const HOMEWORK: &str = "raft-homework";
@@ -338,6 +345,23 @@ mod tests {
         let ids: Vec<u32> = roster.others.iter().map(|peer| peer.id.0).collect();
         assert_eq!(ids, [2, 1]);
         assert!(node("--id 1 --listen 127.0.0.1:7000").unwrap().check().is_ok());
+    }
+
+    #[test]
+    fn all_nodes_may_share_one_list_of_peers() {
+        let list = "--peer 1=127.0.0.1:7001,2=127.0.0.2, --peer 3=udp://127.0.0.3:7003";
+        for (listen, advertised) in [("127.0.0.1:7001", None), (":7001", Some("127.0.0.1:7001"))] {
+            let arguments = node(&format!("--id 1 --listen {listen} {list}")).unwrap();
+            assert!(arguments.check().is_ok());
+            let roster = arguments.roster().unwrap();
+            let others = roster.others.iter().map(|peer| peer.address.unwrap().to_string());
+            assert!(others.eq(["127.0.0.2:50051", "127.0.0.3:7003"]));
+            assert_eq!(arguments.advertised(&roster).unwrap().as_deref(), advertised);
+        }
+        for listen in ["127.0.0.9:7001", ":701"] {
+            assert!(node(&format!("--id 1 --listen {listen} {list}")).unwrap().check().is_err());
+        }
+        assert!(node("--id 1 --listen a:1 --peer 2=b:2,,3=c:3").is_err());
     }
 
     #[test]

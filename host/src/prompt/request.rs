@@ -83,7 +83,7 @@ impl Request {
         }
         match verb {
             "" => Ok(Self::Nothing),
-            "set" => Ok(Self::Change(commands::parse_set(rest)?)),
+            "set" | "put" => Ok(Self::Change(commands::parse_set(rest)?)),
             "get" if !rest.is_empty() => {
                 let key = commands::parse_key(rest, "get KEY")?;
                 let bytes = Key::from_slice(key.as_bytes())

@@ -306,7 +306,7 @@ fn a_directory_without_a_node_is_an_error_and_stays_as_it_is() {
     let within = format!("holds no node's state, but {} does\n", node.display());
     assert!(refused(&empty.path).ends_with(&within));
     let why = refused(&empty.path.join("letter"));
-    assert!(why.contains("/letter cannot be listed (Not a directory"), "{why}");
+    assert!(why.contains("letter: it is not a backup"), "{why}");
 }
 
 #[test]

@@ -40,6 +40,7 @@ mod snapshots;
 mod status;
 mod store;
 mod trio;
+mod typed;
 mod unread;
 mod warnings;
 mod witness;

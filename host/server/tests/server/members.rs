@@ -313,7 +313,7 @@ fn what_does_not_go_together_is_refused_at_the_start() {
     assert_eq!(error(Server::new(Numbers::default())), "the member has no id");
     let [port, other] = ports();
     let alone = || member(&[port], 0);
-    assert!(error(alone().listen("nowhere")).contains("HOST:PORT"));
+    assert!(error(alone().listen("9000")).contains("HOST:PORT"));
     assert!(error(alone().log(1 << 16, 100)).contains("log"));
     assert!(error(alone().data_dir(Path::new("/dev/null"))).contains("not a directory"));
     assert!(error(alone().peer(1, loopback(other).to_string())).contains("same id"));

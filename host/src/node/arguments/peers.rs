@@ -1,0 +1,33 @@
+//! The `--peer` option: `ID=HOST:PORT`, or a list of them as etcd takes it.
+
+use std::str::FromStr;
+
+use coracle::NodeId;
+use coracle_server::address::normalize;
+
+/// The nodes that one `--peer` names.
+#[derive(Clone, Debug)]
+pub struct Peers(pub Vec<(NodeId, String)>);
+
+impl FromStr for Peers {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let list = text.trim_end().strip_suffix(',').unwrap_or(text);
+        list.split(',').map(parse_peer).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
+    let form = "it must have the form ID=HOST:PORT";
+    let (id, address) = text.split_once('=').ok_or(form)?;
+    let wrong = |_| format!("{id:?} is not an id: {form}, where ID is a number");
+    Ok((NodeId(id.trim().parse().map_err(wrong)?), address.to_owned()))
+}
+
+/// Whether `listed` can be the address of a node that listens on `listen`.
+pub fn fits(listed: &str, listen: &str) -> bool {
+    let (Ok(listed), Ok(listen)) = (normalize(listed), normalize(listen)) else { return false };
+    let port = listen.trim_start_matches("0.0.0.0").trim_start_matches("[::]");
+    listed == listen || port.starts_with(':') && listed.ends_with(port)
+}
