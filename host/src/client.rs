@@ -1,4 +1,4 @@
-//! `coracle client`: one command to a cluster, from any machine.
+//! `coracle client`: sends one command to a cluster, from any machine.
 
 mod arguments;
 mod lease;
@@ -67,14 +67,14 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
     }
 }
 
-/// What is to be done, with all that it takes.
+/// A request together with the input that it needs.
 #[derive(Debug)]
 enum Task {
     /// A command for the integer.
     Command(Encoded),
     /// A change of one or more keys.
     Change(Together),
-    /// Ask again for the command of this ticket.
+    /// A retry of the command in this ticket.
     Retry(Vec<u8>),
     Integer,
     Value {
@@ -90,7 +90,7 @@ enum Task {
 }
 
 impl Task {
-    /// Why the arguments are no command, or what they ask for.
+    /// Validates the arguments, and reads any value or transaction from its source.
     fn of(arguments: &ClientArguments) -> Result<Self, String> {
         let verb = arguments.words.first().map_or("", |word| split_verb(word).0);
         let verb = if verb == "put" { "set" } else { verb };
@@ -134,7 +134,7 @@ impl Task {
         })
     }
 
-    /// Whether it has left its command to the session.
+    /// Whether its retry token comes from the session rather than from the store client.
     const fn is_resumed(&self) -> bool {
         matches!(self, Self::Command(_) | Self::Retry(_))
     }
@@ -166,7 +166,7 @@ impl Task {
     }
 }
 
-/// Prints what came of the command.
+/// Prints the outcome, and returns the exit status.
 fn tell(arguments: &ClientArguments, outcome: &Outcome, session: &mut Session) -> ExitCode {
     let status = if arguments.raw {
         give_bytes(&outcome.bytes())
@@ -185,7 +185,7 @@ fn tell(arguments: &ClientArguments, outcome: &Outcome, session: &mut Session) -
     status
 }
 
-/// All of a file, or of standard input, if it is no longer than a value may be.
+/// Reads a value from a file or from standard input, up to the size limit.
 fn read_value(file: Option<&Path>) -> Result<Vec<u8>, String> {
     let name = file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string());
     let source: io::Result<Box<dyn Read>> = match file {
@@ -193,7 +193,7 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, String> {
         None => Ok(Box::new(io::stdin())),
     };
     let mut value = Vec::new();
-    // One byte more shows that there is too much, and an endless source is not waited for.
+    // One extra byte reveals an oversized value without draining an endless source.
     let most = MAX_VALUE_BYTES as u64 + 1;
     let read = source.and_then(|source| source.take(most).read_to_end(&mut value));
     read.map_err(|error| format!("{name}: {error}"))?;

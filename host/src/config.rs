@@ -1,7 +1,6 @@
-//! A file that lists the nodes of a cluster: `node0: host:port`, one a line.
+//! The cluster file: one `node0: host:port` per line.
 //!
-//! It is read as people save it: with a byte-order mark or in UTF-16, with quotes, capitals, or `=` in
-//! place of the first colon.
+//! The parser tolerates byte-order marks, UTF-16, quotes, capitals, and `=` for the first colon.
 
 use std::fmt;
 use std::fs::File;
@@ -13,7 +12,7 @@ use coracle_server::address::normalize;
 
 use crate::lines::decode;
 
-/// The nodes that a file lists, in its order.
+/// The listed nodes, in file order.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Config(Vec<(NodeId, String)>);
 
@@ -21,7 +20,7 @@ impl Config {
     /// Reads a file. `#` begins a comment, and lines may be blank.
     ///
     /// # Errors
-    /// Names the file, and the line that is wrong.
+    /// Names the file and the invalid line.
     pub fn read(path: &Path) -> io::Result<Self> {
         let fail = |why: &dyn fmt::Display| io::Error::other(format!("{}: {why}", path.display()));
         let mut text = Vec::with_capacity(4096);
@@ -36,10 +35,10 @@ impl Config {
         })
     }
 
-    /// The address of this node, and the other nodes.
+    /// Splits the list into this node's address and the other nodes.
     ///
     /// # Errors
-    /// When the file does not list it.
+    /// If the node is not listed.
     pub fn split(mut self, number: NodeId) -> Result<(String, Vec<(NodeId, String)>), String> {
         let place = self.0.iter().position(|(id, _)| *id == number);
         let Some(place) = place else {
@@ -72,10 +71,10 @@ impl Config {
     }
 }
 
-/// Understands the number of a node, as the file or the command line names it: `1` or `node1`.
+/// Parses a node number: `1` or `node1`.
 ///
 /// # Errors
-/// When it is not one.
+/// If it is neither.
 pub fn parse_number(text: &str) -> Result<u32, String> {
     let name = text.split_at_checked(NODE.len());
     let number = name.filter(|(node, _)| node.eq_ignore_ascii_case(NODE)).map(|(_, number)| number);
@@ -83,21 +82,21 @@ pub fn parse_number(text: &str) -> Result<u32, String> {
     number.map_err(|_| format!("{text:?} is not the number of a node, such as 1 for node1"))
 }
 
-/// What is wrong in which line.
+/// A syntax error and its line.
 #[derive(Debug, PartialEq, Eq)]
 struct Wrong {
     line: usize,
     why: String,
 }
 
-/// What other formats put around such lines: sections, and the borders of a block.
+/// Whether the line is an INI section, a YAML document marker or a Markdown fence.
 fn is_frame(line: &str) -> bool {
     let is_section = line.starts_with('[') && line.ends_with(']');
     is_section || line == "---" || line.starts_with("```")
 }
 
-/// A line up to its comment. Those of other formats begin behind a space, since an address may have the
-/// same characters.
+/// Strips the comment. `//` and `;` start one only after a space, since an address may contain
+/// them.
 fn without_comment(line: &str) -> &str {
     let line = line.split('#').next().unwrap_or_default();
     let marks = line.match_indices("//").chain(line.match_indices(';'));
@@ -106,7 +105,7 @@ fn without_comment(line: &str) -> &str {
     before.filter(is_whole).min_by_key(|before| before.len()).unwrap_or(line)
 }
 
-/// Understands `node0: host:port`, with what else people put between the two and around them.
+/// Parses `node0: host:port`, tolerating the punctuation of YAML, JSON and INI files.
 fn node(text: &str) -> Result<(NodeId, String), String> {
     let text = text.strip_prefix("- ").unwrap_or(text).trim_start_matches(is_space);
     let text = text.trim_start_matches(QUOTES).trim_end_matches([',', ';']);
@@ -149,25 +148,25 @@ fn checked_address(address: &str) -> Result<String, String> {
     normalize(address).map_err(|error| format!("{FORM}; {error}"))
 }
 
-/// What is left without the spaces around it and without its quotes.
+/// Strips surrounding spaces and one pair of quotes.
 fn bare(text: &str) -> &str {
     let text = text.trim_matches(is_space);
     let quoted = text.strip_prefix(QUOTES).and_then(|text| text.strip_suffix(QUOTES));
     quoted.map_or(text, |text| text.trim_matches(is_space))
 }
 
-/// Those that cannot be seen come with text that is copied from elsewhere.
+/// Includes the invisible characters that come with pasted text.
 fn is_space(letter: char) -> bool {
     letter.is_whitespace() || ['\u{feff}', '\u{200b}'].contains(&letter)
 }
 
 const FORM: &str = "a line has the form node0: host:port";
 const NODE: &str = "node";
-/// What keyboards of some languages type.
+/// The colon of East Asian keyboards.
 const WIDE_COLON: char = '\u{ff1a}';
-/// Those that word processors make of the first two as well.
+/// Straight quotes, and the curly ones that word processors substitute.
 const QUOTES: [char; 6] = ['"', '\'', '\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}'];
-/// More than any list of nodes.
+/// Far more than any list of nodes needs.
 const MAX_BYTES: u64 = 64 * 1024;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Which nodes there are, as a container is told it in its environment.
+//! Configures a node from a container's environment.
 //!
-//! `NODE_ID=1` and `PEER_IDS=2,3` stand for `--id 1 --listen node1:50051 --peer 2=node2:50051 --peer
-//! 3=node3:50051`. They count only where the command line names no nodes. With an empty `PEER_IDS` the
-//! node joins the running cluster of the nodes with lower numbers.
+//! `NODE_ID=1` and `PEER_IDS=2,3` stand for `--id 1 --listen node1:50051 --peer 2=node2:50051
+//! --peer 3=node3:50051`. They apply only if the command line names no nodes. With an empty
+//! `PEER_IDS`, the node joins a running cluster through the nodes with lower numbers.
 
 use std::env;
 use std::ffi::OsString;
@@ -10,10 +10,10 @@ use std::ffi::OsString;
 use clap::{ArgMatches, Command};
 use coracle_server::address::DEFAULT_PORT;
 
-/// The words of a command line, and behind them what the environment adds.
+/// Appends the options that the environment implies to the command line.
 ///
 /// # Errors
-/// Says what is wrong with the environment, where it counts.
+/// If the variables apply and are invalid.
 pub fn complete(command: fn() -> Command, words: Vec<OsString>) -> Result<Vec<OsString>, String> {
     let [id, peers] = [ID, PEERS].map(|name| {
         let value = env::var_os(name)?;
@@ -32,7 +32,7 @@ fn added(
     id: Option<&str>,
     peers: Option<&str>,
 ) -> Result<Vec<String>, String> {
-    // What is wrong with the words themselves is said when they are read.
+    // The real parse reports errors in the command line itself.
     let free = command
         .mut_subcommand("node", |node| node.mut_group("form", |group| group.required(false)));
     let Ok(matches) = free.try_get_matches_from(words) else { return Ok(Vec::new()) };
@@ -96,7 +96,7 @@ fn earlier_nodes(id: u32) -> Result<String, String> {
     Ok(earlier.join(","))
 }
 
-/// Whether the node is added by an operator, and then learns of the others.
+/// Whether the node waits for an operator to add it, and so needs no peers.
 fn waits(node: &ArgMatches) -> bool {
     node.get_flag("wait_to_be_added")
 }

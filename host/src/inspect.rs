@@ -1,4 +1,4 @@
-//! `coracle inspect`: checks the data directory of a stopped node, and shows what it holds.
+//! `coracle inspect`: verifies and describes a stopped node's data directory, or a backup.
 
 pub mod backup;
 mod witness;
@@ -17,7 +17,7 @@ use serde::Serialize;
 use crate::commands;
 use crate::print::{failed, give};
 
-/// `coracle inspect`.
+/// Arguments of `coracle inspect`.
 #[derive(Args)]
 pub struct InspectArguments {
     /// Data directory of a stopped node, or a backup (- for standard input)
@@ -31,7 +31,7 @@ pub struct InspectArguments {
     json: bool,
 }
 
-/// Shows what a directory holds, once every byte that counts is checked.
+/// Verifies the directory or backup, and prints a report.
 pub fn run(arguments: &InspectArguments) -> ExitCode {
     inspect(arguments).unwrap_or_else(|why| failed(format_args!("error: {why}")))
 }
@@ -61,10 +61,10 @@ fn show<T: fmt::Display + Serialize>(report: &T, is_json: bool) -> ExitCode {
     }
 }
 
-/// What a directory holds, and the same for people. Nothing is changed.
+/// Reads a directory without changing it, and builds its report.
 ///
 /// # Errors
-/// Why no node can go on from it.
+/// Why no node could start from it.
 pub fn look(path: &Path, has_entries: bool) -> Result<(Recovered, Report), String> {
     let files = ReadOnly::look(path).map_err(|error| explain(&error))?;
     let recovered = Recovered::read(&files).map_err(|error| explain(&error))?;
@@ -79,13 +79,13 @@ pub fn look(path: &Path, has_entries: bool) -> Result<(Recovered, Report), Strin
     Ok((recovered, report))
 }
 
-/// The first node's directory in the one of a whole cluster, which is easily taken for it.
+/// Finds a node's directory inside that of a local cluster, which is easily mistaken for one.
 fn node_within(path: &Path) -> Option<PathBuf> {
     let folders = path.read_dir().ok()?.filter_map(|entry| Some(entry.ok()?.path()));
     folders.filter(|folder| folder.join("state").is_file()).min()
 }
 
-/// The error of a command that only reads.
+/// Rewords a disk error for a read-only command.
 fn explain(error: &DiskError) -> String {
     match error {
         DiskError::Io { file, doing, error, .. } => {
@@ -98,7 +98,7 @@ fn explain(error: &DiskError) -> String {
     }
 }
 
-/// All of it, in the order in which it is shown.
+/// The contents of a directory, in display order.
 #[derive(Serialize)]
 pub struct Report {
     directory: String,
@@ -129,11 +129,11 @@ impl From<MemberId> for Candidate {
     }
 }
 
-/// The configuration that counts, which need not be committed (thesis 4.1).
+/// The effective configuration, which need not be committed (thesis 4.1).
 #[derive(Serialize)]
 struct Named {
     index: u64,
-    /// None if the entry is not understood.
+    /// `None` if the entry cannot be decoded.
     members: Option<Vec<Member>>,
 }
 
@@ -225,7 +225,7 @@ impl Log {
     }
 }
 
-/// The last configuration of the log, or else that of the snapshot, for people.
+/// The latest configuration in the log or the snapshot.
 fn configuration(recovered: &Recovered) -> Option<Named> {
     let (index, members) = members(recovered)?;
     let member = |member: coracle::Member| Member {

@@ -1,20 +1,20 @@
-//! Reads text as people save and type it, and lines of bounded length.
+//! Decodes text files, and reads lines of bounded length.
 
 use std::char::DecodeUtf16Error;
 use std::io::{self, BufRead, BufReader, Read};
 
-/// What was read.
+/// The result of reading a line.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
-    /// A line, without its newline and nothing else taken off.
+    /// A line without its newline. Nothing else is trimmed.
     Text(String),
-    /// A line that is too long, or no text. It was skipped.
+    /// A line that was skipped, and the reason.
     Unreadable(&'static str),
-    /// There is no further line.
+    /// The end of the input.
     End,
 }
 
-/// Text in UTF-8 or UTF-16, without its byte-order mark. What is not text is replaced by U+FFFD.
+/// Decodes UTF-8 or UTF-16 and drops the byte-order mark. Invalid sequences become U+FFFD.
 pub fn decode(bytes: &[u8]) -> String {
     let Some(unit) = utf16_unit(bytes) else {
         return unmarked(&String::from_utf8_lossy(bytes)).to_owned();
@@ -24,10 +24,10 @@ pub fn decode(bytes: &[u8]) -> String {
     unmarked(&String::from_utf16_lossy(&units)).to_owned()
 }
 
-/// The same input in UTF-8, if it begins as UTF-16 does.
+/// Transcodes the input to UTF-8 if it starts like UTF-16.
 ///
 /// # Errors
-/// Those of `input`.
+/// If reading fails.
 pub fn in_utf8<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
     let Some(unit) = utf16_unit(input.fill_buf()?) else { return Ok(Box::new(input)) };
     let mut bytes = input.bytes().map_while(Result::ok);
@@ -35,7 +35,7 @@ pub fn in_utf8<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn BufRead +
     Ok(Box::new(BufReader::new(Letters(char::decode_utf16(units)))))
 }
 
-/// Letters that are read as UTF-8. They come one at a time, so a line is there as soon as it has ended.
+/// Encodes characters as UTF-8, one per read, so that a complete line is never held back.
 struct Letters<I>(I);
 
 impl<I: Iterator<Item = Result<char, DecodeUtf16Error>>> Read for Letters<I> {
@@ -46,8 +46,8 @@ impl<I: Iterator<Item = Result<char, DecodeUtf16Error>>> Read for Letters<I> {
     }
 }
 
-/// How two bytes make a unit of UTF-16, if this is the start of a line in it: a mark, or a letter that
-/// ASCII has too.
+/// Detects UTF-16 by its byte-order mark or a leading ASCII character, and returns the decoder for
+/// its byte order.
 fn utf16_unit(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
     match bytes {
         [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
@@ -64,7 +64,7 @@ fn unmarked(text: &str) -> &str {
 /// Reads the next line. The last one may lack its newline.
 ///
 /// # Errors
-/// Those of `input`.
+/// If reading fails.
 pub fn read_line<R: BufRead>(input: &mut R) -> io::Result<Line> {
     if let Some(line) = read_bounded_line(input)? {
         return Ok(line);
@@ -76,7 +76,7 @@ pub fn read_line<R: BufRead>(input: &mut R) -> io::Result<Line> {
 /// Like [`read_line`], but returns `None` as soon as the line is too long, since it may never end.
 ///
 /// # Errors
-/// Those of `input`.
+/// If reading fails.
 pub fn read_bounded_line<R: BufRead>(input: &mut R) -> io::Result<Option<Line>> {
     let mut bytes = Vec::with_capacity(128);
     input.take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)?;
@@ -103,7 +103,7 @@ fn classify(mut bytes: Vec<u8>) -> Line {
 }
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
-/// More than the longest command.
+/// The longest line, including its newline.
 pub const MAX_LINE_BYTES: u64 = 64 * 1024;
 
 #[cfg(test)]
@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(lines(&input), [too_long, text("get"), no_text, text("get")]);
     }
 
-    /// As programs save it: with a mark if they are told to, and in either order.
+    /// Encodes UTF-16 in either byte order, with or without a mark.
     fn utf16(text: &str, mark: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         format!("{mark}{text}").encode_utf16().flat_map(bytes).collect()
     }

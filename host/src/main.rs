@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     let Cli { action, log, key_file, allow_readable_secrets } = Cli::read();
     #[cfg(target_os = "linux")]
     if let Action::Guard(arguments) = &action {
-        // It can enter a namespace only while it has no other thread.
+        // A process can enter a namespace only while it has a single thread.
         return arguments.run();
     }
     logging::start(log, usual_level(&action));

@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use crate::logging;
 
-/// Writes an answer and gives it away at once.
+/// Prints a line and flushes it.
 ///
 /// # Errors
-/// When standard output is closed.
+/// If standard output is closed.
 pub fn print(answer: &dyn fmt::Display) -> io::Result<()> {
     let mut output = io::stdout().lock();
     writeln!(output, "{}", inert(&answer.to_string()))?;
@@ -36,23 +36,22 @@ pub fn inert(text: &str) -> Cow<'_, str> {
 /// Clears the terminal, and moves the cursor to the top.
 ///
 /// # Errors
-/// When standard output is closed.
+/// If standard output is closed.
 pub fn clear_screen() -> io::Result<()> {
     io::stdout().write_all(b"\x1b[2J\x1b[H")
 }
 
-/// Bytes as hexadecimal digits.
+/// Formats bytes as hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Says what was not done and why, behind what was logged before. If standard error is closed, it is
-/// lost.
+/// Prints a line to standard error, after any queued log lines. It is lost if that is closed.
 pub fn complain(why: impl fmt::Display) {
     logging::say(format!("{why}\n"));
 }
 
-/// Writes the answer that a command ends with. A reader that is gone is not a failure.
+/// Prints a command's final answer. A closed pipe is not a failure.
 pub fn give(answer: &dyn fmt::Display) -> ExitCode {
     match delivered(print(answer)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -60,7 +59,7 @@ pub fn give(answer: &dyn fmt::Display) -> ExitCode {
     }
 }
 
-/// The same for bytes that are written as they are.
+/// Like [`give`], but writes raw bytes.
 pub fn give_bytes(bytes: &[u8]) -> ExitCode {
     let mut output = io::stdout().lock();
     match delivered(output.write_all(bytes).and_then(|()| output.flush())) {
@@ -69,7 +68,8 @@ pub fn give_bytes(bytes: &[u8]) -> ExitCode {
     }
 }
 
-/// The same for a command that has taken effect by now, so that a script does not repeat it.
+/// Like [`give`], for a command that took effect. A write error has its own exit status, so that
+/// scripts do not repeat the command.
 pub fn give_done(answer: &dyn fmt::Display) -> ExitCode {
     match delivered(print(answer)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -80,10 +80,10 @@ pub fn give_done(answer: &dyn fmt::Display) -> ExitCode {
     }
 }
 
-/// Why an answer was not written. A reader that is gone is no reason.
+/// Turns a write error into a message, ignoring a closed pipe.
 ///
 /// # Errors
-/// For all other reasons.
+/// For any other write error.
 pub fn delivered(written: io::Result<()>) -> Result<(), String> {
     match written {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -93,7 +93,7 @@ pub fn delivered(written: io::Result<()>) -> Result<(), String> {
     }
 }
 
-/// Says why a command ends with nothing done.
+/// Prints an error, and returns the failure status.
 pub fn failed(why: impl fmt::Display) -> ExitCode {
     complain(why);
     ExitCode::FAILURE

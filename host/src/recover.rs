@@ -20,7 +20,7 @@ use crate::print::{complain, failed, give_done, print};
 use crate::servers::look_up_one;
 use crate::timing::Span;
 
-/// `coracle recover`.
+/// Arguments of `coracle recover`.
 #[derive(Args)]
 #[command(group = ArgGroup::new("survivor").required(true).args(["directory", "server"]))]
 pub struct RecoverArguments {
@@ -38,12 +38,12 @@ pub struct RecoverArguments {
     timeout: Span,
 }
 
-/// Starts a new cluster from one survivor, once that is confirmed.
+/// Asks for confirmation, then starts a new cluster from one survivor.
 pub fn run(arguments: &RecoverArguments) -> ExitCode {
     let recovered = match (&arguments.directory, &arguments.server) {
         (Some(path), _) => recover_directory(path, arguments.yes),
         (None, Some(name)) => recover_live(name, arguments),
-        // Clap wants one of the two.
+        // clap requires one of the two.
         (None, None) => Err(End::Nothing("neither a directory nor a node is named".to_owned())),
     };
     match recovered {
@@ -68,22 +68,23 @@ pub fn run(arguments: &RecoverArguments) -> ExitCode {
     }
 }
 
-/// Why nothing is recovered, or why the outcome is unknown.
+/// Why the recovery failed, or why its outcome is unknown.
 enum End {
     /// It was not confirmed.
     Unwanted,
     /// Nothing was changed.
     Nothing(String),
-    /// The same, and it says so itself.
+    /// Nothing was changed, and the message already says so.
     Said(String),
     Failure(Failure),
     Unknown(String),
 }
 
 fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
-    // How much the store holds is in the state, until the node is started with another limit.
+    // The stored capacity replaces this one.
     let recovery = Recovery::read(path, machine(&BigInt::ZERO, STANDARD_CAPACITY));
-    // Read second, so that a change between both readings refuses the recovery. Its errors say more.
+    // Read second, so that a change between the two reads aborts the recovery. Its errors are more
+    // detailed.
     let (seen, report) = inspect::look(path, false).map_err(|why| {
         let is_address = !path.exists() && path.to_string_lossy().contains(':');
         End::Said(if is_address { format!("{why}. A running node takes --server") } else { why })
@@ -105,7 +106,7 @@ fn recover_directory(path: &Path, is_wanted: bool) -> Result<String, End> {
     ))
 }
 
-/// What may be lost, and what must be seen to.
+/// Explains what may be lost, and what the operator must do.
 fn warning(id: NodeId, seen: &Recovered) -> Result<String, End> {
     let mut text = format!(
         "This starts a new cluster that consists of node {id} alone, with the data shown above:"
@@ -115,7 +116,7 @@ fn warning(id: NodeId, seen: &Recovered) -> Result<String, End> {
     let count = last.since(applied);
     if count > 0 {
         let first = applied.next();
-        // A string takes whatever is written to it.
+        // Writing to a string cannot fail.
         let _written = write!(
             text,
             "\n- All entries from {first} to {last} take effect. Which of them were committed is not \
@@ -171,7 +172,7 @@ fn say(what: &dyn std::fmt::Display) -> Result<(), End> {
     print(what).map_err(|error| End::Nothing(format!("the report cannot be written: {error}")))
 }
 
-/// Waits for a yes, if none was given. Without a terminal nothing is confirmed.
+/// Asks for confirmation unless `--yes` was given. Without a terminal, the answer is no.
 fn ask(is_wanted: bool) -> Result<(), End> {
     if is_wanted {
         return Ok(());

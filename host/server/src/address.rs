@@ -1,4 +1,4 @@
-//! Addresses: as people write them, as members state them, and where they are looked up.
+//! Parses, resolves and encodes addresses.
 
 mod family;
 mod lookup;
@@ -21,7 +21,7 @@ pub(crate) use notation::split;
 pub use notation::{DEFAULT_PORT, normalize};
 pub(crate) use own::{OWN_NAME, Own};
 
-/// Where a node with this port is on this machine.
+/// The IPv4 loopback address with this port.
 pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
@@ -30,7 +30,7 @@ fn loopback_v6(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv6Addr::LOCALHOST, port))
 }
 
-/// Where a socket that listens there is reached from this machine: one on a wildcard by the loopback address.
+/// The address at which this machine reaches its own listener: loopback for a wildcard.
 #[must_use]
 pub fn from_here(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
@@ -41,11 +41,11 @@ pub fn from_here(listen: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, listen.port())
 }
 
-/// Looks up the address at which a node listens. If a name has several, an IPv4 address goes first, so
-/// that every node finds the same one.
+/// Resolves the address to listen on, in any form that [`normalize`] accepts. IPv4 is preferred, so
+/// that all nodes choose the same address.
 ///
 /// # Errors
-/// When it is not found. The error says what was looked up.
+/// If it does not resolve. The error contains the name.
 pub fn listen_address(name: &str) -> io::Result<SocketAddr> {
     match split(name)? {
         ("", port) => Ok((Ipv4Addr::UNSPECIFIED, port).into()),
@@ -53,20 +53,20 @@ pub fn listen_address(name: &str) -> io::Result<SocketAddr> {
     }
 }
 
-/// Looks up where a client reaches `HOST:PORT`. Where a name has addresses of both families, the IPv6 one
-/// is used if a node answers there alone.
+/// Resolves a server for a client. If the name has both families, IPv6 is used only if a node
+/// answers there and not on IPv4.
 ///
 /// # Errors
-/// When it is not found. The error says what was looked up.
+/// If it does not resolve. The error contains the name.
 pub fn any_address(name: &str) -> io::Result<SocketAddr> {
     let found = in_one_family(&[name])?;
     found.first().copied().ok_or_else(|| none_found(name))
 }
 
-/// Looks `HOST:PORT` up, for a socket at `own`, which reaches only addresses of its family.
+/// Resolves a name in the address family of the socket at `own`.
 ///
 /// # Errors
-/// When none is found. The error says what was looked up.
+/// If it has no such address. The error contains the name.
 pub fn address_like(name: &str, own: SocketAddr) -> io::Result<SocketAddr> {
     reached_from(name, &look_up_other(name)?, own)
 }
@@ -88,7 +88,7 @@ pub(crate) fn numeric(name: &str) -> Option<io::Result<Vec<SocketAddr>>> {
     bare(name).parse::<SocketAddr>().is_ok().then(|| look_up_other(name))
 }
 
-/// The one of the addresses of this name that a socket at `own` reaches.
+/// Picks the address that a socket at `own` can reach.
 pub(crate) fn reached_from(
     name: &str,
     found: &[SocketAddr],
@@ -114,8 +114,8 @@ fn none_found(name: &str) -> Error {
     Error::other(format!("{name}: no address found"))
 }
 
-/// Where these servers are, all in one family, since a client has one socket. Names that are not found are
-/// left out, with a warning, unless none is found.
+/// Resolves servers in one address family, since a client has one socket. Names that do not resolve
+/// are skipped with a warning, unless none does.
 fn in_one_family(names: &[&str]) -> io::Result<Vec<SocketAddr>> {
     let mut found = found_of(names, PATIENCE)?;
     if found.len() < names.len() {
@@ -147,11 +147,10 @@ fn in_one_family(names: &[&str]) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// The names that are found within this time, with their addresses; if none is, the first that is found
-/// later.
+/// The names that resolve in time, with their addresses. If none does, waits for the first.
 ///
 /// # Errors
-/// When none is found, or one is not an address.
+/// If none resolves, or one is malformed.
 fn found_of<'a>(
     names: &[&'a str],
     patience: Duration,
@@ -179,7 +178,7 @@ fn answers(found: &[(&str, Vec<SocketAddr>)]) -> bool {
     family::is_newer_only(&[], &addresses)
 }
 
-/// The servers of a list that are found at once, and that a socket at `own` reaches.
+/// The listed servers that resolve in time, in the address family of `own`.
 pub(crate) fn known_servers(list: &str, own: SocketAddr, network: &dyn Network) -> Vec<SocketAddr> {
     let names: Vec<&str> = names_of(list).take(MAX_NODES).collect();
     let found = network.resolve_others(&names).into_iter().flatten();
@@ -190,8 +189,7 @@ fn one_of(older: Vec<SocketAddr>, newer: Vec<SocketAddr>) -> Vec<SocketAddr> {
     if family::is_newer_only(&older, &newer) { newer } else { older }
 }
 
-/// Looks up an address of another node. `localhost` is this machine in both families, whatever the
-/// system knows of it.
+/// Resolves another node's name. `localhost` has both families, whatever the resolver says.
 pub(crate) fn look_up_other(name: &str) -> io::Result<Vec<SocketAddr>> {
     let mut addresses = look_up(name)?;
     let (host, port) = split(name)?;
@@ -205,8 +203,8 @@ pub(crate) fn look_up_other(name: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
-/// An error of the kind `InvalidInput` says that this never can be an address; `AddrNotAvailable`, that it is
-/// not known yet.
+/// Fails with `InvalidInput` for a malformed address, and `AddrNotAvailable` for a name that may
+/// resolve later.
 fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
     let (host, port) = split(name)?;
     if host.is_empty() {
@@ -222,13 +220,13 @@ pub fn local_servers(ports: impl Iterator<Item = u16> + Clone) -> Vec<Server<Soc
     found.into_iter().map(server).collect()
 }
 
-/// Looks up addresses that are separated by commas, semicolons or spaces: all of one family, since a
-/// client has one socket. An error begins with `origin`, the option or variable that lists them.
+/// Resolves addresses that are separated by commas, semicolons or spaces, all in one family. Errors
+/// start with `origin`, the option or variable that lists them.
 ///
-/// A name that is not found is left out, with a warning in the log.
+/// A name that does not resolve is skipped with a warning.
 ///
 /// # Errors
-/// When an entry is empty or not an address, or is given twice, or none is found.
+/// If an entry is empty, malformed or repeated, or none resolves.
 pub fn look_up_servers(origin: &str, names: &str) -> io::Result<Vec<Server<SocketAddr>>> {
     parse_servers(names).map_err(|error| Error::new(error.kind(), format!("{origin}: {error}")))
 }
@@ -273,12 +271,12 @@ fn names_of(list: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// A server of which only the address is known.
+/// A server whose id is not known yet.
 pub const fn server(address: SocketAddr) -> Server<SocketAddr> {
     Server { address, id: None }
 }
 
-/// An address as configurations hold it: 4 or 16 bytes of IP, then the port, big-endian.
+/// Encodes an address for the member list: 4 or 16 bytes of IP, then the port, big-endian.
 pub fn encode(address: SocketAddr) -> Address {
     let port = address.port().to_be_bytes();
     let bytes: Vec<u8> = match address.ip() {
@@ -288,7 +286,7 @@ pub fn encode(address: SocketAddr) -> Address {
     Address::new(&bytes).unwrap_or(Address::EMPTY)
 }
 
-/// The address of a member; none if it has stated none, or one that cannot be sent to.
+/// Decodes a member's address; `None` if it is empty or cannot be sent to.
 pub fn place(address: &Address) -> Option<SocketAddr> {
     let (ip, port) = address.as_bytes().split_last_chunk::<2>()?;
     let ip = match ip.len() {
@@ -300,7 +298,7 @@ pub fn place(address: &Address) -> Option<SocketAddr> {
     (port != 0 && !ip.is_unspecified() && !ip.is_multicast()).then(|| SocketAddr::new(ip, port))
 }
 
-/// How long a name may take while others are known.
+/// How long to wait for a name once another has resolved.
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 

@@ -1,4 +1,4 @@
-//! The nodes of a cluster and their addresses, as a node is told at its start.
+//! The nodes and addresses that a member is started with.
 
 use std::io::{self, Error, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,39 +10,39 @@ use crate::address::{OWN_NAME, listen_address, loopback, preferred, reached_from
 use crate::environment::Network;
 use crate::system::SystemNetwork;
 
-/// The nodes of a cluster as one of them was told of them.
+/// The nodes that a member is started with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Roster {
     /// This node.
     pub id: NodeId,
-    /// Where it takes datagrams.
+    /// The address it listens on.
     pub listen: SocketAddr,
-    /// All others, in the order in which they were named.
+    /// The other nodes, in the order given.
     pub others: Vec<Peer>,
-    /// How people know the nodes.
+    /// How nodes are named in messages.
     pub naming: Naming,
 }
 
-/// Another node, and where it takes datagrams.
+/// Another node and its address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Peer {
-    /// Which node.
+    /// Its id.
     pub id: NodeId,
-    /// Where it is, as it was named; none if that follows from its id.
+    /// Its address as written; `None` if the id implies it.
     pub name: Option<String>,
-    /// Where it is; none if its name could not be looked up yet.
+    /// Its resolved address; `None` until the name resolves.
     pub address: Option<SocketAddr>,
 }
 
-/// How people know the nodes of a cluster.
+/// How nodes are named in messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Naming {
     /// By their ports on this machine, which are their ids too.
     Port,
-    /// By an id, which says nothing about the address.
+    /// By an id that is unrelated to the address.
     Id,
 }
 
@@ -61,15 +61,15 @@ impl Roster {
         }
     }
 
-    /// Nodes with names of machines, which are looked up. Where a machine has addresses of both families,
-    /// the one is used that this node listens on, and a node listens on the IPv4 one.
+    /// Resolves the nodes' names. This node prefers IPv4, and peers are resolved in its address
+    /// family.
     ///
-    /// The name of another node may be unknown for now: it is looked up again while the node runs.
-    /// The own name is waited for, as a port in use is.
+    /// A peer's name that does not resolve is retried while the node runs. The node's own name is
+    /// retried for five seconds.
     ///
     /// # Errors
-    /// When the own name is not found, or a name is not an address, or has no address that can be reached
-    /// from this node's.
+    /// If the node's own name does not resolve, or a peer's is malformed or in another address
+    /// family.
     pub fn look_up(id: NodeId, listen: &str, others: &[(NodeId, String)]) -> io::Result<Self> {
         Self::resolve(id, listen, others, &SystemNetwork)
     }
@@ -107,8 +107,8 @@ impl Roster {
         Ok(roster)
     }
 
-    /// No two nodes can be at one address. A name may be out of date, though, and mean an address that
-    /// another node has now: it is looked up again. The core checks the ids.
+    /// Refuses two nodes at one address, unless a stale name could explain it: that name is
+    /// resolved again later. The core checks the ids.
     fn check(&mut self, own: &str) -> Result<(), String> {
         let mut taken = vec![(self.id, self.listen, is_lasting(own))];
         for peer in &mut self.others {
@@ -132,12 +132,12 @@ impl Roster {
         Ok(())
     }
 
-    /// Where another node is.
+    /// The address of another node.
     pub fn address(&self, id: NodeId) -> Option<SocketAddr> {
         self.others.iter().find(|peer| peer.id == id)?.address
     }
 
-    /// A node as people know it: by its id, and where the id does not say it, by its address.
+    /// Formats a node for messages: its id, and its address unless the id implies it.
     pub fn name(&self, id: NodeId) -> String {
         match (self.naming, self.address(id)) {
             (Naming::Id, Some(address)) => format!("{id} ({address})"),
@@ -164,7 +164,7 @@ fn reachable(name: &str, listen: SocketAddr, others: &[Peer]) -> SocketAddr {
     SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), listen.port())
 }
 
-/// Whether this always means the same address.
+/// Whether this name always resolves to the same address.
 fn is_lasting(name: &str) -> bool {
     split(name).is_ok_and(|(host, port)| {
         let is_local = host.is_empty() || host.eq_ignore_ascii_case("localhost");

@@ -1,5 +1,5 @@
-//! Writes any serde value into a snapshot, and reads it back, for state machines whose state is one. Those
-//! whose state is large can have it written [`Later`].
+//! Snapshots for state machines whose state is a serde value. A large state can be written in the
+//! background with [`Later`].
 
 use coracle::{BadSnapshot, Full, Sink, Source};
 use postcard::ser_flavors::{Flavor, Size};
@@ -8,11 +8,11 @@ use serde::de::DeserializeOwned;
 
 pub use coracle_disk::Later;
 
-/// Writes a value: its length, then its postcard bytes. They must be the same on every member, so a
-/// `HashMap`, whose order differs, is not for it, while a `BTreeMap` is.
+/// Writes a value's length and its postcard encoding. The bytes must be equal on all members, so
+/// use `BTreeMap` rather than `HashMap`.
 ///
 /// # Errors
-/// `Full` when the sink takes no more.
+/// `Full` if the sink is full.
 pub fn write(value: &impl Serialize, sink: &mut impl Sink) -> Result<(), Full> {
     let length = postcard::serialize_with_flavor(value, Size::default()).map_err(|_| Full)?;
     sink.write(&(length as u64).to_le_bytes())?;
@@ -23,13 +23,13 @@ pub fn write(value: &impl Serialize, sink: &mut impl Sink) -> Result<(), Full> {
 /// Reads a value that [`write()`] wrote.
 ///
 /// # Errors
-/// `BadSnapshot` when the bytes are not those of such a value.
+/// `BadSnapshot` if the bytes do not decode to a `T`.
 pub fn read<T: DeserializeOwned>(source: &mut impl Source) -> Result<T, BadSnapshot> {
     let mut length = [0; 8];
     source.read(&mut length)?;
     let mut left = usize::try_from(u64::from_le_bytes(length)).map_err(|_| BadSnapshot)?;
     let mut bytes = Vec::new();
-    // Room is made as bytes come: a wrong length asks for no more than there is.
+    // Grow as bytes arrive, so that a corrupt length cannot cause a huge allocation.
     while left > 0 {
         let (start, part) = (bytes.len(), left.min(READ_BYTES));
         bytes.resize(start + part, 0);
@@ -42,7 +42,7 @@ pub fn read<T: DeserializeOwned>(source: &mut impl Source) -> Result<T, BadSnaps
     }
 }
 
-/// Gives a sink many bytes at a time.
+/// Buffers small writes to a sink.
 struct Writer<'a, K: Sink> {
     sink: &'a mut K,
     buffer: [u8; BUFFER_BYTES],

@@ -1,8 +1,8 @@
-//! Spans of time as they are written.
+//! Parses and formats durations.
 
 use std::fmt;
 
-/// A span of time in microseconds, shown in the largest unit of which it has at least one: `1.5s`, `50ms`.
+/// A duration in microseconds, displayed in the largest unit that fits: `1.5s`, `50ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span(pub u64);
 
@@ -27,7 +27,7 @@ impl Span {
         }
     }
 
-    /// The same, where a number alone is in seconds.
+    /// Like [`read`](Self::read), but a bare number is in seconds.
     #[must_use]
     pub fn read_seconds(text: &str) -> Option<Self> {
         if Self::lacks_unit(text) { Self::read(&format!("{text}s")) } else { Self::read(text) }

@@ -1,4 +1,4 @@
-//! A new cluster from the directory of one stopped member.
+//! Starts a new cluster from the directory of one stopped member.
 
 mod owner;
 mod restore;
@@ -44,7 +44,7 @@ pub fn recover<M: StateMachine>(path: impl AsRef<Path>, machine: M) -> Result<En
     Recovery::read(path, machine)?.run()
 }
 
-/// A [recovery](recover) whose directory is read and checked, and not changed yet.
+/// A [recovery](recover) whose directory has been read and checked, but not changed.
 pub struct Recovery<M> {
     path: PathBuf,
     identity: Identity,
@@ -72,7 +72,7 @@ impl<M: StateMachine> Recovery<M> {
         Ok(Self { path, identity, stored, machine })
     }
 
-    /// What the directory holds.
+    /// The contents of the directory.
     pub const fn stored(&self) -> &Recovered {
         &self.stored
     }
@@ -122,11 +122,11 @@ fn options(Identity { cluster, id }: Identity, address: Address) -> Options {
     Options { datagram: DATAGRAM_BYTES, address, ..Options::new(cluster, id, timing) }
 }
 
-/// The node of this directory, which is to start a new cluster. It has no network. Nodes that join it
-/// later reach it at this address. [`recover`] does all of a recovery.
+/// Opens a directory as a node without a network, ready to start a new cluster. Members that join
+/// later reach it at `address`. Most programs want [`recover`] instead.
 ///
 /// # Errors
-/// When the directory cannot be used, or its state belongs to another program or a later version.
+/// If the directory is unusable, or was written by another program or a later version.
 pub fn survivor<M: StateMachine>(
     path: &Path,
     identity: Identity,
@@ -147,7 +147,7 @@ pub fn survivor<M: StateMachine>(
     };
     let mut node = Box::new(Node::new(raft.map_err(io::Error::other)?, storage, machine));
     if !restore(&mut node, &recovered)? {
-        // What the state machine has not read would be missing from the new snapshot.
+        // Any unread state would be missing from the new snapshot.
         let snapshot = path.join("snapshot").display().to_string();
         return Err(io::Error::other(StartError::Snapshot(snapshot)));
     }
@@ -172,8 +172,8 @@ fn undecodable(path: &Path, index: Index) -> String {
     )
 }
 
-/// The bytes and entries of the survivor's log, which the new cluster keeps: those that it had, or else those
-/// of the smallest server of its cluster.
+/// The new cluster's log capacity in bytes and entries: the survivor's own, or else that of the
+/// smallest server.
 fn survivor_log(stored: &Recovered) -> (usize, usize) {
     let size = |log: LogSize| (log.bytes(), log.slots());
     let servers = listed(stored).into_iter().filter(|member| !member.is_witness());
@@ -185,7 +185,7 @@ fn survivor_log(stored: &Recovered) -> (usize, usize) {
     })
 }
 
-/// How the others reached it, in whichever incarnation.
+/// The member's last listed address, in any incarnation.
 fn own_address(stored: &Recovered, id: NodeId) -> Address {
     let own = listed(stored).into_iter().rfind(|member| member.member.id == id);
     own.map_or(Address::EMPTY, |member| member.address)
@@ -195,7 +195,7 @@ fn listed(stored: &Recovered) -> Vec<Member> {
     members(stored).and_then(|(_, members)| members).unwrap_or_default()
 }
 
-/// A [`Failure`] says itself that nothing happened.
+/// Drops a trailing "nothing was changed", since a [`Failure`] adds its own.
 fn refused(why: impl Display) -> Failure {
     let why = why.to_string();
     let endings = ["; nothing was changed", "; nothing in it was changed"];

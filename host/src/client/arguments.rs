@@ -1,4 +1,4 @@
-//! `coracle client`: its arguments. Each command has options of its own, and all of them stand in one help.
+//! Arguments of `coracle client`. The options of all its commands share one help page.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use coracle_store::{Is, Version};
 use crate::servers::ServersArguments;
 use crate::timing::Span;
 
-/// `coracle client`.
+/// Arguments of `coracle client`.
 #[derive(Args)]
 pub struct ClientArguments {
     /// One of the commands above
@@ -21,7 +21,7 @@ pub struct ClientArguments {
         required_unless_present = "retry"
     )]
     pub words: Vec<String>,
-    /// Which servers to ask.
+    /// The servers to contact.
     #[command(flatten)]
     pub servers: ServersArguments,
     /// Timeout [default: 3s for get, otherwise 5s]
@@ -39,18 +39,18 @@ pub struct ClientArguments {
     /// Print only the value, byte for byte; exit with 2 if the key is not set
     #[arg(long, conflicts_with_all = ["json", "retry", "stdin", "file"], help_heading = GET)]
     pub raw: bool,
-    /// Those of `set` and `del`.
+    /// Options of `set` and `del`.
     #[command(flatten)]
     pub change: ChangeArguments,
-    /// Those of `list`.
+    /// Options of `list`.
     #[command(flatten)]
     pub list: ListArguments,
-    /// Those of `watch`.
+    /// Options of `watch`.
     #[command(flatten)]
     pub watch: WatchArguments,
 }
 
-/// When and how a key is changed.
+/// The source, condition and lifetime of a change.
 #[derive(Args, Default)]
 #[command(next_help_heading = "Options of set, before the key")]
 pub struct ChangeArguments {
@@ -77,7 +77,7 @@ pub struct ChangeArguments {
     pub lease: Option<u64>,
 }
 
-/// What is listed.
+/// Options of `list`.
 #[derive(Args, Default)]
 #[command(next_help_heading = "Options of list")]
 pub struct ListArguments {
@@ -92,7 +92,7 @@ pub struct ListArguments {
     pub after: Option<String>,
 }
 
-/// What is watched.
+/// Options of `watch`.
 #[derive(Args, Default)]
 #[command(next_help_heading = "Options of watch")]
 pub struct WatchArguments {
@@ -112,7 +112,7 @@ pub struct WatchArguments {
 }
 
 impl ChangeArguments {
-    /// What must hold of this key before.
+    /// The condition on this key, if one was given.
     pub fn condition_of(&self, key: &[u8]) -> Option<(Vec<u8>, Is)> {
         let value = || self.if_value.as_ref().map(|value| Is::Value(value.as_bytes().to_vec()));
         let is_absent = self.if_absent.then_some(Is::Absent);
@@ -120,7 +120,7 @@ impl ChangeArguments {
         Some((key.to_vec(), is))
     }
 
-    /// How long the key lives.
+    /// The key's lifetime.
     pub fn life(&self) -> Life {
         let lease = self.lease.map(|id| Life::Lease(LeaseId(id)));
         self.ttl.map(span).or(lease).unwrap_or_default()
@@ -128,7 +128,7 @@ impl ChangeArguments {
 }
 
 impl ClientArguments {
-    /// An option that is not for this command, and what it is for.
+    /// An error message if an option does not apply to this command.
     pub fn misplaced(&self, verb: &str) -> Option<String> {
         let ChangeArguments { stdin, file, if_absent, if_version, if_value, ttl, lease } =
             &self.change;
@@ -157,7 +157,7 @@ impl ClientArguments {
     }
 }
 
-/// The options of `client` that count behind the key of a `set` too, where all others are the value.
+/// Options that are recognised after the key of a `set`. Any other word there is the value.
 pub const ANYWHERE: [&str; 9] = [
     "--allow-readable-secrets",
     "--servers",
@@ -170,7 +170,7 @@ pub const ANYWHERE: [&str; 9] = [
     "-h",
 ];
 
-/// The options that a `set` has of its own.
+/// Options of `set` that are recognised only before the key.
 pub const OF_SET: [&str; 9] = [
     "--file",
     "--json",
@@ -183,16 +183,16 @@ pub const OF_SET: [&str; 9] = [
     "--lease",
 ];
 
-/// A span of time that may have hours or days.
+/// Parses a lifetime. A bare number is in seconds.
 ///
 /// # Errors
-/// When it is something else.
+/// If it is not a duration.
 pub fn parse_life(text: &str) -> Result<Duration, String> {
     let span = coracle_server::Span::read_seconds(text).map(|span| Duration::from_micros(span.0));
     span.ok_or_else(|| format!("{text:?} is not a duration: write 30s, 5m, 2h or 7d"))
 }
 
-/// A life of this length.
+/// Converts a duration into a key's lifetime.
 pub fn span(life: Duration) -> Life {
     Life::Span(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))
 }
@@ -218,7 +218,7 @@ mod tests {
         }
     }
 
-    /// A new option must not take the place of a value that scripts have set for long.
+    /// A new option must not swallow a value that existing scripts pass to `set`.
     #[test]
     fn every_option_is_known_to_be_one_beside_a_key_or_not() {
         let command = Cli::command();

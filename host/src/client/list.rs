@@ -1,4 +1,4 @@
-//! `coracle client list`: keys as they were at one moment.
+//! `coracle client list`: a consistent listing of keys.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ use crate::print::{complain, delivered, failed, inert};
 /// Lists the keys that begin with a prefix, or one page of them.
 ///
 /// # Errors
-/// When no node could answer.
+/// If no node answers.
 pub fn run(
     prefix: &str,
     arguments: &ListArguments,
@@ -25,7 +25,7 @@ pub fn run(
     let ListArguments { keys: is_brief, limit, after } = arguments;
     let bar = progress::show(client);
     let (items, has_more) = if limit.is_none() && after.is_none() {
-        // People need not see all of a long value, and programs that want keys need none.
+        // Only JSON output with values needs the long ones in full.
         let listing = if *is_brief || !is_json {
             client.outline(prefix, |_| ())
         } else {
@@ -52,7 +52,8 @@ pub fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads the values that a page does not show. One that was changed since comes with its new version.
+/// Fetches the long values that a page omits. A value that changed meanwhile comes with its new
+/// version.
 fn with_long_values(items: Vec<Item>, client: &mut Client) -> Result<Vec<Item>, Trouble> {
     let mut whole = Vec::with_capacity(items.len());
     for mut item in items {
@@ -72,7 +73,7 @@ fn line(item: &Item, is_brief: bool, is_json: bool, epoch: Option<Epoch>) -> Str
     if is_brief { printable(&item.key) } else { item_line(item) }
 }
 
-/// A key with its value, or with the length of a long one.
+/// Formats a key with its value, or with the length of a long value.
 pub fn item_line(item: &Item) -> String {
     let key = printable(&item.key);
     match &item.value {

@@ -1,4 +1,4 @@
-//! What comes of a command, and the forms in which it is printed.
+//! The result of a command, and its output formats.
 
 use std::fmt::Write as _;
 
@@ -14,24 +14,24 @@ use super::progress;
 use super::trouble::Trouble;
 use crate::commands::{decode, describe, operations, printable};
 
-/// What the cluster has answered.
+/// The cluster's answer.
 #[derive(Debug)]
 pub enum Outcome {
     /// The integer.
     Integer(BigInt),
     /// The value of a key, if it has one.
     Value { key: String, value: Option<Vec<u8>>, details: Option<(u64, Life)> },
-    /// A command for the integer, or one that was asked for again, took effect.
+    /// An integer command or a retried command took effect.
     Applied { command: Vec<u8>, entry: EntryId, response: Response },
     /// A change took effect.
     Changed { what: String, entry: EntryId, was_set: Option<bool> },
 }
 
 impl Outcome {
-    /// That of a command in the bytes that travel.
+    /// Interprets the response to an encoded command.
     ///
     /// # Errors
-    /// When the state machine has refused it, or a condition did not hold.
+    /// If the state machine refused it, or a condition failed.
     pub fn of(
         command: &[u8],
         (entry, response): (EntryId, Response),
@@ -51,10 +51,10 @@ impl Outcome {
         }
     }
 
-    /// The value of a key, with its version and its life where the cluster has them.
+    /// Reads a key. `has_details` adds its version and lifetime, if the cluster has them.
     ///
     /// # Errors
-    /// When no node could answer.
+    /// If no node answers.
     pub fn read(key: &str, has_details: bool, client: &mut Client) -> Result<Self, Trouble> {
         let bar = progress::show(client);
         let read = if has_details { client.read_at(key, 0) } else { Err(StoreError::OldMember) };
@@ -73,17 +73,17 @@ impl Outcome {
         Ok(Self::Value { key: key.to_owned(), value, details })
     }
 
-    /// Whether it is a key without a value.
+    /// Whether the key was not set.
     pub const fn is_missing(&self) -> bool {
         matches!(self, Self::Value { value: None, .. })
     }
 
-    /// Whether something has changed, or may have.
+    /// Whether this is the result of a write.
     pub const fn is_done(&self) -> bool {
         matches!(self, Self::Applied { .. } | Self::Changed { .. })
     }
 
-    /// For people.
+    /// Formats the outcome for people.
     pub fn text(&self, session: &mut Session) -> String {
         let (command, entry, response) = match self {
             Self::Integer(value) => return value.to_string(),
@@ -109,8 +109,8 @@ impl Outcome {
         }
     }
 
-    /// For programs. Integers are strings, since they may be longer than what JSON's readers take, and a
-    /// value that is not UTF-8 is in hexadecimal digits.
+    /// Formats the outcome as JSON. Integers are strings, since they may exceed the precision of
+    /// JSON readers, and values that are not UTF-8 are hexadecimal.
     pub fn json(&self, epoch: Option<Epoch>) -> Value {
         match self {
             Self::Integer(value) => json!({ "integer": value.to_string() }),
@@ -133,7 +133,7 @@ impl Outcome {
         }
     }
 
-    /// The value alone.
+    /// The raw value.
     pub fn bytes(&self) -> Vec<u8> {
         match self {
             Self::Integer(value) => value.to_string().into_bytes(),
@@ -148,8 +148,8 @@ fn committed(what: &str, EntryId { term, index }: EntryId, was_set: Option<bool>
     format!("committed: {what} (term {term}, index {index}){note}")
 }
 
-/// The form that an addition's answer has, with an empty line first. The leader is asked for, since
-/// a command that is sent again may be answered by a node that no longer does.
+/// Formats the result of an addition, starting with a blank line. It looks up the leader, because a
+/// retry may be answered by a node that no longer leads.
 fn summary(session: &mut Session, result: &str) -> String {
     let performer = session.answered_by();
     let mut text = String::from("\nOperation Summary:\n");
@@ -157,7 +157,7 @@ fn summary(session: &mut Session, result: &str) -> String {
         Some(id) => format!("Node {id}"),
         None => "unknown".to_owned(),
     };
-    // A string takes whatever is written to it.
+    // Writing to a string cannot fail.
     let _written = write!(
         text,
         "Leader: {}\nOperation performed on: {}\nResult: {result}",

@@ -1,12 +1,12 @@
-//! How far a long value has come, on the terminal of a client.
+//! A progress bar for long transfers.
 
 use std::io::{self, IsTerminal as _};
 
 use coracle_store::Client;
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// Shows on standard error how far the long values of a client's operations are. The bar is to be cleared before
-/// anything is printed. Where there is no terminal it shows nothing.
+/// Shows the client's long transfers on standard error, if that is a terminal. Clear the bar before
+/// printing anything.
 pub fn show(client: &mut Client) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -25,5 +25,5 @@ pub fn show(client: &mut Client) -> ProgressBar {
     bar
 }
 
-/// Shorter values are there before one could look.
+/// Shorter transfers finish too quickly for a bar.
 const LONG: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! `coracle client txn`: conditions and operations, a line each.
+//! `coracle client txn`: conditions and operations, one per line.
 
 use std::io::BufRead;
 
@@ -16,7 +16,7 @@ use crate::commands::{
 };
 use crate::lines::{Line, MAX_LINE_BYTES, in_utf8, read_bounded_line};
 
-/// A change, and the lines that its conditions stand on.
+/// A change, and the input line number of each condition.
 #[derive(Debug)]
 pub struct Together {
     pub change: Change,
@@ -24,16 +24,16 @@ pub struct Together {
 }
 
 impl Together {
-    /// One operation, if this holds.
+    /// A single operation with an optional condition.
     pub fn one(condition: Option<(Vec<u8>, Is)>, operation: Do) -> Self {
         let conditions = condition.into_iter().collect();
         Self { change: Change { conditions, operations: vec![operation] }, lines: Vec::new() }
     }
 
-    /// Has it done.
+    /// Commits the transaction.
     ///
     /// # Errors
-    /// When it was not, or may not have been.
+    /// If it was refused, or its outcome is unknown.
     pub fn run(&self, client: &mut Client) -> Result<Outcome, Trouble> {
         let bar = progress::show(client);
         let applied = client.change(&self.change);
@@ -50,10 +50,10 @@ impl Together {
         Ok(Outcome::Changed { what: done.join("; "), entry, was_set })
     }
 
-    /// Reads all lines. Empty ones do not count, nor do those that begin with `#`.
+    /// Parses the input, skipping blank lines and `#` comments.
     ///
     /// # Errors
-    /// Names the line that is wrong.
+    /// Names the invalid line.
     pub fn read(input: impl BufRead) -> Result<Self, String> {
         let failed = |error| format!("standard input: {error}");
         let mut input = in_utf8(input).map_err(failed)?;
@@ -73,7 +73,10 @@ impl Together {
             read.take(&line, number).map_err(|why| format!("line {number}: {why}"))?;
         }
         if read.change.operations.is_empty() && read.lines.is_empty() {
-            return Err("standard input has no lines: write some such as set KEY VALUE".to_owned());
+            return Err(
+                "standard input has no lines: write one operation per line, such as set KEY VALUE"
+                    .to_owned(),
+            );
         }
         Ok(read)
     }
@@ -85,7 +88,7 @@ impl Together {
         }
         if let Some(condition) = condition(verb, rest).map_err(|error| error.to_string())? {
             if !self.change.operations.is_empty() {
-                return Err("conditions stand before what is done".to_owned());
+                return Err("conditions go before operations".to_owned());
             }
             check_owner(&condition.0)?;
             self.change.conditions.push(condition);
@@ -98,18 +101,20 @@ impl Together {
             self.change.operations.push(operation);
         }
         if self.lines.len().max(self.change.operations.len()) > MAX_OPERATIONS {
-            return Err(format!("there may be {MAX_OPERATIONS} conditions and as many operations"));
+            return Err(format!(
+                "at most {MAX_OPERATIONS} conditions and {MAX_OPERATIONS} operations are allowed"
+            ));
         }
         Ok(())
     }
 }
 
-/// Places in line for a lock, for example, are nobody's to change.
+/// Refuses reserved keys, such as the queue entries of locks.
 fn check_owner(key: &[u8]) -> Result<(), String> {
     if key.first() != Some(&0) {
         return Ok(());
     }
-    Err("keys that begin with a zero byte are coracle's own: choose another one".to_owned())
+    Err("keys that begin with a zero byte are reserved: choose another key".to_owned())
 }
 
 fn condition(verb: &str, rest: &str) -> Result<Option<(Vec<u8>, Is)>, LineError> {
@@ -186,7 +191,7 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
     }
 }
 
-/// An operation as it is typed; a long value is not shown.
+/// Formats an operation as it is typed, with only the length of a long value.
 fn told(operation: &Do) -> String {
     match operation {
         Do::Set { key, value, .. } if value.len() > MAX_PIECE_BYTES => {
@@ -194,7 +199,7 @@ fn told(operation: &Do) -> String {
         }
         Do::Set { key, value, .. } => format!("set {} {}", printable(key), printable(value)),
         Do::Delete { key } => format!("del {}", printable(key)),
-        _ => "something else".to_owned(),
+        _ => "an unknown operation".to_owned(),
     }
 }
 
@@ -249,7 +254,7 @@ mod tests {
         for (text, why) in [
             ("set a 1\n\nfrob", "line 3: unknown command \"frob\"; use "),
             ("set a", "line 1: the command has the form set KEY VALUE"),
-            ("set a 1\nif-absent b", "line 2: conditions stand before what is done"),
+            ("set a 1\nif-absent b", "line 2: conditions go before operations"),
             ("if-version a b", "line 1: the command has the form if-version KEY VERSION"),
             ("if-value a", "line 1: the command has the form if-value KEY VALUE"),
             ("del 'a", "line 1: the quote ' is not closed"),
@@ -259,9 +264,9 @@ mod tests {
             ("set --if-absent k v", "line 1: a condition has a line of its own"),
             ("set --ttl 1s --lease 7 k v", "line 1: a key can have only one --ttl or --lease"),
             ("set --ttl soon a b", "line 1: \"soon\" is not a duration"),
-            ("set a 1\ndel \0lock", "line 2: keys that begin with a zero byte are coracle's own"),
+            ("set a 1\ndel \0lock", "line 2: keys that begin with a zero byte are reserved"),
             ("if-absent '\0lock'\nset a 1", "line 1: keys that begin with a zero byte"),
-            ("set a 1\n".repeat(65).as_str(), "line 65: there may be 64 conditions"),
+            ("set a 1\n".repeat(65).as_str(), "line 65: at most 64 conditions"),
             ("\n# nothing\n", "standard input has no lines"),
         ] {
             let said = read(text).unwrap_err();

@@ -1,4 +1,4 @@
-//! `coracle client watch`: each change once, in order.
+//! `coracle client watch`: delivers each change once, in order.
 
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -14,10 +14,10 @@ use super::trouble::Trouble;
 use crate::commands::printable;
 use crate::print::{complain, print};
 
-/// Prints the changes of a key, or of all keys that begin with this, until nobody reads them.
+/// Prints the changes to a key or a prefix until standard output is closed.
 ///
 /// # Errors
-/// When the changes that were asked for are forgotten, or the cluster has lost its data.
+/// If the requested history is gone, or the cluster has lost its data.
 pub fn run(
     key: &str,
     arguments: &ClientArguments,
@@ -40,7 +40,7 @@ pub fn run(
     let mut is_silent = false;
     for event in changes {
         let event = match event {
-            // An election, or a cluster that is restarted, is no reason to miss what comes behind it.
+            // The watch resumes after an election or a restart, without missing a change.
             Err(StoreError::Failure(failure)) => {
                 if !std::mem::replace(&mut is_silent, true) {
                     complain(format_args!("{}; still watching", failure.why()));
@@ -73,15 +73,16 @@ pub fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends this process when nobody reads its output any more, even if nothing changes.
+/// Exits when the reader of standard output goes away, even if no change arrives.
 fn end_with_output() -> Result<(), Trouble> {
-    let failed =
-        |error| Trouble::Said(format!("error: no thread that looks at the output: {error}"));
+    let failed = |error| {
+        Trouble::Said(format!("error: cannot start a thread to monitor the output: {error}"))
+    };
     thread::Builder::new()
         .name("output".to_owned())
         .spawn(|| {
             let output = io::stdout();
-            // Without flags it tells of the other end alone.
+            // Without flags, `poll` reports only errors and hang-ups.
             let mut ends = [PollFd::new(&output, PollFlags::empty())];
             while let Ok(0) | Err(rustix::io::Errno::INTR) = poll(&mut ends, None) {}
             std::process::exit(0);
@@ -105,10 +106,10 @@ fn line(event: &Event, is_json: bool, epoch: Epoch) -> String {
     }
 }
 
-/// The value that a command gets for a change, if the change has one.
+/// The value to pass to the `--exec` command, if the change has one.
 ///
 /// # Errors
-/// When the value is no longer known. A command could not tell that from an empty one.
+/// If the value is gone. The command could not tell that from an empty value.
 fn value_of(what: &What, version: u64) -> Result<Option<&[u8]>, Trouble> {
     let What::Set(content) = what else { return Ok(None) };
     let gone = || {
@@ -120,7 +121,7 @@ fn value_of(what: &What, version: u64) -> Result<Option<&[u8]>, Trouble> {
     content.whole().map(Some).ok_or_else(gone)
 }
 
-/// Runs the command for a change, and waits for its end. If it fails, the next change still comes.
+/// Runs the command for a change and waits for it. A failing command does not end the watch.
 fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> io::Result<()> {
     let Event { version, key, what, .. } = event;
     let mut shell = Command::new("sh");
@@ -128,7 +129,7 @@ fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> 
     shell.env("CORACLE_WATCH_EVENT", what.name()).env("CORACLE_WATCH_VERSION", version.to_string());
     shell.env("CORACLE_WATCH_TAG", Version { number: *version, epoch: Some(epoch) }.to_string());
     for (name, bytes) in [("CORACLE_WATCH_KEY", Some(&key[..])), ("CORACLE_WATCH_VALUE", value)] {
-        // What the environment cannot hold is on standard input alone.
+        // A value that does not fit the environment is only on standard input.
         match bytes.filter(|bytes| bytes.len() <= LONGEST_VARIABLE && !bytes.contains(&0)) {
             Some(bytes) => shell.env(name, std::ffi::OsStr::from_bytes(bytes)),
             None => shell.env_remove(name),
@@ -136,7 +137,7 @@ fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> 
     }
     let mut child = shell.spawn()?;
     if let Some(mut input) = child.stdin.take() {
-        // A command that does not read it need not.
+        // The command may ignore its input.
         let _read = input.write_all(value.unwrap_or_default());
     }
     let status = child.wait()?;
@@ -146,7 +147,7 @@ fn execute(command: &str, event: &Event, value: Option<&[u8]>, epoch: Epoch) -> 
     Ok(())
 }
 
-/// Linux takes no variable of more than 128 KiB.
+/// Linux limits a variable to 128 KiB.
 const LONGEST_VARIABLE: usize = 64 << 10;
 
 #[cfg(test)]

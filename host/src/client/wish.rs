@@ -1,4 +1,4 @@
-//! What the words of `coracle client` ask for.
+//! Parses the command words of `coracle client`.
 
 use std::time::Duration;
 
@@ -8,45 +8,45 @@ use crate::commands::{
     self, Encoded, IntegerLine, LineError, encode, only_word, parse_sum, split_set, split_verb,
 };
 
-/// What the arguments ask for.
+/// A parsed command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Wish {
     /// A command for the integer, or two integers to add up.
     Change(Encoded),
-    /// The integer.
+    /// Reads the integer.
     Integer,
-    /// The value of a key.
+    /// Reads a key.
     Value { key: String },
-    /// A key is to be set; without a value it comes from elsewhere.
+    /// Sets a key. Without a value, that comes from a file or standard input.
     Set { key: String, value: Option<Vec<u8>> },
-    /// A key is to be deleted.
+    /// Deletes a key.
     Delete { key: String },
-    /// The keys that begin with this.
+    /// Lists the keys with this prefix.
     List { prefix: String },
-    /// The changes of a key, or of all keys that begin with this.
+    /// Watches a key or a prefix.
     Watch { key: String },
-    /// Several things at once, from standard input.
+    /// A transaction from standard input.
     Together,
-    /// Something about a lease.
+    /// A `lease` subcommand.
     Lease(LeaseWish),
 }
 
-/// What is to become of a lease.
+/// A `lease` subcommand.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LeaseWish {
-    /// It begins.
+    /// Creates a lease with this time to live.
     Grant(Duration),
-    /// It is kept alive, as long as this command runs, if there is one.
+    /// Renews it while the command runs, or until interrupted if there is none.
     KeepAlive { id: u64, command: Vec<String> },
-    /// It ends.
+    /// Ends it now.
     Revoke { id: u64 },
 }
 
 impl Wish {
-    /// Understands the words. The value of a set may come from elsewhere.
+    /// Parses the words. With `has_source`, a `set` has no value among them.
     ///
     /// # Errors
-    /// When they are no command.
+    /// If they are not a valid command.
     pub fn parse(words: &[String], has_source: bool) -> Result<Self, LineError> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         match words.as_slice() {
@@ -88,7 +88,7 @@ impl Wish {
     }
 }
 
-/// Understands a whole command in quotes, as the prompt of a cluster does.
+/// Parses a command that was passed as one quoted word, as the cluster prompt would.
 fn parse_line(line: &str, has_source: bool) -> Result<Wish, LineError> {
     let (verb, rest) = split_verb(line);
     let words = match verb {
@@ -120,10 +120,10 @@ fn parse_lease(words: &[&str]) -> Result<LeaseWish, LineError> {
     }
 }
 
-/// A key of the longest store.
+/// Validates a key against the limits of level 2.
 ///
 /// # Errors
-/// When it is empty or too long.
+/// If it is empty or too long.
 pub fn checked_key(key: &str, form: &'static str) -> Result<String, LineError> {
     if key.is_empty() { Err(LineError::Usage(form)) } else { checked_prefix(key) }
 }
@@ -135,10 +135,10 @@ fn checked_prefix(prefix: &str) -> Result<String, LineError> {
     Ok(prefix.to_owned())
 }
 
-/// Whether a store can have such a value.
+/// Validates the length of a value.
 ///
 /// # Errors
-/// When it is too long.
+/// If it is too long.
 pub fn check_value(value: &[u8]) -> Result<(), LineError> {
     let is_short = value.len() <= MAX_VALUE_BYTES;
     is_short.then_some(()).ok_or(LineError::ValueTooLong { most: MAX_VALUE_BYTES })

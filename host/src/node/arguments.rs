@@ -1,4 +1,4 @@
-//! `coracle node`: its arguments, in three forms.
+//! Arguments of `coracle node`, which name the nodes by id, by file or by port.
 
 #[cfg(feature = "http")]
 mod integer;
@@ -33,7 +33,7 @@ use peers::{Peers, fits};
 use storage::StorageArguments;
 use witness::WitnessArguments;
 
-/// `coracle node`.
+/// Arguments of `coracle node`.
 #[derive(Args)]
 #[command(group = ArgGroup::new("form").required(true).args(["id", "config", "port"]))]
 pub struct NodeArguments {
@@ -123,13 +123,13 @@ pub struct NodeArguments {
     /// Answer lines on standard input with what was counted, in place of a console
     #[arg(long, hide = true)]
     pub counted: bool,
-    /// What a test bench makes of it.
+    /// Fault injection for tests.
     #[command(flatten)]
     pub faults: Box<FaultArguments>,
 }
 
 impl NodeArguments {
-    /// Says what is wrong with the arguments taken together, and what the spans of time are.
+    /// Validates the arguments as a whole, and returns the timing.
     pub fn check(&self) -> Result<Timing, String> {
         self.witness.check()?;
         if let (Some(port), Some(others)) = (self.port, &self.others) {
@@ -147,12 +147,12 @@ impl NodeArguments {
         self.witness.is_witness()
     }
 
-    /// Whether it runs as a service. A witness has nothing to show at a console.
+    /// Whether it runs as a service. A witness always does, since it has no state to show.
     pub const fn is_service(&self) -> bool {
         self.no_console || self.is_witness()
     }
 
-    /// The port at which it answers for its integer over HTTP.
+    /// The HTTP port of the integer, if there is one.
     pub const fn integer_port(&self) -> Option<u16> {
         #[cfg(feature = "http")]
         return self.integer.http_port;
@@ -160,8 +160,8 @@ impl NodeArguments {
         None
     }
 
-    /// Whether it reads commands from standard input. One that answers HTTP leaves that alone: a script that starts
-    /// it may have none, or read its own lines from there.
+    /// Whether it reads commands from standard input. With HTTP it does not: the script that starts
+    /// it may have no input, or need it itself.
     pub const fn has_console(&self) -> bool {
         !self.is_service() && self.integer_port().is_none()
     }
@@ -176,7 +176,7 @@ impl NodeArguments {
         self.storage.is_durable()
     }
 
-    /// The server with all that they say, but for the nodes. `machine` makes its state machine.
+    /// Applies all options except the list of nodes. `machine` constructs the state machine.
     pub fn apply<M: ThreadMachine>(
         &self,
         server: Server<M>,
@@ -186,17 +186,16 @@ impl NodeArguments {
         self.storage.apply(self.joining.apply(server), machine)
     }
 
-    /// The same for a witness.
+    /// Applies the options that concern a witness.
     pub fn apply_to_witness(&self, server: Server<Witness>) -> Server<Witness> {
         self.storage.apply(self.joining.apply(server), || Witness)
     }
 
-    /// The address that the node is to advertise: the given one, or for a node that listens on a wildcard
-    /// the one in the file, where the others look for it. A name in the file that is unknown here does not
-    /// count.
+    /// The address to advertise: `--advertise`, or for a wildcard listener its own entry in the
+    /// file or in `--peer`. An entry that does not resolve here is ignored.
     ///
     /// # Errors
-    /// When the file cannot be used.
+    /// If the file is unusable.
     pub fn advertised(&self, roster: &Roster) -> io::Result<Option<String>> {
         if let Some(given) = self.joining.advertised() {
             return Ok(Some(given.to_owned()));
@@ -208,10 +207,10 @@ impl NodeArguments {
         Ok(listed.filter(|listed| address_like(listed, roster.listen).is_ok()))
     }
 
-    /// The nodes that they name.
+    /// Resolves the nodes of the cluster.
     ///
     /// # Errors
-    /// When the file cannot be used, or an address not be found.
+    /// If the file is unusable, or an address does not resolve.
     pub fn roster(&self) -> io::Result<Roster> {
         if let Some((number, listed, others)) = self.listed()? {
             return Roster::look_up(number, self.listen.as_ref().unwrap_or(&listed), &others);
@@ -236,7 +235,7 @@ impl NodeArguments {
         (place.map(|place| peers.remove(place).1), peers)
     }
 
-    /// The node, its address and the others, as the file lists them, if there is one.
+    /// This node's id and address, and the other nodes, from `--config`.
     fn listed(&self) -> io::Result<Option<Listed>> {
         let (Some(file), Some(number)) = (&self.config, self.number) else { return Ok(None) };
         let number = NodeId(number);
@@ -281,7 +280,7 @@ fn parse_other_port(text: &str) -> Result<u16, &'static str> {
 
 const HOMEWORK: &str = "raft-homework";
 
-/// Clients have their answer within five seconds.
+/// Leaves time to answer HTTP clients within five seconds.
 const HTTP_PATIENCE: Duration = Duration::from_secs(4);
 
 #[cfg(test)]

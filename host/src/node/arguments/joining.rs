@@ -4,7 +4,7 @@
 use clap::Args;
 use coracle_server::{Server, ThreadMachine};
 
-/// Membership, as a node is told of it.
+/// Membership options.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Membership")]
 pub struct JoiningArguments {
@@ -45,17 +45,17 @@ pub struct JoiningArguments {
 }
 
 impl JoiningArguments {
-    /// Whether the node learns from a running cluster which other nodes there are.
+    /// Whether the node gets the member list from a running cluster.
     pub const fn asks(&self) -> bool {
         self.join.is_some()
     }
 
-    /// The address at which others are to reach the node, if it is given.
+    /// The value of `--advertise`.
     pub fn advertised(&self) -> Option<&str> {
         self.advertise.as_deref()
     }
 
-    /// The server with what they say.
+    /// Applies these options.
     pub fn apply<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
         let server = server.priority(self.priority);
         let server = if self.never_lead { server.never_lead() } else { server };

@@ -1,4 +1,4 @@
-//! Limits of a node that can be set on the command line, and reads under a lease.
+//! Capacity and read lease options of a node.
 
 use std::str::FromStr;
 
@@ -11,7 +11,7 @@ use coracle_server::{Server, ThreadMachine};
 use crate::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_size};
 use crate::timing::Profile;
 
-/// What a node may hold and send.
+/// Capacity options.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Limits")]
 pub struct LimitArguments {
@@ -68,7 +68,7 @@ pub struct LimitArguments {
 }
 
 impl LimitArguments {
-    /// The server with these limits, and the usual ones for such links.
+    /// Applies these options, with defaults from the profile.
     pub fn apply<M: ThreadMachine>(&self, server: Server<M>, profile: Profile) -> Server<M> {
         let server = server
             .log(self.log.log_bytes, self.log.log_entries)
@@ -81,18 +81,18 @@ impl LimitArguments {
         }
     }
 
-    /// How much the store may hold.
+    /// The capacity of the store.
     pub const fn capacity(&self) -> Capacity {
         Capacity { keys: self.store_keys, bytes: self.store_bytes }
     }
 
-    /// How much a node uses of its tables.
+    /// The limits of the session and request tables.
     pub fn tables(&self) -> TableLimits {
         TableLimits { sessions: usize::from(self.sessions), pending: usize::from(self.pending) }
     }
 }
 
-/// A part of a whole, in thousandths.
+/// A clock drift in thousandths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drift(u16);
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use coracle_server::{Server, ThreadMachine};
 
-/// Where a node keeps its state, and what it does without it.
+/// Where a node stores its state, and how it behaves without storage.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Forming a cluster")]
 pub struct StorageArguments {
@@ -33,7 +33,7 @@ impl StorageArguments {
         self.data_dir.is_some()
     }
 
-    /// The server with what they say. `machine` makes the state machine of a node that starts over.
+    /// Applies these options. `machine` constructs the state machine of a node that starts over.
     pub fn apply<M: ThreadMachine>(
         &self,
         mut server: Server<M>,
@@ -52,7 +52,7 @@ impl StorageArguments {
     }
 }
 
-/// What a node does that has halted.
+/// The action of a halted node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum OnHalt {
     /// Keep its data and wait for the operator

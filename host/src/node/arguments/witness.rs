@@ -1,10 +1,10 @@
-//! Options about voters without data.
+//! Witness options of a node.
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};
 use coracle_server::{Server, ThreadMachine};
 
-/// Whether a node is a witness, and what it does beside one.
+/// The options as clap parses them.
 #[derive(Args, Clone, Copy, Debug)]
 struct Words {
     /// Run as a witness, which votes but holds no data, so that two servers survive the loss of one
@@ -27,11 +27,12 @@ struct Words {
     copies: u8,
 }
 
-/// The same, and whether options are given that mean nothing to a witness. They must be read before all others.
+/// The witness options, and any given option that does not apply to a witness. Parse these first:
+/// parsing consumes the matches of the others.
 #[derive(Clone, Copy, Debug)]
 pub struct WitnessArguments {
     words: Words,
-    /// Such an option, and what a witness is like.
+    /// An option that does not apply, and the reason.
     conflict: Option<(&'static str, &'static str)>,
 }
 
@@ -41,14 +42,14 @@ impl WitnessArguments {
         self.words.witness
     }
 
-    /// Refuses options that mean nothing to a witness.
+    /// Refuses options that do not apply to a witness.
     pub fn check(&self) -> Result<(), String> {
         self.conflict.map_or(Ok(()), |(option, why)| {
             Err(format!("{option} does not go with --witness: a witness {why}"))
         })
     }
 
-    /// The server with what they say.
+    /// Applies these options.
     pub fn apply<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
         server.least_copies(self.words.copies)
     }
@@ -77,7 +78,7 @@ impl FromArgMatches for WitnessArguments {
     }
 }
 
-/// Options that a witness refuses, with what it is like.
+/// The options that a witness refuses: clap's id, the flag and the reason.
 const OF_SERVERS: [(&str, &str, &str); 16] = [
     ("init", "--init_value", HOLDS_NOTHING),
     ("log_bytes", "--log-bytes", HAS_NO_LOG),
