@@ -1,14 +1,14 @@
 //! `coracle client`: sends one command to a cluster, from any machine.
 
 mod arguments;
+mod error;
 mod lease;
 mod list;
 mod outcome;
 pub mod progress;
-mod together;
-mod trouble;
+mod request;
+mod transaction;
 mod watch;
-mod wish;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -24,10 +24,10 @@ use crate::commands::{Encoded, LineError, decode, split_verb, value};
 use crate::key;
 use crate::print::{complain, failed, give, give_bytes, give_done};
 use crate::servers::limit;
+use error::{ClientError, NOT_SET};
 use outcome::Outcome;
-use together::Together;
-use trouble::{NOT_SET, Trouble};
-use wish::{LeaseWish, Wish, check_value};
+use request::{LeaseRequest, Request, check_value};
+use transaction::Transaction;
 
 pub use arguments::{ANYWHERE, ClientArguments, OF_SET};
 pub use list::item_line;
@@ -48,14 +48,14 @@ pub fn run(arguments: &ClientArguments) -> ExitCode {
     let mut client = Client::new(session);
     match task.run(arguments, &mut client) {
         Ok(status) => status,
-        Err(trouble) => {
-            let status = trouble.status();
-            if let (Trouble::Unmet(unmet), true) = (&trouble, arguments.json) {
+        Err(error) => {
+            let status = error.status();
+            if let (ClientError::Unmet(unmet), true) = (&error, arguments.json) {
                 give(&unmet.json());
             }
-            complain(&trouble);
+            complain(&error);
             if client.session().has_given_up() {
-                trouble::explain(client.session(), timeout);
+                error::explain(client.session(), timeout);
             }
             let token = if task.is_resumed() { client.session().token() } else { client.token() };
             if let Some(token) = token {
@@ -73,7 +73,7 @@ enum Task {
     /// A command for the integer.
     Command(Encoded),
     /// A change of one or more keys.
-    Change(Together),
+    Change(Transaction),
     /// A retry of the command in this ticket.
     Retry(Vec<u8>),
     Integer,
@@ -86,7 +86,7 @@ enum Task {
     Watch {
         key: String,
     },
-    Lease(LeaseWish),
+    Lease(LeaseRequest),
 }
 
 impl Task {
@@ -96,7 +96,7 @@ impl Task {
         let verb = if verb == "put" { "set" } else { verb };
         let has_source = arguments.change.stdin || arguments.change.file.is_some();
         if has_source && (verb != "set" || arguments.words.len() != 2) {
-            return Err(TAKEN.to_owned());
+            return Err(SOURCE_USAGE.to_owned());
         }
         if let Some(token) = &arguments.retry {
             return match arguments.misplaced("") {
@@ -104,33 +104,34 @@ impl Task {
                 None => decode_token(token).map(Self::Retry),
             };
         }
-        let wish = Wish::parse(&arguments.words, has_source).map_err(|error| match error {
-            LineError::Unknown(_) => format!("{error}; use {FORMS}"),
-            error => error.to_string(),
-        })?;
+        let request =
+            Request::parse(&arguments.words, has_source).map_err(|error| match error {
+                LineError::Unknown(_) => format!("{error}; use {FORMS}"),
+                error => error.to_string(),
+            })?;
         if let Some(why) = arguments.misplaced(verb) {
             return Err(why);
         }
-        Ok(match wish {
-            Wish::Change(command) => Self::Command(command),
-            Wish::Set { key, value } => {
+        Ok(match request {
+            Request::Change(command) => Self::Command(command),
+            Request::Set { key, value } => {
                 let how = &arguments.change;
                 let value = value.map_or_else(|| read_value(how.file.as_deref()), Ok)?;
                 let key = key.into_bytes();
                 let condition = how.condition_of(&key);
-                Self::Change(Together::one(condition, Do::Set { key, value, life: how.life() }))
+                Self::Change(Transaction::one(condition, Do::Set { key, value, life: how.life() }))
             }
-            Wish::Delete { key } => {
+            Request::Delete { key } => {
                 let key = key.into_bytes();
                 let condition = arguments.change.condition_of(&key);
-                Self::Change(Together::one(condition, Do::Delete { key }))
+                Self::Change(Transaction::one(condition, Do::Delete { key }))
             }
-            Wish::Together => Self::Change(Together::read(io::stdin().lock())?),
-            Wish::Integer => Self::Integer,
-            Wish::Value { key } => Self::Value { key },
-            Wish::List { prefix } => Self::List { prefix },
-            Wish::Watch { key } => Self::Watch { key },
-            Wish::Lease(wish) => Self::Lease(wish),
+            Request::Transaction => Self::Change(Transaction::read(io::stdin().lock())?),
+            Request::Integer => Self::Integer,
+            Request::Value { key } => Self::Value { key },
+            Request::List { prefix } => Self::List { prefix },
+            Request::Watch { key } => Self::Watch { key },
+            Request::Lease(request) => Self::Lease(request),
         })
     }
 
@@ -139,7 +140,11 @@ impl Task {
         matches!(self, Self::Command(_) | Self::Retry(_))
     }
 
-    fn run(&self, arguments: &ClientArguments, client: &mut Client) -> Result<ExitCode, Trouble> {
+    fn run(
+        &self,
+        arguments: &ClientArguments,
+        client: &mut Client,
+    ) -> Result<ExitCode, ClientError> {
         let session = client.session();
         let outcome = match self {
             Self::Command(command) => {
@@ -150,7 +155,7 @@ impl Task {
                 let (command, applied) = session.resume(ticket)?;
                 Outcome::of(&command, applied, session)?
             }
-            Self::Change(together) => together.run(client)?,
+            Self::Change(transaction) => transaction.run(client)?,
             Self::Integer => {
                 let take = |answer: &[u8]| value(&decode(answer)?);
                 Outcome::Integer(session.query(&<Query>::Integer, take)?)
@@ -160,14 +165,18 @@ impl Task {
                 return list::run(prefix, &arguments.list, arguments.json, client);
             }
             Self::Watch { key } => return watch::run(key, arguments, client),
-            Self::Lease(wish) => return lease::run(wish, arguments.json, client),
+            Self::Lease(request) => return lease::run(request, arguments.json, client),
         };
-        Ok(tell(arguments, &outcome, client.session()))
+        Ok(print_outcome(arguments, &outcome, client.session()))
     }
 }
 
 /// Prints the outcome, and returns the exit status.
-fn tell(arguments: &ClientArguments, outcome: &Outcome, session: &mut Session) -> ExitCode {
+fn print_outcome(
+    arguments: &ClientArguments,
+    outcome: &Outcome,
+    session: &mut Session,
+) -> ExitCode {
     let status = if arguments.raw {
         give_bytes(&outcome.bytes())
     } else {
@@ -201,6 +210,7 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, String> {
     Ok(value)
 }
 
-const TAKEN: &str = "--stdin and --file have the form set --stdin KEY and set --file FILE KEY";
+const SOURCE_USAGE: &str =
+    "--stdin and --file have the form set --stdin KEY and set --file FILE KEY";
 const FORMS: &str = "add N, sub N, mul N, get, set KEY VALUE, get KEY, del KEY, list, watch, txn, lease, \
                      or two integers to add up";

@@ -12,8 +12,8 @@ use coracle_machines::store::LeaseId;
 use coracle_store::Client;
 use serde_json::json;
 
-use super::trouble::Trouble;
-use super::wish::LeaseWish;
+use super::error::ClientError;
+use super::request::LeaseRequest;
 use crate::print::give_done;
 #[cfg(target_os = "linux")]
 use guarded::accompany;
@@ -24,13 +24,17 @@ use plain::accompany;
 ///
 /// # Errors
 /// When it failed, or its outcome is unknown.
-pub fn run(wish: &LeaseWish, is_json: bool, client: &mut Client) -> Result<ExitCode, Trouble> {
-    match wish {
-        LeaseWish::Grant(span) => {
+pub fn run(
+    request: &LeaseRequest,
+    is_json: bool,
+    client: &mut Client,
+) -> Result<ExitCode, ClientError> {
+    match request {
+        LeaseRequest::Grant(span) => {
             let LeaseId(id) = client.lease(*span)?;
             Ok(if is_json { give_done(&json!({ "lease": id })) } else { give_done(&id) })
         }
-        LeaseWish::Revoke { id } => {
+        LeaseRequest::Revoke { id } => {
             let was_there = client.release(LeaseId(*id))?;
             let note = if was_there { "" } else { "; it had ended before" };
             Ok(if is_json {
@@ -39,11 +43,11 @@ pub fn run(wish: &LeaseWish, is_json: bool, client: &mut Client) -> Result<ExitC
                 give_done(&format_args!("ended: lease {id}{note}"))
             })
         }
-        LeaseWish::KeepAlive { id, command } => {
-            let lease = client.keep(LeaseId(*id))?.ok_or(Trouble::LeaseLost(*id))?;
+        LeaseRequest::KeepAlive { id, command } => {
+            let lease = client.keep(LeaseId(*id))?.ok_or(ClientError::LeaseLost(*id))?;
             let Some((program, arguments)) = command.split_first() else {
                 lease.lost(Duration::ZERO);
-                return Err(Trouble::LeaseLost(*id));
+                return Err(ClientError::LeaseLost(*id));
             };
             // The lease ends with the command: nobody has to wait for it to expire.
             accompany(program, arguments, lease)

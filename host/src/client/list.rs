@@ -7,8 +7,8 @@ use coracle::Epoch;
 use coracle_store::{Client, Content, Item, json};
 
 use super::arguments::ListArguments;
+use super::error::ClientError;
 use super::progress;
-use super::trouble::Trouble;
 use crate::commands::printable;
 use crate::print::{complain, delivered, failed, inert};
 
@@ -21,7 +21,7 @@ pub fn run(
     arguments: &ListArguments,
     is_json: bool,
     client: &mut Client,
-) -> Result<ExitCode, Trouble> {
+) -> Result<ExitCode, ClientError> {
     let ListArguments { keys: is_brief, limit, after } = arguments;
     let bar = progress::show(client);
     let (items, has_more) = if limit.is_none() && after.is_none() {
@@ -54,7 +54,7 @@ pub fn run(
 
 /// Fetches the long values that a page omits. A value that changed meanwhile comes with its new
 /// version.
-fn with_long_values(items: Vec<Item>, client: &mut Client) -> Result<Vec<Item>, Trouble> {
+fn with_long_values(items: Vec<Item>, client: &mut Client) -> Result<Vec<Item>, ClientError> {
     let mut whole = Vec::with_capacity(items.len());
     for mut item in items {
         if item.value.whole().is_none() {

@@ -10,8 +10,8 @@ use coracle_store::{Client, StoreError};
 use num_bigint::BigInt;
 use serde_json::{Value, json};
 
+use super::error::ClientError;
 use super::progress;
-use super::trouble::Trouble;
 use crate::commands::{decode, describe, operations, printable};
 
 /// The cluster's answer.
@@ -36,13 +36,13 @@ impl Outcome {
         command: &[u8],
         (entry, response): (EntryId, Response),
         session: &mut Session,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, ClientError> {
         match (response, decode(command)) {
             (Response::Refused(why), _) => Err(StoreError::Refused(why).into()),
             (Response::Unmet { condition, version }, Some(Command::Change { conditions, .. })) => {
                 let unmet = conditions.iter().nth(condition.into());
                 let key = unmet.map_or(&[][..], |condition| condition.key);
-                Err(Trouble::Unmet(Unmet::new(None, key, version, session)))
+                Err(ClientError::Unmet(Unmet::new(None, key, version, session)))
             }
             (Response::Done, Some(Command::Change { operations: done, .. })) => {
                 Ok(Self::Changed { what: operations(done), entry, was_set: None })
@@ -55,7 +55,7 @@ impl Outcome {
     ///
     /// # Errors
     /// If no node answers.
-    pub fn read(key: &str, has_details: bool, client: &mut Client) -> Result<Self, Trouble> {
+    pub fn read(key: &str, has_details: bool, client: &mut Client) -> Result<Self, ClientError> {
         let bar = progress::show(client);
         let read = if has_details { client.read_at(key, 0) } else { Err(StoreError::OldMember) };
         let read = match read {

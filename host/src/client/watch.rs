@@ -10,7 +10,7 @@ use coracle_store::{Client, Content, Event, StoreError, Version, What, json};
 use rustix::event::{PollFd, PollFlags, poll};
 
 use super::ClientArguments;
-use super::trouble::Trouble;
+use super::error::ClientError;
 use crate::commands::printable;
 use crate::print::{complain, print};
 
@@ -22,7 +22,7 @@ pub fn run(
     key: &str,
     arguments: &ClientArguments,
     client: &mut Client,
-) -> Result<ExitCode, Trouble> {
+) -> Result<ExitCode, ClientError> {
     let ClientArguments { watch, json, .. } = arguments;
     end_with_output()?;
     let changes = match watch.from {
@@ -30,8 +30,8 @@ pub fn run(
         None => client.watch(key, !watch.exact, None),
     };
     let changes = changes.map_err(|error| match (error, watch.from) {
-        (error @ StoreError::OtherEpoch, _) => Trouble::Gone(error.to_string()),
-        (StoreError::FormedAnew, Some(from)) => Trouble::Said(format!(
+        (error @ StoreError::OtherEpoch, _) => ClientError::Gone(error.to_string()),
+        (StoreError::FormedAnew, Some(from)) => ClientError::Message(format!(
             "error: there is no version {from} yet; without --from changes are watched from now on"
         )),
         (error, _) => error.into(),
@@ -47,7 +47,9 @@ pub fn run(
                 }
                 continue;
             }
-            Err(error @ StoreError::FormedAnew) => return Err(Trouble::Gone(error.to_string())),
+            Err(error @ StoreError::FormedAnew) => {
+                return Err(ClientError::Gone(error.to_string()));
+            }
             event => event?,
         };
         if std::mem::take(&mut is_silent) {
@@ -56,14 +58,14 @@ pub fn run(
         match &watch.exec {
             Some(command) => execute(command, &event, value_of(&event.what, event.version)?, epoch)
                 .map_err(|error| {
-                    Trouble::Said(format!("error: the command cannot be run: {error}"))
+                    ClientError::Message(format!("error: the command cannot be run: {error}"))
                 })?,
             None => match print(&line(&event, *json, epoch)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 Err(error) => {
                     let version = event.version;
-                    return Err(Trouble::Said(format!(
+                    return Err(ClientError::Message(format!(
                         "error: the change of version {version} cannot be written: {error}"
                     )));
                 }
@@ -74,9 +76,9 @@ pub fn run(
 }
 
 /// Exits when the reader of standard output goes away, even if no change arrives.
-fn end_with_output() -> Result<(), Trouble> {
+fn end_with_output() -> Result<(), ClientError> {
     let failed = |error| {
-        Trouble::Said(format!("error: cannot start a thread to monitor the output: {error}"))
+        ClientError::Message(format!("error: cannot start a thread to monitor the output: {error}"))
     };
     thread::Builder::new()
         .name("output".to_owned())
@@ -110,10 +112,10 @@ fn line(event: &Event, is_json: bool, epoch: Epoch) -> String {
 ///
 /// # Errors
 /// If the value is gone. The command could not tell that from an empty value.
-fn value_of(what: &What, version: u64) -> Result<Option<&[u8]>, Trouble> {
+fn value_of(what: &What, version: u64) -> Result<Option<&[u8]>, ClientError> {
     let What::Set(content) = what else { return Ok(None) };
     let gone = || {
-        Trouble::Gone(format!(
+        ClientError::Gone(format!(
             "the value of version {version} was replaced before it could be read; `coracle client list` shows \
              what there is now"
         ))

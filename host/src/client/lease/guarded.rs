@@ -11,7 +11,7 @@ use coracle_store::Lease;
 use coracle_store::lock::now;
 use signal_hook::consts::SIGTERM;
 
-use super::{LOOK_INTERVAL, MARGIN, Trouble};
+use super::{ClientError, LOOK_INTERVAL, MARGIN};
 use crate::hold::guard::{Deadline, Guarded, Report, Task};
 use crate::hold::program;
 use crate::{logging, signals};
@@ -19,8 +19,12 @@ use crate::{logging, signals};
 /// Runs a command while the lease is held, and ends the lease once its processes are gone.
 ///
 /// It gets no PID namespace, which would change its process ids and break `sudo`.
-pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<ExitCode, Trouble> {
-    let failed = |error: io::Error| Trouble::Said(format!("error: {program}: {error}"));
+pub fn accompany(
+    program: &str,
+    arguments: &[String],
+    lease: Lease,
+) -> Result<ExitCode, ClientError> {
+    let failed = |error: io::Error| ClientError::Message(format!("error: {program}: {error}"));
     let say = |what: &str| logging::say_within(format!("{program}: {what}\n"), LOOK_INTERVAL);
     program::check(program.as_ref()).map_err(failed)?;
     let words = iter::once(program).chain(arguments.iter().map(String::as_str));
@@ -61,12 +65,12 @@ pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<Ex
     let id = lease.id().0;
     match status {
         Some(status) if !is_lost => Ok(ExitCode::from(status)),
-        Some(_) => Err(Trouble::LeaseLost(id)),
+        Some(_) => Err(ClientError::LeaseLost(id)),
         None => {
             say("the guard was killed, and the end of the command cannot be confirmed");
             // It expires instead, so that nobody else begins at once.
             mem::forget(lease);
-            Err(Trouble::LeaseLost(id))
+            Err(ClientError::LeaseLost(id))
         }
     }
 }

@@ -10,14 +10,18 @@ use std::time::Instant;
 use coracle_store::Lease;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{LOOK_INTERVAL, MARGIN, Trouble};
+use super::{ClientError, LOOK_INTERVAL, MARGIN};
 use crate::hold::code;
 use crate::signals;
 
 /// Runs a command while the lease is held. Shortly before it expires, or once it is revoked, the
 /// command gets SIGTERM and then SIGKILL.
-pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<ExitCode, Trouble> {
-    let failed = |error: io::Error| Trouble::Said(format!("error: {program}: {error}"));
+pub fn accompany(
+    program: &str,
+    arguments: &[String],
+    lease: Lease,
+) -> Result<ExitCode, ClientError> {
+    let failed = |error: io::Error| ClientError::Message(format!("error: {program}: {error}"));
     let margin = lease.left() / MARGIN;
     let process = Arc::new(AtomicU32::new(0));
     let running = Arc::clone(&process);
@@ -31,7 +35,7 @@ pub fn accompany(program: &str, arguments: &[String], lease: Lease) -> Result<Ex
         if let Some(status) = child.try_wait().map_err(failed)? {
             process.store(0, Ordering::Relaxed);
             return if is_lost {
-                Err(Trouble::LeaseLost(lease.id().0))
+                Err(ClientError::LeaseLost(lease.id().0))
             } else {
                 Ok(ExitCode::from(code(status)))
             };

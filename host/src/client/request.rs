@@ -10,7 +10,7 @@ use crate::commands::{
 
 /// A parsed command.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Wish {
+pub enum Request {
     /// A command for the integer, or two integers to add up.
     Change(Encoded),
     /// Reads the integer.
@@ -26,14 +26,14 @@ pub enum Wish {
     /// Watches a key or a prefix.
     Watch { key: String },
     /// A transaction from standard input.
-    Together,
+    Transaction,
     /// A `lease` subcommand.
-    Lease(LeaseWish),
+    Lease(LeaseRequest),
 }
 
 /// A `lease` subcommand.
 #[derive(Clone, Debug, PartialEq)]
-pub enum LeaseWish {
+pub enum LeaseRequest {
     /// Creates a lease with this time to live.
     Grant(Duration),
     /// Renews it while the command runs, or until interrupted if there is none.
@@ -42,7 +42,7 @@ pub enum LeaseWish {
     Revoke { id: u64 },
 }
 
-impl Wish {
+impl Request {
     /// Parses the words. With `has_source`, a `set` has no value among them.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl Wish {
             ["list", prefix] => Ok(Self::List { prefix: checked_prefix(prefix)? }),
             ["watch"] => Ok(Self::Watch { key: String::new() }),
             ["watch", key] => Ok(Self::Watch { key: checked_prefix(key)? }),
-            ["txn"] => Ok(Self::Together),
+            ["txn"] => Ok(Self::Transaction),
             ["lease", words @ ..] => parse_lease(words).map(Self::Lease),
             ["add", left, right] => sum(left, right),
             [left, right] if commands::is_numeric(left) => sum(left, right),
@@ -89,7 +89,7 @@ impl Wish {
 }
 
 /// Parses a command that was passed as one quoted word, as the cluster prompt would.
-fn parse_line(line: &str, has_source: bool) -> Result<Wish, LineError> {
+fn parse_line(line: &str, has_source: bool) -> Result<Request, LineError> {
     let (verb, rest) = split_verb(line);
     let words = match verb {
         "set" | "put" if !has_source => {
@@ -100,22 +100,22 @@ fn parse_line(line: &str, has_source: bool) -> Result<Wish, LineError> {
         "del" => vec![verb.to_owned(), only_word(rest, "del KEY")?],
         _ => line.split_whitespace().map(str::to_owned).collect(),
     };
-    Wish::parse(&words, has_source)
+    Request::parse(&words, has_source)
 }
 
-fn parse_lease(words: &[&str]) -> Result<LeaseWish, LineError> {
+fn parse_lease(words: &[&str]) -> Result<LeaseRequest, LineError> {
     const FORM: &str = "lease grant TIME, lease keep-alive ID or lease revoke ID";
     let number = |id: &str| id.parse().map_err(|_| LineError::Usage(FORM));
     match words {
         ["grant", span] => {
             let span = super::arguments::parse_life(span).map_err(|_| LineError::Usage(FORM))?;
-            Ok(LeaseWish::Grant(span))
+            Ok(LeaseRequest::Grant(span))
         }
         ["keep-alive", id, command @ ..] => {
             let command = command.iter().map(|word| (*word).to_owned()).collect();
-            Ok(LeaseWish::KeepAlive { id: number(id)?, command })
+            Ok(LeaseRequest::KeepAlive { id: number(id)?, command })
         }
-        ["revoke", id] => Ok(LeaseWish::Revoke { id: number(id)? }),
+        ["revoke", id] => Ok(LeaseRequest::Revoke { id: number(id)? }),
         _ => Err(LineError::Usage(FORM)),
     }
 }
@@ -144,40 +144,40 @@ pub fn check_value(value: &[u8]) -> Result<(), LineError> {
     is_short.then_some(()).ok_or(LineError::ValueTooLong { most: MAX_VALUE_BYTES })
 }
 
-fn sum(left: &str, right: &str) -> Result<Wish, LineError> {
+fn sum(left: &str, right: &str) -> Result<Request, LineError> {
     let (left, right) = parse_sum(left, right)?;
-    Ok(Wish::Change(encode(&Command::Sum(left, right))))
+    Ok(Request::Change(encode(&Command::Sum(left, right))))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parsed(words: &[&str]) -> Result<Wish, String> {
+    fn parsed(words: &[&str]) -> Result<Request, String> {
         let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        Wish::parse(&words, false).map_err(|error| error.to_string())
+        Request::parse(&words, false).map_err(|error| error.to_string())
     }
 
     #[test]
     fn words_are_commands() {
-        let change = |command: &Command<'_>| Wish::Change(encode(command));
+        let change = |command: &Command<'_>| Request::Change(encode(command));
         assert_eq!(parsed(&["10", "-2"]), Ok(change(&Command::Sum(10, -2))));
         assert_eq!(parsed(&["add", "10", "-2"]), Ok(change(&Command::Sum(10, -2))));
-        assert_eq!(parsed(&["get"]), Ok(Wish::Integer));
-        let set = Wish::Set { key: "a key".to_owned(), value: Some(Vec::new()) };
+        assert_eq!(parsed(&["get"]), Ok(Request::Integer));
+        let set = Request::Set { key: "a key".to_owned(), value: Some(Vec::new()) };
         assert_eq!(parsed(&["set", "a key", ""]), Ok(set));
-        assert_eq!(parsed(&["del", "A"]), Ok(Wish::Delete { key: "A".to_owned() }));
+        assert_eq!(parsed(&["del", "A"]), Ok(Request::Delete { key: "A".to_owned() }));
         for words in [["add", "-5"], ["sub", "+5"], ["mul", "0"], ["get", "A"], ["list", "A"]] {
             assert!(parsed(&words).is_ok(), "{words:?}");
         }
-        assert_eq!(parsed(&["watch"]), Ok(Wish::Watch { key: String::new() }));
+        assert_eq!(parsed(&["watch"]), Ok(Request::Watch { key: String::new() }));
         let command = vec!["sh".to_owned(), "-c".to_owned()];
         assert_eq!(
             parsed(&["lease", "keep-alive", "7", "sh", "-c"]),
-            Ok(Wish::Lease(LeaseWish::KeepAlive { id: 7, command }))
+            Ok(Request::Lease(LeaseRequest::KeepAlive { id: 7, command }))
         );
-        let grant = LeaseWish::Grant(Duration::from_secs(30));
-        assert_eq!(parsed(&["lease", "grant", "30"]), Ok(Wish::Lease(grant)));
+        let grant = LeaseRequest::Grant(Duration::from_secs(30));
+        assert_eq!(parsed(&["lease", "grant", "30"]), Ok(Request::Lease(grant)));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::print::complain;
 
 /// The reason that a command failed.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum ClientError {
     /// It was refused, or its outcome is unknown.
     Failure(Failure),
     /// A condition did not hold.
@@ -31,10 +31,10 @@ pub enum Trouble {
     /// Any other error of the store.
     Store(StoreError),
     /// An error with a complete message.
-    Said(String),
+    Message(String),
 }
 
-impl Trouble {
+impl ClientError {
     /// The exit status of the command.
     pub fn status(&self) -> ExitCode {
         ExitCode::from(match self {
@@ -42,12 +42,12 @@ impl Trouble {
             Self::Unmet(_) | Self::Store(StoreError::OtherEpoch) => UNMET,
             Self::Forgotten { .. } | Self::Gone(_) => FORGOTTEN,
             Self::LeaseLost(_) => NOT_SET,
-            Self::Store(_) | Self::Said(_) => 1,
+            Self::Store(_) | Self::Message(_) => 1,
         })
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failure(failure) => failure.fmt(f),
@@ -68,7 +68,7 @@ impl fmt::Display for Trouble {
             Self::Store(error @ StoreError::Refused(_)) => error.fmt(f),
             Self::Store(error) => write!(f, "refused: {error}; nothing happened"),
             Self::Gone(why) => write!(f, "forgotten: {why}"),
-            Self::Said(why) => f.write_str(why),
+            Self::Message(why) => f.write_str(why),
         }
     }
 }
@@ -84,13 +84,13 @@ fn instead(Unmet { line, key, version, value, .. }: &Unmet) -> String {
     }
 }
 
-impl From<Failure> for Trouble {
+impl From<Failure> for ClientError {
     fn from(failure: Failure) -> Self {
         Self::Failure(failure)
     }
 }
 
-impl From<StoreError> for Trouble {
+impl From<StoreError> for ClientError {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Failure(failure) => Self::Failure(failure),

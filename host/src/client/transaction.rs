@@ -7,10 +7,10 @@ use coracle_store::json::Unmet;
 use coracle_store::{Applied, Change, Client, Do, Is, StoreError, Version};
 
 use super::arguments::{parse_life, span};
+use super::error::ClientError;
 use super::outcome::Outcome;
 use super::progress;
-use super::trouble::Trouble;
-use super::wish::{check_value, checked_key};
+use super::request::{check_value, checked_key};
 use crate::commands::{
     LineError, only_word, printable, set_option, split_pair, split_set, split_verb, split_word,
 };
@@ -18,12 +18,12 @@ use crate::lines::{Line, MAX_LINE_BYTES, in_utf8, read_bounded_line};
 
 /// A change, and the input line number of each condition.
 #[derive(Debug)]
-pub struct Together {
+pub struct Transaction {
     pub change: Change,
     pub lines: Vec<usize>,
 }
 
-impl Together {
+impl Transaction {
     /// A single operation with an optional condition.
     pub fn one(condition: Option<(Vec<u8>, Is)>, operation: Do) -> Self {
         let conditions = condition.into_iter().collect();
@@ -34,7 +34,7 @@ impl Together {
     ///
     /// # Errors
     /// If it was refused, or its outcome is unknown.
-    pub fn run(&self, client: &mut Client) -> Result<Outcome, Trouble> {
+    pub fn run(&self, client: &mut Client) -> Result<Outcome, ClientError> {
         let bar = progress::show(client);
         let applied = client.change(&self.change);
         bar.finish_and_clear();
@@ -42,11 +42,11 @@ impl Together {
             StoreError::Unmet { condition, version } => {
                 let line = self.lines.get(condition).copied();
                 let key = self.change.conditions.get(condition).map_or(&[][..], |(key, _)| key);
-                Trouble::Unmet(Unmet::new(line, key, version, client.session()))
+                ClientError::Unmet(Unmet::new(line, key, version, client.session()))
             }
             error => error.into(),
         })?;
-        let done: Vec<String> = self.change.operations.iter().map(told).collect();
+        let done: Vec<String> = self.change.operations.iter().map(describe_operation).collect();
         Ok(Outcome::Changed { what: done.join("; "), entry, was_set })
     }
 
@@ -192,7 +192,7 @@ fn life(mut rest: &str) -> Result<(Life, &str), String> {
 }
 
 /// Formats an operation as it is typed, with only the length of a long value.
-fn told(operation: &Do) -> String {
+fn describe_operation(operation: &Do) -> String {
     match operation {
         Do::Set { key, value, .. } if value.len() > MAX_PIECE_BYTES => {
             format!("set {} ({} bytes)", printable(key), value.len())
@@ -207,15 +207,15 @@ fn told(operation: &Do) -> String {
 mod tests {
     use super::*;
 
-    fn read(lines: &str) -> Result<Together, String> {
-        Together::read(lines.as_bytes())
+    fn read(lines: &str) -> Result<Transaction, String> {
+        Transaction::read(lines.as_bytes())
     }
 
     #[test]
     fn conditions_stand_before_operations_and_keep_their_lines() {
         let text = "# a lock\nif-absent lock\n\nif-version 'a key' 7\nif-value mode \"on\"\n\
                     set --ttl 30s lock me too\nset --lease 9 a b\nset '--ttl' 3\ndel old\n";
-        let Together { change, lines } = read(text).unwrap();
+        let Transaction { change, lines } = read(text).unwrap();
         assert_eq!(lines, [2, 4, 5]);
         let conditions = [
             (b"lock".to_vec(), Is::Absent),
