@@ -72,7 +72,7 @@ impl Trio {
     }
 }
 
-fn arguments(ports: [u16; 3], place: usize, more: &[&str]) -> Vec<String> {
+pub fn arguments(ports: [u16; 3], place: usize, more: &[&str]) -> Vec<String> {
     let others = ports.iter().filter(|port| **port != ports[place]);
     let own = ["node".to_owned(), "-m".to_owned(), ports[place].to_string(), "-o".to_owned()];
     let more = more.iter().map(|argument| (*argument).to_owned());

@@ -1,7 +1,12 @@
 //! Locks while the cluster changes or fails.
 
-use crate::process::{Process, free_ports};
+use std::io::Write;
+use std::time::Duration;
+use std::{iter, thread};
+
+use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;
+use crate::trio::{self, Trio, run, status_of};
 use crate::witness::Team;
 
 /// Starts `hold` with a directory of its own.
@@ -42,4 +47,157 @@ fn a_standby_says_that_its_server_is_out_of_date_and_for_whom_it_waits() {
     }
     team.start_again(1, &[]);
     late.expect("up");
+}
+
+/// Every kind of client that runs for months: a holder, its standby, a watch and a kept lease.
+struct Clients {
+    holder: Process,
+    standby: Process,
+    watch: Process,
+    keeper: Process,
+    _folder: Folder,
+}
+
+impl Clients {
+    /// Starts them with `options`, which name the cluster.
+    fn start(options: &[&str]) -> Self {
+        let folder = Folder::new("hold-clients");
+        let start =
+            |first: &[&str], last: &[&str]| Process::start(&[first, options, last].concat());
+        let hold = ["hold", "--directory", folder.path()];
+        let service = ["--", "sh", "-c", "echo up; read line; echo $line"];
+        let mut holder = start(&hold, &[&["a"][..], &service].concat());
+        holder.expect("up");
+        let standby = start(&hold, &["a", "--", "echo", "next"]);
+        standby.expect_error("waiting behind 1");
+        let lease = start(&["client"], &["lease", "grant", "10s"]).line();
+        let mut keeper =
+            start(&["client"], &[&["lease", "keep-alive", &lease][..], &service].concat());
+        keeper.expect("up");
+        start(&["client"], &["set", "k", "before"]).line();
+        let mut watch = start(&["client"], &["watch", "k"]);
+        assert!(watch.line().contains("before"), "{}", watch.output);
+        Self { holder, standby, watch, keeper, _folder: folder }
+    }
+
+    /// Checks that all still work, once a lease that nobody renews from now on has expired.
+    fn expect_unharmed(&mut self, options: &[&str]) {
+        let client = |words: &[&str]| run(&[&["client"], options, words].concat());
+        let lease = client(&["lease", "grant", "10s"]).output;
+        let set = client(&["set", "--lease", lease.trim(), "k", "after"]);
+        assert_eq!(set.code, Some(0), "{set:?}");
+        while !self.watch.line().contains("after") {}
+        // The lease has taken the key with it.
+        self.watch.line();
+        assert_eq!(client(&["get", "--raw", "k"]).code, Some(2));
+        for service in [&mut self.keeper, &mut self.holder] {
+            service.send("alive");
+            service.expect("alive");
+            assert_eq!(service.status().code(), Some(0), "{}", service.errors());
+        }
+        self.standby.expect("next");
+    }
+}
+
+#[test]
+fn clients_keep_working_when_the_key_is_replaced() {
+    let folder = Folder::new("hold-key");
+    let file = format!("{}/key", folder.path());
+    // Returns the name of the key that seals.
+    let write = |keys: &[&str]| {
+        let mut new = tempfile::NamedTempFile::new_in(folder.path()).unwrap();
+        new.write_all(keys.concat().as_bytes()).unwrap();
+        new.persist(&file).unwrap();
+        run(&["key", "name", "--key-file", &file]).output
+    };
+    let generate = || run(&["key", "new"]).output;
+    let old = generate();
+    let name = write(&[&old]);
+    let new = iter::repeat_with(generate).find(|new| write(&[new]) != name).unwrap();
+    write(&[&old]);
+    let ports: [u16; 3] = free_ports();
+    let nodes = [0, 1, 2].map(|place| {
+        Process::start(&trio::arguments(ports, place, &["--key-file", &file, "--log", "info"]))
+    });
+    let servers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let options = ["--servers", &servers, "--key-file", &file];
+    let mut clients = Clients::start(&options);
+    for (step, keys) in [&[&*old, &*new][..], &[&new, &old], &[&new]].into_iter().enumerate() {
+        write(keys);
+        for node in &nodes {
+            let has_loaded = || node.errors().matches(": the keys are ").count() > step;
+            assert!(eventually(has_loaded), "{}", node.errors());
+        }
+    }
+    clients.expect_unharmed(&options);
+}
+
+#[test]
+fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
+    let mut trio = Trio::start(&[]);
+    let mut clients = Clients::start(&["--servers", &trio.servers()]);
+    for (place, port) in free_ports::<3>().into_iter().enumerate() {
+        let (id, address) = (port.to_string(), format!("127.0.0.1:{port}"));
+        let new =
+            Process::start(&["node", "--id", &id, "--listen", &address, "--wait-to-be-added"]);
+        status_of(port);
+        let old = trio.ports[place].to_string();
+        let replaced = run(&["member", "replace", &old, &address, "--servers", &trio.servers()]);
+        assert_eq!(replaced.code, Some(0), "{replaced:?}");
+        assert_eq!(trio.nodes[place].status().code(), Some(0));
+        (trio.nodes[place], trio.ports[place]) = (new, port);
+    }
+    clients.expect_unharmed(&["--servers", &trio.servers()]);
+}
+
+#[test]
+fn locks_are_taken_although_other_keys_fill_the_store() {
+    let (trio, folder) = (Trio::start(&["--store-keys", "40"]), Folder::new("hold-full"));
+    let refused = (0..=40).map(|key| trio.client(&["set", &format!("k{key}"), "v"]));
+    let refused = refused.into_iter().find(|it| it.code != Some(0)).expect("a full store");
+    assert!(refused.errors.contains("no room"), "{refused:?}");
+    let mut holder = hold(&trio.servers(), &folder, &["a", "--", "sh", "-c", "echo up; read line"]);
+    holder.expect("up");
+    let mut standby = hold(&trio.servers(), &folder, &["a", "--", "echo", "next"]);
+    standby.expect_error("waiting behind 1");
+    holder.send("");
+    standby.expect("next");
+}
+
+#[test]
+fn with_two_copies_the_service_moves_when_a_server_dies() {
+    for kills_leader in [true, false] {
+        let mut team = Team::new("hold-copies", true).start(&["--copies", "2"]);
+        let folder = Folder::new("hold-copies");
+        let mut holder = hold(&servers(&team), &folder, &["a"]);
+        holder.expect_error("held, with token");
+        let mut standby = hold(&servers(&team), &folder, &["a", "--", "echo", "next"]);
+        standby.expect_error("waiting behind 1");
+        let dead = team.leader_with(2) ^ usize::from(!kills_leader);
+        team.nodes[dead].kill();
+        holder.kill();
+        standby.expect("next");
+        assert_eq!(standby.status().code(), Some(0), "{}", standby.errors());
+        // As after a restart of the service on the server that is left.
+        hold(&servers(&team), &folder, &["a", "--", "echo", "again"]).expect("again");
+        assert!(!standby.errors().contains("no failover"), "{}", standby.errors());
+    }
+}
+
+#[test]
+fn the_lock_of_a_dead_holder_ends_although_the_leader_keeps_changing() {
+    let (trio, folder) = (Trio::start(&[]), Folder::new("hold-leaders"));
+    let mut holder = hold(&trio.servers(), &folder, &["--ttl", "5s", "a"]);
+    holder.expect_error("held, with token");
+    let standby = hold(&trio.servers(), &folder, &["a"]);
+    standby.expect_error("waiting behind 1");
+    holder.kill();
+    let mut transfers = 0;
+    let has_moved = eventually(|| {
+        transfers += u32::from(run(&["transfer", "--servers", &trio.servers()]).code == Some(0));
+        // Far less than the lock's time.
+        thread::sleep(Duration::from_millis(1500));
+        standby.errors().contains("held, with token")
+    });
+    assert!(has_moved && transfers > 1, "{transfers} transfers: {}", standby.errors());
 }
