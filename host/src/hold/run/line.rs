@@ -142,7 +142,7 @@ impl Hold<'_> {
 
     fn explain(&self, outage: &mut Outage, client: &mut Client) {
         if let Some(cause) = outage.poll(client.session()) {
-            self.say(&cause);
+            self.say(&format!("{cause}; still waiting"));
         }
     }
 

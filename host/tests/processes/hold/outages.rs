@@ -43,7 +43,7 @@ fn a_standby_says_that_its_server_is_out_of_date_and_for_whom_it_waits() {
     team.start_again(0, &[]);
     let mut late = hold(&servers(&team), &folder, &["b", "--", "echo", "up"]);
     for standby in [&queued, &late] {
-        standby.expect_error("node 1 is out of date and cannot lead; waiting for node 2, which");
+        standby.expect_error("are out of date, and wait for node 2; still waiting");
     }
     team.start_again(1, &[]);
     late.expect("up");
