@@ -65,7 +65,7 @@ side_by_side() {
 
 # Builds the simulators and the search. They are always built together, so that cargo picks the same features.
 build_tools() {
-    aside cargo build --locked --release --quiet --package coracle-sim --package coracle-locks --package coracle-search
+    aside cargo build --locked --release --quiet --package coracle-sim --package coracle-product --package coracle-search
 }
 
 # Ends a part that this machine cannot run.

@@ -15,9 +15,6 @@
 //! Left out: sockets, processes, signals and timers (`host/tests` has them), the thread that watches the place
 //! before, storages that fail, and members that are added to a cluster with disks after one has survived.
 
-#![forbid(unsafe_code)]
-
-pub mod clock;
 pub mod holder;
 pub mod run;
 pub mod scene;

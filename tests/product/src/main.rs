@@ -1,10 +1,10 @@
-//! `cargo run --release -p coracle-locks -- --seeds 2000` plays 10,000 failovers, `--seed N --trace` tells one run,
+//! `cargo run --release -p coracle-product -- --seeds 2000` plays 10,000 failovers, `--seed N --trace` tells one run,
 //! and with `--keep-going` the first failure is not the last.
 
 use std::process::ExitCode;
 use std::time::Instant;
 
-use coracle_locks::run::{Report, run};
+use coracle_product::locks::run::{Report, run};
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -27,7 +27,7 @@ fn main() -> ExitCode {
             Err(why) => {
                 println!("seed {seed}: {why}");
                 println!(
-                    "replay it with: cargo run --release -p coracle-locks -- --seed {seed} --trace"
+                    "replay it with: cargo run --release -p coracle-product -- --seed {seed} --trace"
                 );
                 failed += 1;
                 if !goes_on {

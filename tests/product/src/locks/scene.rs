@@ -2,8 +2,8 @@
 
 use coracle_sim::chance::Chance;
 
+use super::world::{Verdict, World};
 use crate::clock::SECOND;
-use crate::world::{Verdict, World};
 
 /// What fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

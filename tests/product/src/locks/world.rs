@@ -7,9 +7,9 @@ use coracle_machines::store::{Answer, Command, Query};
 use coracle_sim::chance::Chance;
 use coracle_store::Key;
 
+use super::holder::{Deed, Habits, Holder};
+use super::server::{Party, Sent, Server};
 use crate::clock::{Clock, SECOND};
-use crate::holder::{Deed, Habits, Holder};
-use crate::server::{Party, Sent, Server};
 
 /// What happens next.
 #[derive(Debug)]

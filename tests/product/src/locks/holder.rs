@@ -9,8 +9,8 @@ use coracle_store::lock::{Ask, Contender, Held, Next, Question, Reply, Stand, Tr
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
+use super::server::{Party, Sent};
 use crate::clock::Clock;
-use crate::server::{Party, Sent};
 
 type HoldClient = Client<u32, Checksum, Xoshiro256PlusPlus, 8, 1200>;
 

@@ -1,6 +1,6 @@
 //! Some runs, for each change.
 
-use coracle_locks::run::run;
+use coracle_product::locks::run::run;
 
 #[test]
 fn the_same_seed_gives_the_same_run() {

@@ -5,10 +5,10 @@ use coracle_machines::store::{Answer, Query};
 use coracle_sim::chance::Chance;
 use coracle_store::Key;
 
+use super::holder::Habits;
+use super::server::Server;
+use super::world::{Verdict, Weather, World, any_rate};
 use crate::clock::SECOND;
-use crate::holder::Habits;
-use crate::server::Server;
-use crate::world::{Verdict, Weather, World, any_rate};
 
 impl World {
     /// Everything fails for this long.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use coracle_sim::chance::Chance;
 
+use super::scene::Scene;
+use super::world::{Counts, World};
 use crate::clock::SECOND;
-use crate::scene::Scene;
-use crate::world::{Counts, World};
 
 /// What came of some runs.
 #[derive(Clone, Debug, Default)]
