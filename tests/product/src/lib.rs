@@ -1,6 +1,28 @@
-//! The product in virtual time.
-
-#![forbid(unsafe_code)]
+//! The whole product in virtual time: real members with the real store, disk format, witnesses and
+//! seals, real clients, and an operator. A seed gives the same run, bit for bit.
+//!
+//! [`run`] plays a seed and checks what users are promised. [`Sim`] is the surface for scenario
+//! tests. `README.md` describes both. [`locks`] times the failovers of `coracle hold`.
 
 pub mod clock;
+mod disk;
+#[path = "../../../host/disk/tests/storage/fake.rs"]
+pub mod fake;
+mod host;
 pub mod locks;
+mod machine;
+mod net;
+mod plan;
+mod program;
+mod run;
+mod sim;
+mod task;
+mod trace;
+mod workload;
+
+pub use machine::{Entry, Exit, Naming, Program, Spec};
+pub use plan::{Choice, Dimension};
+pub use run::run;
+pub use sim::{Outcome, Sim};
+pub use task::TaskId;
+pub use trace::Trace;

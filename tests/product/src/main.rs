@@ -1,66 +1,139 @@
-//! `cargo run --release -p coracle-product -- --seeds 2000` plays 10,000 failovers, `--seed N --trace` tells one run,
-//! and with `--keep-going` the first failure is not the last.
+//! Runs seeds of the whole-product simulator on all processors, or replays one with a trace.
 
+use std::collections::BTreeMap;
+use std::num::NonZero;
+use std::ops::Range;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
 
-use coracle_product::locks::run::{Report, run};
+use clap::{Parser, ValueEnum};
+use coracle_product::{Choice, Dimension, Trace, locks, run};
+
+/// Simulates real members, clients and an operator, and checks what users are promised.
+#[derive(Debug, Parser)]
+#[command(name = "cargo product")]
+struct Arguments {
+    /// Run this many seeds.
+    #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+    seeds: u64,
+    /// Begin with this seed.
+    #[arg(long, value_name = "SEED", default_value_t = 0)]
+    start: u64,
+    /// Run only this seed.
+    #[arg(long, conflicts_with_all = ["seeds", "start"])]
+    seed: Option<u64>,
+    /// Print the logs of the members and the steps of the run, with virtual times.
+    #[arg(long, requires = "seed")]
+    trace: bool,
+    /// Continue after a failure.
+    #[arg(long)]
+    keep_going: bool,
+    /// Give every run these dimensions.
+    #[arg(long, value_name = "DIMENSION", value_delimiter = ',')]
+    with: Vec<Dimension>,
+    /// Give no run these dimensions.
+    #[arg(long, value_name = "DIMENSION", value_delimiter = ',', hide_possible_values = true)]
+    without: Vec<Dimension>,
+    /// Also draw the dimensions that find a known fault.
+    #[arg(long)]
+    all: bool,
+    /// Play failovers of `coracle hold` instead, and print how long they take.
+    #[arg(long, conflicts_with_all = ["with", "without"])]
+    locks: bool,
+}
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let value = |name: &str| {
-        let at = arguments.iter().position(|argument| argument == name)?;
-        Some(arguments.get(at + 1)?.parse::<u64>().expect("a number"))
+    let arguments = Arguments::parse();
+    let (first, count) =
+        arguments.seed.map_or((arguments.start, arguments.seeds), |seed| (seed, 1));
+    let choice = Choice {
+        with: arguments.with.clone(),
+        without: arguments.without.clone(),
+        is_complete: arguments.all,
     };
-    let is_traced = arguments.iter().any(|argument| argument == "--trace");
-    let goes_on = arguments.iter().any(|argument| argument == "--keep-going");
-    let (first, count) = match value("--seed") {
-        Some(seed) => (seed, 1),
-        None => (value("--start").unwrap_or(0), value("--seeds").unwrap_or(100)),
-    };
-    let began = Instant::now();
-    let mut all = Report::default();
-    let mut failed = 0;
-    for seed in first..first + count {
-        match run(seed, is_traced) {
-            Ok(report) => all.add(report),
-            Err(why) => {
-                println!("seed {seed}: {why}");
-                println!(
-                    "replay it with: cargo run --release -p coracle-product -- --seed {seed} --trace"
-                );
-                failed += 1;
-                if !goes_on {
-                    return ExitCode::FAILURE;
-                }
-            }
+    let trace = if arguments.trace { Trace::On } else { Trace::Off };
+    let (began, events) = (Instant::now(), AtomicU64::new(0));
+    let failovers = Mutex::new(locks::run::Report::default());
+    let failed = run_all(first..first + count, &arguments, |seed| {
+        if arguments.locks {
+            let report = locks::run::run(seed, arguments.trace)?;
+            events.fetch_add(report.counts.events, Ordering::Relaxed);
+            failovers.lock().expect("no panic").add(report);
+            return Ok(());
         }
+        let outcome = run(seed, &choice, trace);
+        events.fetch_add(outcome.events, Ordering::Relaxed);
+        outcome.verdict
+    });
+    if arguments.locks {
+        print!("{}", failovers.lock().expect("no panic"));
     }
-    for (scene, times) in &all.times {
-        let mut after: Vec<u64> = times.iter().filter_map(|time| *time).collect();
-        after.sort_unstable();
-        let seconds = |at: usize| after[at] as f64 / 1000.0;
-        let name = format!("{scene:?}");
-        if after.is_empty() {
-            println!("{name:20} {:5} times, the command goes on", times.len());
-        } else {
-            let (least, median, most) =
-                (seconds(0), seconds(after.len() / 2), seconds(after.len() - 1));
-            println!(
-                "{name:20} {:5} times, another command after {least:.1} to {most:.1} s, median {median:.1} s",
-                times.len()
-            );
-        }
-    }
-    let counts = all.counts;
-    println!(
-        "{} failovers, {} locks, {} commands, {} events, {} clusters started anew, in {:.0} s",
-        all.failovers(),
-        counts.locks,
-        counts.commands,
-        counts.events,
-        counts.restarts,
-        began.elapsed().as_secs_f64()
-    );
+    let seconds = began.elapsed().as_secs_f64();
+    println!("{count} seeds, {failed} failed, {} events, {seconds:.1} s", events.into_inner());
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
+
+impl Arguments {
+    /// The options that a replay must repeat.
+    fn options(&self) -> String {
+        let list = |option: &str, all: &[Dimension]| {
+            let values = all.iter().filter_map(ValueEnum::to_possible_value);
+            let names: Vec<_> = values.map(|value| value.get_name().to_owned()).collect();
+            if names.is_empty() { String::new() } else { format!(" {option} {}", names.join(",")) }
+        };
+        let locks = if self.locks { " --locks" } else { "" };
+        let all = if self.all { " --all" } else { "" };
+        format!("{locks}{all}{}{}", list("--with", &self.with), list("--without", &self.without))
+    }
+}
+
+/// Returns how many seeds failed. Unless it keeps going, no seed begins after the first failure.
+fn run_all(
+    seeds: Range<u64>,
+    arguments: &Arguments,
+    play: impl Fn(u64) -> Result<(), String> + Sync,
+) -> u64 {
+    let (next, failed) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
+    let running = Mutex::new(BTreeMap::new());
+    let report = |seed: u64, why: &str| {
+        println!(
+            "seed {seed}: {why}\n  replay: cargo product --seed {seed} --trace{}",
+            arguments.options()
+        );
+    };
+    let work = || {
+        while let Some(seed) =
+            Some(next.fetch_add(1, Ordering::Relaxed)).filter(|it| seeds.contains(it))
+        {
+            running.lock().expect("no panic").insert(seed, Instant::now());
+            if let Err(why) = play(seed) {
+                report(seed, &why);
+                failed.fetch_add(1, Ordering::Relaxed);
+                if !arguments.keep_going {
+                    next.store(seeds.end, Ordering::Relaxed);
+                }
+            }
+            running.lock().expect("no panic").remove(&seed);
+        }
+    };
+    thread::scope(|scope| {
+        let threads = thread::available_parallelism().map_or(1, NonZero::get);
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        while !workers.iter().all(ScopedJoinHandle::is_finished) {
+            thread::sleep(Duration::from_millis(20));
+            let running = running.lock().expect("no panic");
+            let hung = running.iter().find(|(_, began)| began.elapsed() > LONGEST_SEED);
+            if let Some((seed, _)) = hung.filter(|_| !arguments.trace) {
+                report(*seed, "it hangs: some code loops without waiting");
+                std::process::exit(1);
+            }
+        }
+    });
+    failed.into_inner()
+}
+
+/// A seed takes less than a second, unless the machine is busy with other work.
+const LONGEST_SEED: Duration = Duration::from_secs(300);

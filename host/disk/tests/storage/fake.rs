@@ -32,6 +32,7 @@ struct World {
     pending_names: Vec<Change>,
     /// How many changes and syncs were asked for.
     steps: u64,
+    syncs: u64,
     dies_at: Option<u64>,
     fails_at: Option<(u64, ErrorKind)>,
     is_dead: bool,
@@ -96,6 +97,11 @@ impl Fake {
     /// How many steps were taken.
     pub fn steps(&self) -> u64 {
         self.world().steps
+    }
+
+    /// How many of the steps were syncs.
+    pub fn syncs(&self) -> u64 {
+        self.world().syncs
     }
 
     /// The power goes in the middle of this step.
@@ -229,7 +235,8 @@ impl Fake {
     /// Makes something durable, unless the power goes before.
     fn sync(&self, act: impl FnOnce(&mut World)) -> io::Result<()> {
         let (is_alive, step) = {
-            let world = self.world();
+            let mut world = self.world();
+            world.syncs += 1;
             (world.dies_at != Some(world.steps) && !world.is_dead, world.steps)
         };
         let fails = self.world().fails_at.is_some_and(|(at, _)| at == step);

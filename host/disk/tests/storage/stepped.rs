@@ -70,7 +70,7 @@ fn a_witness_takes_the_same_steps() {
     let stored = || Ballot::read(&files.cut_off_at(0)).unwrap().map(|ballot| ballot.seen);
     disk.submit(&write, receipt).unwrap();
     assert!(stepper.begin());
-    assert_eq!(stored(), None);
+    assert_eq!((stored(), files.syncs()), (None, 0));
     stepper.write();
     assert_eq!((stored(), disk.take_durable().unwrap()), (Some(LAST), None));
     stepper.complete();

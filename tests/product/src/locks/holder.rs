@@ -10,14 +10,14 @@ use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::server::{Party, Sent};
-use crate::clock::Clock;
+use crate::clock::{Clock, micros};
 
 type HoldClient = Client<u32, Checksum, Xoshiro256PlusPlus, 8, 1200>;
 
 /// One machine with one process that wants the lock.
 pub struct Holder {
     pub clock: Clock,
-    /// What the clock showed when the client was told of the time.
+    /// The clock's reading at the client's last tick.
     told: u64,
     /// Until when its process does nothing, and until when the whole machine sleeps.
     pub stopped_until: u64,
@@ -30,9 +30,9 @@ pub struct Holder {
     contender: Contender,
     asked: Option<Asked>,
     command: Command,
-    /// What it was told last, as long as it may count on that.
+    /// The last grant, while it is valid.
     held: Option<Held>,
-    /// What the clock shows when it stands in line anew.
+    /// The clock's reading at which it queues again.
     begins_at: Option<u64>,
     /// How wrong its date is, in seconds.
     date: u64,
@@ -50,7 +50,7 @@ pub struct Habits {
     pub grace: u64,
     /// How long `hold` takes to start it.
     pub start: u64,
-    /// How long `hold` waits before it stands in line anew.
+    /// How long `hold` waits before it queues again.
     pub idle: u64,
 }
 
@@ -85,7 +85,7 @@ struct Runs {
     is_ending: bool,
 }
 
-/// What others may want to know of a turn.
+/// An observable result of a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deed {
     /// It holds the lock from now on.
@@ -174,7 +174,7 @@ impl Holder {
         }
     }
 
-    /// The place that a watch looks after, for this one to be woken when it is gone.
+    /// The place before its own, which a watch observes.
     #[must_use]
     pub fn watched(&self) -> Option<(&[u8], u64)> {
         self.contender.before()
@@ -185,7 +185,7 @@ impl Holder {
         self.contender.look();
     }
 
-    /// How it stands, for a trace.
+    /// Its state, for a trace.
     #[must_use]
     pub fn tell(&self, now: u64) -> String {
         let stand = self.contender.stand(Duration::from_micros(self.clock.shows(now)));
@@ -223,13 +223,13 @@ impl Holder {
         self.inbox.clear();
     }
 
-    /// Whether it has left, and stands in line anew now.
+    /// Whether it has left, and queues again now.
     #[must_use]
-    pub fn begins_anew(&self, now: u64) -> bool {
+    pub fn queues_again(&self, now: u64) -> bool {
         self.is_up && self.begins_at.is_some_and(|at| at <= self.clock.shows(now))
     }
 
-    /// Does all that is to be done, and says when it wants to be woken.
+    /// Runs one turn, and returns the next deadline.
     pub fn turn(&mut self, now: u64, sent: &mut Sent, deeds: &mut Vec<Deed>) -> Option<u64> {
         let shown = self.clock.shows(now);
         let clock = Duration::from_micros(shown);
@@ -404,10 +404,6 @@ fn begin(servers: usize, chance: &mut Chance) -> (Box<HoldClient>, Contender) {
     let span = Duration::from_secs(10);
     let contender = Contender::new("db", "holder", chance.number(), span).expect("a sound name");
     (Box::new(client), contender)
-}
-
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// A renewal is not older than that while all is well: a fifth of the lock's span, and a little.

@@ -1,6 +1,7 @@
 //! One run, from its seed.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use coracle_sim::chance::Chance;
 
@@ -8,7 +9,7 @@ use super::scene::Scene;
 use super::world::{Counts, World};
 use crate::clock::SECOND;
 
-/// What came of some runs.
+/// The results of some runs.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// How many milliseconds it took until another command ran, after each failure; none where the first one
@@ -18,13 +19,13 @@ pub struct Report {
 }
 
 impl Report {
-    /// How often something has failed.
+    /// The number of failovers.
     #[must_use]
     pub fn failovers(&self) -> usize {
         self.times.values().map(Vec::len).sum()
     }
 
-    /// Adds another one.
+    /// Merges another report into this one.
     pub fn add(&mut self, other: Self) {
         for (scene, times) in other.times {
             self.times.entry(scene).or_default().extend(times);
@@ -36,10 +37,36 @@ impl Report {
     }
 }
 
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (scene, times) in &self.times {
+            let mut after: Vec<u64> = times.iter().filter_map(|time| *time).collect();
+            after.sort_unstable();
+            write!(f, "{:20} {:5} times, ", format!("{scene:?}"), times.len())?;
+            if after.is_empty() {
+                writeln!(f, "the command goes on")?;
+            } else {
+                let [least, median, most] =
+                    [0, after.len() / 2, after.len() - 1].map(|at| after[at] as f64 / 1000.0);
+                writeln!(
+                    f,
+                    "another command after {least:.1} to {most:.1} s, median {median:.1} s"
+                )?;
+            }
+        }
+        let Counts { locks, commands, restarts, .. } = self.counts;
+        let failovers = self.failovers();
+        writeln!(
+            f,
+            "{failovers} failovers, {locks} locks, {commands} commands, {restarts} clusters restarted"
+        )
+    }
+}
+
 /// Storms, each followed by calm in which one thing fails.
 ///
 /// # Errors
-/// What must never be.
+/// The promise that was broken.
 pub fn run(seed: u64, is_traced: bool) -> Result<Report, String> {
     let mut world = World::new(seed, is_traced);
     let mut report = Report::default();

@@ -5,7 +5,7 @@ use coracle_sim::chance::Chance;
 use super::world::{Verdict, World};
 use crate::clock::SECOND;
 
-/// What fails.
+/// A failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scene {
     CommandEnds,
@@ -21,7 +21,7 @@ pub enum Scene {
 }
 
 impl Scene {
-    /// All there are.
+    /// All scenes.
     pub const ALL: [Self; 10] = [
         Self::CommandEnds,
         Self::HolderDies,
@@ -35,7 +35,7 @@ impl Scene {
         Self::OneSurvives,
     ];
 
-    /// One that this cluster can play.
+    /// Draws a scene that this cluster can play.
     pub fn any(world: &World, chance: &mut Chance) -> Self {
         let has_disk = world.servers[0].has_disk();
         loop {
@@ -68,16 +68,16 @@ impl Scene {
         }
     }
 
-    /// Lets it happen, and waits for what must follow. Gives the milliseconds until another command ran.
+    /// Causes the failure and waits for the failover. Returns the milliseconds until another command ran.
     ///
     /// # Errors
-    /// When something must never be, or comes too late.
+    /// If a promise is broken, or the failover is late.
     pub fn play(self, world: &mut World) -> Result<Option<u64>, String> {
         let Some(holder) = world.running() else { return Err("nobody runs".to_owned()) };
         world.say(|| format!("{self:?}: holder {holder}"));
         let (from, before) = (world.now, world.started.len());
         self.happen(world, holder)?;
-        // Where it comes too late, it is told how late.
+        // Wait past the bound, to report how late it is.
         let end = from + if self.longest().is_some() { 30 * SECOND } else { 16 * SECOND };
         while world.started.len() == before && world.now < end {
             world.run_until(world.now + SECOND / 100)?;

@@ -14,7 +14,7 @@ use coracle_store::{STANDARD_CAPACITY, Store};
 
 use crate::clock::Clock;
 
-/// What the nodes stand on.
+/// The platform of the nodes.
 pub struct Virtual;
 
 impl Platform for Virtual {
@@ -38,7 +38,7 @@ pub enum Party {
     Client(u32),
 }
 
-/// What leaves a node or a client: the receiver, and the bytes.
+/// Sent datagrams, each with its receiver.
 pub type Sent = Vec<(Party, Box<[u8]>)>;
 
 /// One machine.
@@ -49,7 +49,7 @@ pub struct Server {
     pub node: Option<Box<Member>>,
     pub disk: Shared,
     pub clock: Clock,
-    /// What the clock showed when the node was told of the time.
+    /// The clock's reading at the node's last tick.
     told: u64,
     pub inbox: Vec<(u32, Box<[u8]>)>,
     /// Until when its process or the machine does nothing.
@@ -154,7 +154,7 @@ impl Server {
         }
     }
 
-    /// It loses all, as if it had another disk now.
+    /// Replaces the disk with an empty one.
     pub fn wipe(&mut self) {
         self.stop();
         self.disk.0.borrow_mut().wipe();
@@ -182,7 +182,7 @@ impl Server {
         self.told = shown;
     }
 
-    /// Does all that is to be done, and says when it wants to be woken.
+    /// Runs one turn, and returns the next deadline.
     ///
     /// # Errors
     /// The node has stopped for good.
@@ -210,7 +210,7 @@ impl Server {
         Ok(pause.map(|pause| self.clock.when(self.told.saturating_add(pause.0.min(FOREVER)))))
     }
 
-    /// Its disk has done everything up to the record of this number.
+    /// Completes the writes up to the record `upto`.
     pub fn sync(&mut self, upto: u64) {
         let news = self.disk.0.borrow_mut().sync(upto);
         let Some(node) = &mut self.node else { return };

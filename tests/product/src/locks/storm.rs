@@ -1,4 +1,4 @@
-//! Faults of all kinds, and then none.
+//! Storms of faults, and the calm after them.
 
 use coracle::{Condition, StateMachine};
 use coracle_machines::store::{Answer, Query};
@@ -7,14 +7,14 @@ use coracle_store::Key;
 
 use super::holder::Habits;
 use super::server::Server;
-use super::world::{Verdict, Weather, World, any_rate};
-use crate::clock::SECOND;
+use super::world::{Verdict, Weather, World};
+use crate::clock::{SECOND, any_rate};
 
 impl World {
-    /// Everything fails for this long.
+    /// Causes random faults for `span`.
     ///
     /// # Errors
-    /// What must never be.
+    /// The promise that was broken.
     pub fn storm(&mut self, span: u64) -> Verdict {
         self.set_habits(|chance| Habits {
             job: chance.below(40 * SECOND),
@@ -122,10 +122,10 @@ impl World {
         }
     }
 
-    /// Nothing fails any more: waits until a command runs and all others stand in line.
+    /// Ends all faults, and waits until a command runs and all others stand in line.
     ///
     /// # Errors
-    /// What must never be, or when it does not come to that.
+    /// If a promise is broken, or the cluster does not settle.
     pub fn calm(&mut self) -> Verdict {
         self.say(|| "all is well again".to_owned());
         self.weather = Weather::default();
@@ -164,12 +164,12 @@ impl World {
             }
             self.replace_halted();
             if self.now + LONGEST_REST / 2 > end && self.leader().is_none() {
-                self.start_anew()?;
+                self.restart_all()?;
             }
         }
         let holders: Vec<String> = self.holders.iter().map(|it| it.tell(self.now)).collect();
         let nodes: Vec<_> = self.servers.iter().map(Server::condition).collect();
-        Err(format!("it does not come to rest: {holders:?}, {nodes:?}"))
+        Err(format!("the cluster does not settle: {holders:?}, {nodes:?}"))
     }
 
     fn is_at_rest(&self) -> bool {
@@ -191,7 +191,7 @@ impl World {
         if let Some(Answer::Keys { keys, .. }) = answer { keys.len() } else { 0 }
     }
 
-    /// What an operator does with nodes that say that their epoch is dead.
+    /// Restarts halted nodes, as an operator would.
     fn replace_halted(&mut self) {
         for place in 0..self.servers.len() {
             if self.servers[place].condition() == Some(Condition::Halted) {
@@ -200,14 +200,14 @@ impl World {
         }
     }
 
-    /// What an operator does when nodes without disks find no leader for half a minute.
-    fn start_anew(&mut self) -> Verdict {
+    /// Restarts all nodes without disks, as an operator would after half a minute without a leader.
+    fn restart_all(&mut self) -> Verdict {
         if !self.servers[0].has_disk() {
             self.counts.restarts += 1;
             for place in 0..self.servers.len() {
                 self.kill(place, 0);
             }
-            // They need some time to find together.
+            // They need time to form a cluster.
             self.run_until(self.now + 5 * SECOND)?;
         }
         Ok(())
@@ -216,7 +216,7 @@ impl World {
     /// While the lock is held, and others wait for it, nothing is written.
     ///
     /// # Errors
-    /// When something is.
+    /// If an entry is written.
     pub fn rest(&mut self, span: u64) -> Verdict {
         let last = |world: &Self| {
             let last = |server: &Server| server.node.as_ref().map(|it| it.raft().last());
@@ -248,5 +248,5 @@ fn weather(chance: &mut Chance) -> Weather {
     Weather { lost: chance.below(300), doubled: chance.below(300), slow: chance.below(100) }
 }
 
-/// By then a command runs: after the longest span of a lock, twice, and what nodes need to find together.
+/// By then a command runs: after the longest span of a lock, twice, and the time to form a cluster.
 const LONGEST_REST: u64 = 80 * SECOND;

@@ -1,4 +1,4 @@
-//! Machines, a network between them, and true time, by which it is judged what they do.
+//! Machines, their network, and the true time by which they are judged.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::holder::{Deed, Habits, Holder};
 use super::server::{Party, Sent, Server};
 use crate::clock::{Clock, SECOND};
 
-/// What happens next.
+/// A scheduled event.
 #[derive(Debug)]
 enum Event {
     /// A datagram reaches a node, or the client with this address.
@@ -38,17 +38,17 @@ pub struct Weather {
     pub slow: u64,
 }
 
-/// What has happened.
+/// Event counts of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub commands: u64,
     pub locks: u64,
     pub events: u64,
-    /// How often an operator had to start all nodes anew, since they found no leader.
+    /// How often an operator had to restart all nodes, since they found no leader.
     pub restarts: u64,
 }
 
-/// Everything there is.
+/// The state of a run.
 pub struct World {
     pub now: u64,
     pub chance: Chance,
@@ -69,7 +69,7 @@ pub struct World {
     order: u64,
 }
 
-/// What must never be, or must have come by now.
+/// The promise that was broken, if any.
 pub type Verdict = Result<(), String>;
 
 impl World {
@@ -80,12 +80,12 @@ impl World {
         let has_disk = chance.coin();
         let servers = (0..count)
             .map(|place| {
-                let clock = any_clock(&mut chance);
+                let clock = Clock::any(0, &mut chance);
                 Server::new(seed, (place, count), has_disk, clock)
             })
             .collect();
         let holders = (0..HOLDERS).map(|at| {
-            let (clock, date) = (any_clock(&mut chance), DATE + chance.below(4));
+            let (clock, date) = (Clock::any(0, &mut chance), DATE + chance.below(4));
             Holder::new(FIRST_ADDRESS + at, count, clock, date, &mut chance)
         });
         let holders: Vec<Holder> = holders.collect();
@@ -115,7 +115,7 @@ impl World {
         world
     }
 
-    /// Tells something, if the run is traced.
+    /// Prints a line, if the run is traced.
     pub fn say(&self, text: impl FnOnce() -> String) {
         if self.is_traced {
             println!("{:10.3} {}", self.now as f64 / SECOND as f64, text());
@@ -127,10 +127,10 @@ impl World {
         self.events.insert((at.max(self.now), self.order), event);
     }
 
-    /// Lets this happen that far.
+    /// Runs events up to the time `end`.
     ///
     /// # Errors
-    /// What must never be.
+    /// The promise that was broken.
     pub fn run_until(&mut self, end: u64) -> Verdict {
         while let Some(entry) = self.events.first_entry()
             && entry.key().0 <= end
@@ -252,7 +252,7 @@ impl World {
         if !holder.is_up || holder.stopped_until.max(holder.asleep_until) > now {
             return Ok(());
         }
-        if holder.begins_anew(now) {
+        if holder.queues_again(now) {
             self.next_address += 1;
             holder.begin(now, self.next_address, count, &mut self.chance);
         }
@@ -372,7 +372,7 @@ impl World {
         self.schedule(self.now + span, Event::Wakes(at));
     }
 
-    /// Another process on a machine whose last one is gone.
+    /// Starts another process on a machine whose last one is gone.
     pub fn begin_holder(&mut self, at: usize, span: u64) {
         self.next_address += 1;
         let count = self.servers.len();
@@ -404,7 +404,7 @@ impl World {
         let founded = server.node.as_mut().map(|node| node.found_alone());
         self.say(|| format!("node {survivor} goes on alone: {founded:?}"));
         if !matches!(founded, Some(Ok(_))) {
-            // It has joined no cluster yet: an operator starts all of them anew.
+            // It has joined no cluster yet: an operator starts all of them again.
             self.servers[survivor].wipe();
             self.servers[survivor].start(now);
         } else if has_disk {
@@ -427,14 +427,14 @@ impl World {
         self.schedule(self.now, Event::Server(place, 0));
     }
 
-    /// What commands do that start from now on.
+    /// Sets the behavior of commands that start from now on.
     pub fn set_habits(&mut self, mut draw: impl FnMut(&mut Chance) -> Habits) {
         for holder in &mut self.holders {
             holder.habits = draw(&mut self.chance);
         }
     }
 
-    /// Datagrams that are on their way for long are lost after all.
+    /// Drops datagrams that are much delayed.
     pub fn clear_the_air(&mut self) {
         let soon = self.now + SECOND / 1000;
         self.events.retain(|(at, _), event| {
@@ -442,12 +442,12 @@ impl World {
         });
     }
 
-    /// A holder looks what has become of it.
+    /// Schedules a turn of a holder.
     pub fn wake(&mut self, at: usize) {
         self.schedule(self.now, Event::Wakes(at));
     }
 
-    /// A node looks what there is to do.
+    /// Schedules a turn of a node.
     pub fn wake_server(&mut self, place: usize) {
         self.schedule(self.now, Event::Server(place, 0));
     }
@@ -464,21 +464,6 @@ impl World {
     #[must_use]
     pub fn running(&self) -> Option<usize> {
         (0..self.holders.len()).find(|at| self.holders[*at].runs(self.now))
-    }
-}
-
-/// Within 1 % of the true time, often as wrong as that.
-fn any_clock(chance: &mut Chance) -> Clock {
-    let shown = chance.below(1 << 40);
-    Clock::new(0, shown, any_rate(chance))
-}
-
-/// The rate of a clock.
-pub fn any_rate(chance: &mut Chance) -> u64 {
-    match chance.below(4) {
-        0 => 990_000,
-        1 => 1_010_000,
-        _ => chance.between(990_000, 1_010_000),
     }
 }
 

@@ -1,0 +1,65 @@
+//! A machine's disk: files in memory, and the storage's threads as steps in virtual time.
+
+use std::sync::{Arc, Mutex};
+
+use coracle_disk::Stepper;
+use rand_core::SeedableRng;
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use crate::fake::Fake;
+
+/// Writes a snapshot into memory.
+pub(crate) type MemoryTask = Box<dyn FnOnce() + Send>;
+
+#[derive(Default)]
+pub(crate) struct Disk {
+    pub files: Fake,
+    /// Present while a member has the directory open.
+    pub stepper: Option<Stepper>,
+    pub memory_tasks: Arc<Mutex<Vec<MemoryTask>>>,
+    /// The capacity in bytes, if it is limited.
+    limit: Option<usize>,
+}
+
+impl Disk {
+    /// Leaves room for `free` more bytes, or for any number.
+    pub fn limit(&mut self, free: Option<usize>) {
+        self.limit = free.map(|free| self.files.used() + free);
+        self.files.limit(self.limit);
+    }
+
+    /// Replaces all files.
+    pub fn replace(&mut self, files: Fake) {
+        self.files = files;
+        self.stepper = None;
+        self.files.limit(self.limit.map(|limit| limit.max(self.files.used())));
+    }
+
+    /// The files as a power cut would leave them now.
+    pub fn after_crash(&self, seed: u64) -> Fake {
+        self.files.after_crash(&mut Xoshiro256PlusPlus::seed_from_u64(seed))
+    }
+
+    /// Runs a step, and returns how often it synced.
+    pub fn step(&self, step: impl FnOnce(&Stepper)) -> u64 {
+        let before = self.files.syncs();
+        self.stepper.as_ref().map(step);
+        self.files.syncs() - before
+    }
+
+    pub fn has_snapshot(&self) -> bool {
+        self.stepper.as_ref().is_some_and(Stepper::has_snapshot)
+            || !self.memory_tasks.lock().expect("no panic").is_empty()
+    }
+
+    pub fn write_snapshot(&self) {
+        self.step(Stepper::write_snapshot);
+        self.memory_tasks.lock().expect("no panic").drain(..).for_each(|task| task());
+    }
+
+    /// The process ends. What it has not written is lost.
+    pub fn close(&mut self) {
+        self.stepper = None;
+        self.memory_tasks = Arc::default();
+    }
+}

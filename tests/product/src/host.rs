@@ -1,0 +1,144 @@
+//! The [`Environment`] of a simulated member: its disk, its addresses and a name service.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use coracle_disk::{Ballot, DiskError, Identity, Options, Recovered, Stepper};
+use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::{Environment, HostStorage, Network, Traffic};
+use coracle_sim::network::Address;
+use coracle_sim::queue::Micros;
+use rand_chacha::ChaCha8Rng;
+use rand_core::Rng;
+
+use crate::disk::Disk;
+use crate::fake::Fake;
+use crate::machine::{Chore, Naming};
+use crate::net::{Event, SharedNet};
+
+/// The machine as one process sees it.
+#[derive(Clone)]
+pub(crate) struct Host {
+    pub net: SharedNet,
+    pub disk: Rc<RefCell<Disk>>,
+    pub place: usize,
+    pub life: u64,
+    pub ip: IpAddr,
+    pub naming: Naming,
+}
+
+impl Host {
+    /// Machines have the names `node1`, `node2` and so on.
+    pub fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(address) = name.parse() {
+            return Ok(vec![address]);
+        }
+        let id = name.strip_prefix("node").and_then(|rest| rest.split_once(':')?.0.parse().ok());
+        let place = id.and_then(|id: usize| id.checked_sub(1));
+        if place == Some(self.place) && self.naming == Naming::Debian {
+            return Ok(vec![(Ipv4Addr::new(127, 0, 1, 1), PORT).into()]);
+        }
+        let net = self.net.lock();
+        let found = net.hosts.iter().find(|(_, host)| Some(**host) == place.map(Address::Node));
+        let unknown =
+            || io::Error::new(io::ErrorKind::AddrNotAvailable, format!("{name} is unknown"));
+        found.map(|(ip, _)| vec![(*ip, PORT).into()]).ok_or_else(unknown)
+    }
+}
+
+impl Network for Host {
+    fn resolve_own(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        self.resolve(name)
+    }
+
+    fn resolve_others(&self, names: &[&str]) -> Vec<io::Result<Vec<SocketAddr>>> {
+        names.iter().map(|name| self.resolve(name)).collect()
+    }
+
+    fn has_address(&self, ip: IpAddr) -> bool {
+        ip == self.ip || ip.is_loopback() || ip.is_unspecified()
+    }
+
+    fn route(&self, bound: IpAddr, to: SocketAddr) -> Option<IpAddr> {
+        match (bound.is_unspecified(), to.ip().is_loopback()) {
+            (true, true) => Some(Ipv4Addr::LOCALHOST.into()),
+            (true, false) => Some(self.ip),
+            (false, is_local) => (is_local || !bound.is_loopback()).then_some(bound),
+        }
+    }
+}
+
+impl Environment for Host {
+    fn network(&self) -> &dyn Network {
+        self
+    }
+
+    fn start_lookup(&mut self, name: &str) {
+        let (mut net, chore) = (self.net.lock(), Chore::Resolve(name.to_owned()));
+        let delay = Micros(net.chance.between(500, 20_000));
+        net.queue.put_in(delay, Event::Machine { place: self.place, life: self.life, chore });
+    }
+
+    fn date(&self) -> SystemTime {
+        UNIX_EPOCH + FIRST_DATE + Duration::from_micros(self.net.lock().now().0)
+    }
+
+    fn open_memory(&mut self, snapshot_bytes: usize) -> HostStorage {
+        let tasks = Arc::clone(&self.disk.borrow().memory_tasks);
+        HostStorage::background_with(snapshot_bytes, move |task| {
+            tasks.lock().expect("no panic").push(task)
+        })
+    }
+
+    fn open_disk(
+        &mut self,
+        _: &Path,
+        identity: Identity,
+        random: &mut ChaCha8Rng,
+    ) -> io::Result<(HostStorage, Recovered)> {
+        let mut disk = self.disk.borrow_mut();
+        let options = Options {
+            segment_bytes: SEGMENT_BYTES,
+            ..Options::new(DATAGRAM_BYTES, random.next_u64())
+        };
+        let opened = HostStorage::stepped(disk.files.clone(), identity, options);
+        let (storage, stepper, recovered) = opened.map_err(io::Error::other)?;
+        disk.stepper = Some(stepper);
+        Ok((storage, recovered))
+    }
+
+    fn open_witness(
+        &mut self,
+        path: Option<&Path>,
+        identity: Identity,
+    ) -> io::Result<(HostStorage, Option<Ballot>)> {
+        if path.is_none() {
+            return HostStorage::witness(None, identity, || (), Traffic::default())
+                .map_err(io::Error::other);
+        }
+        let mut disk = self.disk.borrow_mut();
+        let opened = HostStorage::stepped_witness(disk.files.clone(), identity);
+        let (storage, stepper, ballot) = opened.map_err(io::Error::other)?;
+        disk.stepper = Some(stepper);
+        Ok((storage, ballot))
+    }
+
+    fn set_aside(&mut self, path: &Path) -> Result<PathBuf, DiskError> {
+        let mut disk = self.disk.borrow_mut();
+        disk.step(Stepper::flush);
+        disk.replace(Fake::default());
+        Ok(path.join("rolled-back"))
+    }
+}
+
+/// Every member listens on this port.
+pub(crate) const PORT: u16 = 7000;
+/// The date at which a simulation starts, since 1970.
+pub(crate) const FIRST_DATE: Duration = Duration::from_secs(1_800_000_000);
+/// Small, so that seeds stay cheap. A 64th of it must hold an entry, or the next one is allocated too late.
+const SEGMENT_BYTES: u64 = 96 << 10;

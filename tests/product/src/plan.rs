@@ -1,0 +1,178 @@
+//! What a seed decides before its run starts: the dimensions, and the cluster.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use coracle::{Lease, Ticks, Timing};
+use coracle_machines::store::Capacity;
+use coracle_sim::chance::Chance;
+
+use crate::machine::{Naming, Spec};
+
+/// Something that a run may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Dimension {
+    /// Members store nothing.
+    NoDisks,
+    /// Some voters are witnesses.
+    Witnesses,
+    /// Without disks, a majority may restart also where there are witnesses or learners.
+    MixedLosses,
+    /// Datagrams are sealed.
+    Seals,
+    /// Heartbeats are slow, as with the profiles `wan` and `quiet`.
+    Profiles,
+    /// Reads are served under a leader's lease.
+    ReadLeases,
+    /// Every sync takes up to 400 ms.
+    SlowDisks,
+    /// Members know each other by name.
+    Names,
+    /// A machine's own name resolves to 127.0.1.1, as on Debian.
+    OwnNames,
+    /// A majority forms the cluster.
+    FirstStart,
+    /// A minority fails soon after the start.
+    EarlyFailure,
+    /// Clients use only `set` and `get` at first.
+    LateLevel,
+    /// Members start with the state machine of level 1, and are upgraded.
+    Upgrades,
+    /// Clients know only some of the members.
+    FewServers,
+    /// Without disks, the store may outgrow the limit of snapshots.
+    LargeStores,
+    /// Keys and leases expire.
+    Expiry,
+    /// The network and the machines fail as in the core's simulator.
+    Storms,
+    /// A minority fails, and the rest must serve.
+    Minorities,
+    /// A majority fails, and errors must say so.
+    Majorities,
+    /// Disks fill up.
+    FullDisks,
+    /// The disks of a majority hang.
+    HungDisks,
+    /// The store fills up.
+    FullStores,
+    /// Members are restarted one by one.
+    Restarts,
+    /// Members are added, replaced and removed.
+    Changes,
+    /// The operator adds witnesses without counting them.
+    SpareWitnesses,
+    /// Keys are rotated.
+    Rotations,
+    /// A member loses its directory, or is restored from an earlier copy.
+    Restores,
+    /// One survivor starts a new cluster.
+    Recoveries,
+    /// A member gets another address.
+    Moves,
+}
+
+/// Dimensions that all runs have, and those that none has. The seed decides the rest.
+#[derive(Clone, Debug, Default)]
+pub struct Choice {
+    pub with: Vec<Dimension>,
+    pub without: Vec<Dimension>,
+    /// Whether seeds also draw the dimensions that find a known fault.
+    pub is_complete: bool,
+}
+
+/// The cluster of a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    dimensions: Vec<Dimension>,
+    pub servers: u32,
+    pub witnesses: u32,
+    /// The options that all members share.
+    pub spec: Spec,
+}
+
+impl Dimension {
+    /// How many runs in a thousand have it.
+    const fn share(self) -> u64 {
+        match self {
+            Self::Storms | Self::MixedLosses => 900,
+            Self::Minorities | Self::Changes | Self::Expiry => 600,
+            Self::FewServers | Self::Restarts | Self::FullDisks | Self::Majorities => 400,
+            Self::Rotations | Self::Restores | Self::Moves | Self::SpareWitnesses => 400,
+            Self::NoDisks | Self::Witnesses | Self::Names | Self::FirstStart => 300,
+            Self::LateLevel | Self::EarlyFailure | Self::LargeStores | Self::OwnNames => 300,
+            Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
+            Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
+        }
+    }
+}
+
+/// Dimensions with which some seeds still fail. Only `--with` and `--all` turn them on.
+const OPEN: &[Dimension] = &[
+    Dimension::MixedLosses,
+    Dimension::SlowDisks,
+    Dimension::LargeStores,
+    Dimension::Majorities,
+    Dimension::FullDisks,
+    Dimension::Moves,
+];
+
+impl Plan {
+    pub fn draw(seed: u64, choice: &Choice) -> Self {
+        let chance = &mut Chance::new(seed, 3);
+        let mut dimensions = Dimension::value_variants().to_vec();
+        // Each one is drawn, so that leaving one out changes no other.
+        dimensions.retain(|it| {
+            let is_drawn =
+                chance.permille(it.share()) && (choice.is_complete || !OPEN.contains(it));
+            (is_drawn || choice.with.contains(it)) && !choice.without.contains(it)
+        });
+        let has = |dimension| dimensions.contains(&dimension);
+        let (servers, witnesses) = if has(Dimension::Witnesses) {
+            chance.pick(&[(2, 1), (2, 1), (2, 1), (3, 2), (1, 1), (2, 2)])
+        } else {
+            (chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5, 5]), 0)
+        };
+        let second = Ticks(1_000_000);
+        let profile = chance.pick(&[Timing::wan(second), Timing::quiet(second)]);
+        let slow_sync = Duration::from_millis(chance.pick(&[20, 100, 400]));
+        let usual = Spec::default();
+        let has_disk = !has(Dimension::NoDisks);
+        let spec = Spec {
+            has_disk,
+            timing: if has(Dimension::Profiles) { profile } else { usual.timing },
+            sync: if has_disk && has(Dimension::SlowDisks) { slow_sync } else { usual.sync },
+            lease: has(Dimension::ReadLeases).then_some(Lease::new(25)),
+            naming: match (has(Dimension::Names), has(Dimension::OwnNames), chance.coin()) {
+                (true, true, _) => Naming::Debian,
+                (true, false, _) => Naming::Names,
+                (false, _, true) => Naming::Addresses,
+                (false, _, false) => Naming::Wildcard,
+            },
+            log: chance.pick(&[(16 << 10, 64), (32 << 10, 128), (64 << 10, 512)]),
+            capacity: Capacity { keys: 256, bytes: 48 << 10 },
+            snapshot_bytes: if has(Dimension::LargeStores) {
+                32 << 10
+            } else {
+                usual.snapshot_bytes
+            },
+            resets: chance.coin() && !has_disk,
+            ..usual
+        };
+        Self { dimensions, servers, witnesses, spec }
+    }
+
+    pub fn has(&self, dimension: Dimension) -> bool {
+        self.dimensions.contains(&dimension)
+    }
+
+    /// The time that an election takes at most if no vote is split.
+    pub fn election(&self) -> Duration {
+        Duration::from_micros(self.spec.timing.election_max.0) + 6 * self.spec.sync
+    }
+
+    /// The time within which a healthy majority completes any operation, elections included.
+    pub fn bound(&self) -> Duration {
+        10 * self.election() + Duration::from_secs(3)
+    }
+}

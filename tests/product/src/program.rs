@@ -1,0 +1,188 @@
+//! The programs that a machine can run: a real [`Member`] with one of three state machines.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use coracle::{Buffers, Node, NodeId, Options, Slot, Status, TableLimits, Ticks};
+use coracle_disk::Identity;
+use coracle_machines::Number;
+use coracle_server::address::encode;
+use coracle_server::limits::DATAGRAM_BYTES;
+use coracle_server::{
+    CLUSTER, End, Endpoint, Environment, FastChecksum, HostNode, HostStorage, Member, Outbox,
+    Server, ThreadMachine, Witness,
+};
+use coracle_store::{Store, Watches};
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
+
+use crate::host::{Host, PORT};
+use crate::machine::{Entry, Naming, Program, Spec};
+
+/// A [`Member`], whatever its state machine is.
+pub(crate) trait Process {
+    /// One round of the member's loop.
+    fn turn(
+        &mut self,
+        now: Ticks,
+        inbox: &mut Inbox,
+        out: &mut dyn Outbox,
+    ) -> io::Result<Option<End>>;
+    fn deadline(&self) -> Option<Ticks>;
+    fn resolved(&mut self, name: &str, result: &io::Result<Vec<SocketAddr>>);
+    fn leave(&mut self);
+    fn listens_on(&self) -> SocketAddr;
+    fn status(&self) -> Status;
+    fn members(&self) -> Vec<coracle::Member>;
+}
+
+/// The datagrams that wait in a member's socket.
+pub(crate) type Inbox = Vec<(Endpoint, Box<[u8]>)>;
+
+type FirstLevel = coracle_machines::Machine<Box<[u8]>, Box<[coracle_machines::Slot]>>;
+
+impl<M: ThreadMachine> Process for Member<M> {
+    fn turn(
+        &mut self,
+        now: Ticks,
+        inbox: &mut Inbox,
+        out: &mut dyn Outbox,
+    ) -> io::Result<Option<End>> {
+        self.tick(now)?;
+        for (from, mut datagram) in inbox.drain(..) {
+            self.receive(now, from, &mut datagram, out);
+        }
+        self.poll(out)
+    }
+
+    fn deadline(&self) -> Option<Ticks> {
+        Self::deadline(self)
+    }
+
+    fn resolved(&mut self, name: &str, result: &io::Result<Vec<SocketAddr>>) {
+        Self::resolved(self, name, result);
+    }
+
+    fn leave(&mut self) {
+        Self::leave(self, "its operator stops it");
+    }
+
+    fn listens_on(&self) -> SocketAddr {
+        self.roster().listen
+    }
+
+    fn status(&self) -> Status {
+        self.node().status()
+    }
+
+    fn members(&self) -> Vec<coracle::Member> {
+        self.node().raft().configuration().members.to_vec()
+    }
+}
+
+/// Starts a member as `coracle node` would. `name` tells how it was told to reach a machine.
+pub(crate) fn start(
+    spec: &Spec,
+    host: Host,
+    name: &dyn Fn(u32) -> String,
+) -> io::Result<Box<dyn Process>> {
+    let capacity = spec.capacity;
+    let store = move || Store::new(Number::default(), capacity);
+    let first_level = || {
+        let (arena, slots) = (vec![0; 1 << 16], vec![coracle_machines::Slot::EMPTY; 64]);
+        FirstLevel::new(arena.into(), slots.into(), Number::default())
+    };
+    match spec.program {
+        Program::Store => open(
+            sized(Server::new(store()), spec).waiting(Watches::default()),
+            store,
+            spec,
+            host,
+            name,
+        ),
+        Program::FirstLevel => {
+            open(sized(Server::new(first_level()), spec), first_level, spec, host, name)
+        }
+        Program::Witness => open(Server::witness(), || Witness, spec, host, name),
+    }
+}
+
+fn sized<M: ThreadMachine>(server: Server<M>, spec: &Spec) -> Server<M> {
+    let tables = TableLimits { sessions: 64, pending: 32 };
+    server
+        .log(spec.log.0, spec.log.1)
+        .window(8 << 10)
+        .tables(tables)
+        .snapshot_bytes(spec.snapshot_bytes)
+}
+
+fn open<M: ThreadMachine>(
+    server: Server<M>,
+    machine: impl Fn() -> M + Send + 'static,
+    spec: &Spec,
+    host: Host,
+    name: &dyn Fn(u32) -> String,
+) -> io::Result<Box<dyn Process>> {
+    let id = id_of(host.place);
+    let listen = match spec.naming {
+        Naming::Addresses => SocketAddr::new(host.ip, PORT).to_string(),
+        Naming::Wildcard => format!("0.0.0.0:{PORT}"),
+        Naming::Names | Naming::Debian => name(id),
+    };
+    let mut server = server.id(id).listen(listen).timing(spec.timing);
+    server = match &spec.entry {
+        Entry::Forms { peers, is_first_start } => {
+            let others = peers.iter().filter(|peer| **peer != id);
+            let server = others.fold(server, |server, peer| server.peer(*peer, name(*peer)));
+            if *is_first_start { server.first_start() } else { server }
+        }
+        Entry::Joins { via, is_voter } => {
+            let names: Vec<String> = via.iter().map(|member| name(*member)).collect();
+            server.join(names.join(","), *is_voter)
+        }
+        Entry::Waits => server.wait_to_be_added(),
+    };
+    server = if spec.resets { server.start_over(machine) } else { server.constructor(machine) };
+    if spec.has_disk {
+        server = server.data_dir(DIRECTORY);
+    }
+    if let Some(keys) = &spec.keys {
+        server = server.keys(keys.clone());
+    }
+    if let Some(lease) = spec.lease {
+        server = server.lease(lease);
+    }
+    let seed = host.net.lock().seed();
+    Ok(Box::new(server.member(Box::new(host), seed)?))
+}
+
+/// Founds a new cluster in a stopped server's directory, as `coracle recover` does.
+pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
+    let id = NodeId(id_of(host.place));
+    let mut random = ChaCha8Rng::from_seed(host.net.lock().seed());
+    let (storage, stored) =
+        host.open_disk(Path::new(DIRECTORY), Identity::new(CLUSTER, id), &mut random)?;
+    let address = encode(SocketAddr::new(host.ip, PORT));
+    let options =
+        Options { datagram: DATAGRAM_BYTES, address, ..Options::new(CLUSTER, id, spec.timing) };
+    let log = Buffers::new(
+        vec![0; spec.log.0].into_boxed_slice(),
+        vec![Slot::ZERO; spec.log.1].into_boxed_slice(),
+    );
+    let raft = stored.raft(&options, &[], (log, random, FastChecksum)).map_err(io::Error::other)?;
+    let store = Store::new(Number::default(), spec.capacity);
+    let mut node: Box<HostNode<Store>> = Box::new(Node::new(raft, storage, store));
+    if let (HostStorage::Disk(disk), Some(kept)) = (node.storage(), &stored.snapshot) {
+        let mut contents = disk.contents(kept).map_err(io::Error::other)?;
+        node.restore(&mut contents).map_err(|error| io::Error::other(format!("{error:?}")))?;
+    }
+    node.found_alone().map(drop).map_err(|error| io::Error::other(error.to_string()))
+}
+
+/// The id of the member on a machine.
+pub(crate) fn id_of(place: usize) -> u32 {
+    u32::try_from(place + 1).expect("few machines")
+}
+
+const DIRECTORY: &str = "/var/lib/coracle";

@@ -1,0 +1,311 @@
+//! One run from its seed: a cluster forms, and goes through a few episodes under load.
+
+mod operator;
+mod outages;
+mod probe;
+mod settle;
+mod storm;
+
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
+use std::rc::Rc;
+use std::time::Duration;
+
+use coracle::Key;
+use coracle_server::Keyring;
+use coracle_sim::chance::Chance;
+use coracle_store::Client;
+
+use crate::clock::micros;
+use crate::machine::{Entry, Program, Spec};
+use crate::plan::{Choice, Dimension, Plan};
+use crate::sim::{Outcome, Sim};
+use crate::task::TaskId;
+use crate::trace::{self, Trace};
+use crate::workload::history::History;
+use crate::workload::locks::Claim;
+use crate::workload::{expiry, locks, registers};
+
+/// The state that the script and the clients of a run share.
+pub(crate) struct Run {
+    pub sim: Sim,
+    pub plan: Plan,
+    pub history: RefCell<History>,
+    pub claim: Cell<Claim>,
+    /// Versions up to this one may stem from level 1.
+    pub versions_from: Cell<u64>,
+    uses_versions: Cell<bool>,
+    chance: RefCell<Chance>,
+    counter: Cell<u64>,
+    /// The members that the operator wants.
+    members: RefCell<Vec<u32>>,
+    /// The keys of clients, and of the operator.
+    keys: Option<(Keyring, Keyring)>,
+    /// Since when a majority is healthy, if it is.
+    healthy_since: Cell<Option<Duration>>,
+    /// When members were stopped or handed over while a majority was healthy.
+    failovers: RefCell<Vec<Duration>>,
+    /// Whether a new epoch is no fault.
+    may_lose_data: Cell<bool>,
+}
+
+type Episode = fn(&Rc<Run>);
+
+const EPISODES: &[(Dimension, Episode)] = &[
+    (Dimension::Storms, storm::episode),
+    (Dimension::Storms, storm::episode),
+    (Dimension::Minorities, outages::minority),
+    (Dimension::Majorities, outages::majority),
+    (Dimension::FullDisks, outages::full_disks),
+    (Dimension::HungDisks, outages::hung_disks),
+    (Dimension::FullStores, operator::fill_store),
+    (Dimension::Restarts, operator::restart_all),
+    (Dimension::Upgrades, operator::restart_all),
+    (Dimension::Changes, operator::change_members),
+    (Dimension::Rotations, operator::rotate_keys),
+    (Dimension::Restores, operator::restore),
+    (Dimension::Recoveries, operator::recover),
+    (Dimension::Moves, operator::relocate),
+];
+
+/// Plays the run of a seed.
+#[must_use]
+pub fn run(seed: u64, choice: &Choice, trace: Trace) -> Outcome {
+    let plan = Plan::draw(seed, choice);
+    Sim::run(seed, trace, move |sim| Rc::new(Run::new(sim.clone(), plan, seed)).play())
+}
+
+impl Run {
+    fn new(sim: Sim, plan: Plan, seed: u64) -> Self {
+        let keys = plan.has(Dimension::Seals).then(|| {
+            let derived = |key: Option<Key>| Keyring::new(key.as_slice());
+            (derived(FIRST_KEY.client()), derived(FIRST_KEY.operator()))
+        });
+        Self {
+            history: RefCell::default(),
+            claim: Cell::default(),
+            versions_from: Cell::new(0),
+            uses_versions: Cell::new(false),
+            chance: RefCell::new(Chance::new(seed, 4)),
+            counter: Cell::new(0),
+            members: RefCell::default(),
+            keys,
+            healthy_since: Cell::new(Some(Duration::ZERO)),
+            failovers: RefCell::default(),
+            may_lose_data: Cell::new(false),
+            sim,
+            plan,
+        }
+    }
+
+    fn play(self: &Rc<Self>) {
+        self.sim.say(format_args!("{:?}", self.plan));
+        trace::set_level(self.pick(&[log::Level::Warn, log::Level::Warn, log::Level::Info]));
+        self.form();
+        let episodes: Vec<_> =
+            EPISODES.iter().filter(|(it, _)| self.plan.has(*it)).copied().collect();
+        for _ in 0..if episodes.is_empty() { 0 } else { self.between(2, 3) } {
+            let (dimension, episode) = self.pick(&episodes);
+            self.sim.say(format_args!("episode: {dimension:?}"));
+            let clients = self.start_clients();
+            self.sim.sleep(self.up_to(2 * self.plan.election()));
+            episode(self);
+            self.settle();
+            clients.into_iter().for_each(|task| self.sim.kill_task(task));
+            if self.permille(300) {
+                self.probe(&self.members());
+            }
+        }
+        self.probe(&self.members());
+        let history = self.history.borrow().clone();
+        history.check().unwrap_or_else(|why| self.sim.fail(why));
+        if history.epochs().len() > 1 && !self.may_lose_data.get() {
+            self.sim.fail("the cluster formed again, though a majority kept its data");
+        }
+    }
+
+    /// Starts the founders in any order, some of them late.
+    fn form(self: &Rc<Self>) {
+        let Plan { servers, witnesses, .. } = self.plan;
+        let is_old = self.plan.has(Dimension::Upgrades);
+        let is_first_start = self.plan.has(Dimension::FirstStart) && self.plan.spec.has_disk;
+        let ids: Vec<u32> = (1..=servers + witnesses).collect();
+        for id in &ids {
+            let program = match (*id > servers, is_old) {
+                (true, _) => Program::Witness,
+                (false, true) => Program::FirstLevel,
+                (false, false) => Program::Store,
+            };
+            let entry = Entry::Forms { peers: ids.clone(), is_first_start };
+            self.sim.install(Spec { program, entry, ..self.spec(&[FIRST_KEY]) });
+        }
+        self.members.replace(ids);
+        for id in self.shuffled(self.members()) {
+            self.sim.start(id);
+            // The option is for the first start only.
+            self.sim.configure(id, Spec::end_first_start);
+            self.sim.sleep(self.up_to(self.plan.election()) * self.pick(&[0, 0, 1, 2]));
+        }
+        let mut client = self.client_of(&self.members());
+        self.persist("the first write", || registers::write(self, &mut client, 0, None));
+        if !is_old && !self.plan.has(Dimension::LateLevel) {
+            self.persist("raising the level", || client.need_versions());
+            self.use_versions();
+        }
+        if self.plan.has(Dimension::EarlyFailure) {
+            // A running node is taken in within round trips and syncs, whatever the heartbeat is.
+            self.sim.sleep(Duration::from_secs(1) + 40 * self.plan.spec.sync);
+            outages::minority(self);
+        }
+        self.settle();
+    }
+
+    /// The options of a new member. Each has its own key file.
+    fn spec(&self, keys: &[Key]) -> Spec {
+        Spec { keys: self.keys.as_ref().map(|_| Keyring::new(keys)), ..self.plan.spec.clone() }
+    }
+
+    /// Starts some of the workloads. Without writers, the cluster is idle.
+    fn start_clients(self: &Rc<Self>) -> Vec<TaskId> {
+        let mut workloads: Vec<fn(&Self)> = vec![registers::work; self.pick(&[0, 0, 1, 2, 3])];
+        if self.uses_versions() {
+            workloads.extend(vec![registers::watch as fn(&Self); self.pick(&[0, 1])]);
+            workloads.extend(vec![locks::contend as fn(&Self); self.pick(&[0, 0, 2])]);
+            workloads.extend(self.plan.has(Dimension::Expiry).then_some(expiry::work as fn(&Self)));
+        }
+        workloads.into_iter().map(|work| self.spawn(move |run| work(run))).collect()
+    }
+
+    fn spawn(self: &Rc<Self>, body: impl FnOnce(&Rc<Self>) + 'static) -> TaskId {
+        let run = Rc::clone(self);
+        self.sim.spawn(move || body(&run))
+    }
+
+    fn members(&self) -> Vec<u32> {
+        self.members.borrow().clone()
+    }
+
+    fn voters(&self) -> Vec<u32> {
+        self.members().into_iter().filter(|id| self.sim.spec(*id).entry.is_voter()).collect()
+    }
+
+    fn is_witness(&self, id: u32) -> bool {
+        self.sim.spec(id).program == Program::Witness
+    }
+
+    /// Whether clients use operations of level 2.
+    pub fn uses_versions(&self) -> bool {
+        self.uses_versions.get()
+    }
+
+    fn use_versions(&self) {
+        if !self.uses_versions.replace(true) {
+            let last = self.members().into_iter().filter_map(|id| self.sim.status(id));
+            self.versions_from.set(last.map(|status| status.last.index.0).max().unwrap_or(0) + 16);
+        }
+    }
+
+    /// A client on a new machine.
+    pub fn client(&self) -> Client {
+        self.client_on(self.sim.add_client_host())
+    }
+
+    pub fn client_on(&self, host: usize) -> Client {
+        let keys = self.keys.as_ref().map(|(client, _)| client);
+        Client::new(self.sim.session_on(host, &self.known(&self.members()), keys))
+    }
+
+    /// A client that knows exactly these members.
+    fn client_of(&self, ids: &[u32]) -> Client {
+        let keys = self.keys.as_ref().map(|(client, _)| client);
+        Client::new(self.sim.session_on(self.sim.add_client_host(), ids, keys))
+    }
+
+    /// The members that a client knows, in its order. One of them is among `healthy`.
+    fn known(&self, healthy: &[u32]) -> Vec<u32> {
+        let mut known = self.members();
+        if self.plan.has(Dimension::FewServers) {
+            let kept = self.pick(healthy);
+            known.retain(|id| *id == kept || self.permille(300));
+        }
+        self.shuffled(known)
+    }
+
+    /// Retries an operation. It must complete within the plan's bound once a majority is healthy.
+    fn persist<T, E: Display>(&self, what: &str, attempt: impl FnMut() -> Result<T, E>) -> T {
+        self.persist_for(self.plan.bound(), what, attempt)
+    }
+
+    fn persist_for<T, E: Display>(
+        &self,
+        bound: Duration,
+        what: &str,
+        mut attempt: impl FnMut() -> Result<T, E>,
+    ) -> T {
+        let began = self.sim.now();
+        loop {
+            let tried = self.sim.now();
+            let error = match attempt() {
+                Ok(done) => return done,
+                Err(error) => error,
+            };
+            if self.healthy_since.get().is_some_and(|since| tried > since.max(began) + bound) {
+                self.sim.fail(format!(
+                    "a majority is healthy, but {what} fails for {bound:?}: {error}"
+                ));
+            }
+            self.sim.sleep(self.plan.election() / 5);
+        }
+    }
+
+    fn set_healthy(&self, is_healthy: bool) {
+        self.healthy_since.set(is_healthy.then(|| self.sim.now()));
+    }
+
+    /// Records that the leader may change now.
+    fn expect_failover(&self) {
+        self.failovers.borrow_mut().push(self.sim.now());
+    }
+
+    /// For how long the cluster has certainly served since `from`, without interruption but for failovers.
+    pub fn served_since(&self, from: Duration) -> Duration {
+        let Some(from) =
+            self.healthy_since.get().map(|since| (since + self.plan.bound()).max(from))
+        else {
+            return Duration::ZERO;
+        };
+        let each = Duration::from_secs(1) + 4 * self.plan.election();
+        let failovers = self.failovers.borrow();
+        let lost: Duration = failovers.iter().filter(|at| **at + each > from).map(|_| each).sum();
+        self.sim.now().saturating_sub(from + lost)
+    }
+
+    /// A number that no other call returns.
+    pub fn fresh(&self) -> u64 {
+        self.counter.replace(self.counter.get() + 1)
+    }
+
+    pub fn permille(&self, often: u64) -> bool {
+        self.chance.borrow_mut().permille(often)
+    }
+
+    pub fn between(&self, low: u32, high: u32) -> u32 {
+        u32::try_from(self.chance.borrow_mut().between(low.into(), high.into())).unwrap_or(high)
+    }
+
+    pub fn pick<T: Copy>(&self, from: &[T]) -> T {
+        self.chance.borrow_mut().pick(from)
+    }
+
+    /// A duration above zero and up to `longest`.
+    pub fn up_to(&self, longest: Duration) -> Duration {
+        Duration::from_micros(1 + self.chance.borrow_mut().below(micros(longest)))
+    }
+
+    fn shuffled(&self, mut ids: Vec<u32>) -> Vec<u32> {
+        ids.sort_by_cached_key(|_| self.chance.borrow_mut().number());
+        ids
+    }
+}
+
+const FIRST_KEY: Key = Key::Member([1; 32]);

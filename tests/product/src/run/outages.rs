@@ -1,0 +1,153 @@
+//! Lasting failures. A healthy majority serves; without one, errors and warnings name the cause.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use coracle_store::{Change, Client, StoreError};
+
+use super::Run;
+use crate::workload::registers;
+
+/// Fewer than half of the voters fail, each in its own way.
+pub(super) fn minority(run: &Rc<Run>) {
+    let voters = run.shuffled(run.voters());
+    let (failed, healthy) = voters.split_at((voters.len() - 1) / 2);
+    for id in failed {
+        run.expect_failover();
+        match run.between(0, 4) {
+            0 => run.sim.crash(*id),
+            1 => run.sim.kill(*id),
+            2 => run.sim.cut(*id),
+            3 => run.sim.pause(*id, FOREVER),
+            _ => run.sim.hang_disk(*id, FOREVER),
+        }
+    }
+    // Hung disks are noticed only after seconds, so time limits start again.
+    run.set_healthy(true);
+    run.probe(healthy);
+    run.repair();
+}
+
+/// Half of the voters or more are gone. The rest still answer, and must say what is missing.
+pub(super) fn majority(run: &Rc<Run>) {
+    let voters = run.shuffled(run.voters());
+    let (left, failed) = voters.split_at(voters.len() / 2);
+    if left.is_empty() {
+        return;
+    }
+    run.set_healthy(false);
+    for id in failed {
+        if run.plan.spec.has_disk && run.permille(600) {
+            run.sim.crash(*id)
+        } else {
+            run.sim.cut(*id)
+        }
+    }
+    run.sim.sleep(run.up_to(run.plan.election()) * run.pick(&[0, 1, 3]));
+    let mut client = run.client_of(&run.known(left));
+    client.session().limit(Duration::from_millis(run.pick(&[1000, 2000, 5000])));
+    match registers::write(run, &mut client, 0, None) {
+        Ok(_) => run.sim.fail("a write was acknowledged without a majority"),
+        Err(error) => run.expect_cause("a majority is down", &error, &["majority", "out of date"]),
+    }
+    run.sim.sleep(3 * run.plan.election() + Duration::from_secs(2));
+    if let Some(id) =
+        left.iter().find(|id| !run.is_witness(**id) && !run.warns(**id, &["no_leader"]))
+    {
+        run.sim.fail(format!("a majority is down, but the status of node {id} does not say so"));
+    }
+    run.repair();
+}
+
+/// The disks of all servers hang, or of all but a minority of the voters.
+pub(super) fn hung_disks(run: &Rc<Run>) {
+    if !run.plan.spec.has_disk {
+        return;
+    }
+    run.set_healthy(false);
+    let voters = run.shuffled(run.voters());
+    let hung = &voters[run.pick(&[0, (voters.len() - 1) / 2])..];
+    hung.iter().for_each(|id| run.sim.hang_disk(*id, FOREVER));
+    let mut client = run.client_of(&voters);
+    // A write that has begun may still complete.
+    let error = (0..3).find_map(|_| registers::write(run, &mut client, 0, None).err());
+    let error = error.unwrap_or_else(|| run.sim.fail("writes were acknowledged without a disk"));
+    run.expect_cause("the disks of a majority hang", &error, &["hangs"]);
+    if !hung.iter().any(|id| run.warns(*id, &["disk_slow", "disk_hangs"])) {
+        run.sim.fail("disks hang, but no status says so");
+    }
+    run.repair();
+}
+
+/// Some disks fill up, and then the leader may change. Reads go on in any case.
+pub(super) fn full_disks(run: &Rc<Run>) {
+    let servers: Vec<u32> = run.voters().into_iter().filter(|id| !run.is_witness(*id)).collect();
+    if !run.plan.spec.has_disk {
+        return;
+    }
+    run.set_healthy(false);
+    let mut full = run.shuffled(servers);
+    full.truncate(run.between(1, 5) as usize);
+    full.iter().for_each(|id| run.sim.limit_disk(*id, Some(run.pick(&[0, 3000, 20_000]))));
+    let mut client = run.client_of(&run.voters());
+    client.session().limit(run.plan.bound() / 2);
+    if 2 * full.len() < run.voters().len() {
+        run.set_healthy(true);
+        for _ in 0..FILLERS {
+            run.persist("a write beside a full disk", || fill(&mut client));
+        }
+    } else if let Some(error) = (0..FILLERS).find_map(|_| fill(&mut client).err()) {
+        let is_named = full.iter().any(|id| run.warns(*id, &["disk_full"]));
+        if let Some(leader) = run.sim.leader().filter(|_| run.permille(600)) {
+            run.sim.kill(leader);
+            run.sim.sleep(run.up_to(2 * run.plan.election()));
+            run.sim.start(leader);
+        }
+        // Nothing can expire, so this does not count as service.
+        let deadline = run.sim.now() + run.plan.bound();
+        while let Err(error) = client.value("filler") {
+            if run.sim.now() > deadline {
+                run.sim.fail(format!("disks are full, and reads fail: {error}"));
+            }
+        }
+        run.expect_cause("disks are full", &error, &["is full"]);
+        if !is_named {
+            run.sim.fail("disks are full, but no status says so");
+        }
+    }
+    run.repair();
+}
+
+fn fill(client: &mut Client) -> Result<(), StoreError> {
+    client.change(&Change::new().set("filler", [b'x'; 900])).map(drop)
+}
+
+impl Run {
+    /// Ends all faults, and starts the members that are down.
+    fn repair(&self) {
+        self.sim.heal();
+        self.members()
+            .into_iter()
+            .filter(|id| !self.sim.runs(*id))
+            .for_each(|id| self.sim.start(id));
+        self.set_healthy(true);
+    }
+
+    fn expect_cause(&self, cause: &str, error: &StoreError, words: &[&str]) {
+        let text = error.to_string();
+        self.sim.say(format_args!("{cause}: {text}"));
+        if text.contains("no server answered") || !words.iter().any(|word| text.contains(word)) {
+            self.sim.fail(format!("{cause}, but the error is: {text}"));
+        }
+    }
+
+    /// Whether a member's status, as a client gets it, has one of these warnings.
+    fn warns(&self, id: u32, kinds: &[&str]) -> bool {
+        let report = self.client_of(&[id]).session().report();
+        report.is_ok_and(|report| report.warnings().iter().any(|it| kinds.contains(&it.kind)))
+    }
+}
+
+const FOREVER: Duration = Duration::from_secs(3000);
+/// Enough writes to use up what a full disk has allocated.
+const FILLERS: usize = 260;

@@ -1,0 +1,127 @@
+//! The faults of the core's simulator, played on real members.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use coracle_sim::faults::{Phase, Trouble, Victim, phases, victim};
+use coracle_sim::network::Partition;
+use coracle_sim::queue::Micros;
+
+use super::Run;
+use crate::net::FAIR;
+use crate::plan::Dimension;
+
+/// How much a storm may break.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Severity {
+    /// No member loses its data.
+    Harmless,
+    Full,
+}
+
+pub(super) fn episode(run: &Rc<Run>) {
+    let is_mixed =
+        run.members().into_iter().any(|id| run.is_witness(id) || !run.voters().contains(&id));
+    if !run.plan.spec.has_disk {
+        if is_mixed && !run.plan.has(Dimension::MixedLosses) {
+            return run.storm(Severity::Harmless);
+        }
+        run.may_lose_data.set(true);
+    }
+    run.storm(Severity::Full);
+}
+
+impl Run {
+    /// Plays some phases, and then ends all faults.
+    pub(super) fn storm(self: &Rc<Self>, severity: Severity) {
+        self.set_healthy(false);
+        let (nodes, election) = (self.sim.machines(), Micros(self.plan.spec.timing.election_max.0));
+        // With a lease in the last argument, clocks stay nearly right, as expiry requires.
+        let mut all = phases(nodes, election, FAIR, true, &mut self.chance.borrow_mut());
+        all.truncate(PHASES);
+        let mut wiped = 0;
+        for mut phase in all {
+            self.add_troubles(&mut phase, nodes, election);
+            phase.troubles.sort_by_key(|(at, _)| *at);
+            self.sim.set_weather(phase.weather);
+            let (partition, flap) = (phase.partition, duration(phase.flap));
+            let cuts = self.spawn(move |run| run.partition(partition, flap));
+            let began = self.sim.now();
+            for (at, trouble) in phase.troubles {
+                self.sim.sleep((began + duration(at)).saturating_sub(self.sim.now()));
+                self.cause(trouble, severity, &mut wiped);
+            }
+            self.sim.sleep((began + duration(phase.length)).saturating_sub(self.sim.now()));
+            self.sim.kill_task(cuts);
+        }
+        self.sim.heal();
+        self.set_healthy(true);
+    }
+
+    /// Adds the faults that the core's simulator draws as dimensions of their own, and those of clients.
+    fn add_troubles(&self, phase: &mut Phase, nodes: usize, election: Micros) {
+        let chance = &mut self.chance.borrow_mut();
+        let (victim, length) = (victim(nodes, chance), Micros(chance.below(6 * election.0)));
+        let trouble = match chance.below(8) {
+            0 => Trouble::Hang { victim, length },
+            // A clock that stands still breaks a read lease.
+            1 if self.plan.spec.lease.is_none() => Trouble::Sleep { victim, length },
+            2 | 3 => return self.sim.pause_recent_client(chance.below(8), duration(length) * 4),
+            _ => return,
+        };
+        phase.troubles.push((Micros(chance.below(phase.length.0)), trouble));
+    }
+
+    fn partition(&self, partition: Partition, flap: Duration) {
+        match partition {
+            Partition::Flapping(_) => loop {
+                self.sim.partition(partition);
+                self.sim.sleep(flap);
+                self.sim.partition(Partition::Whole);
+                self.sim.sleep(flap);
+            },
+            Partition::Hunt => loop {
+                self.sim.partition(Partition::LeaderAlone);
+                self.sim.sleep(flap + self.plan.election());
+            },
+            _ => self.sim.partition(partition),
+        }
+    }
+
+    fn cause(&self, mut trouble: Trouble, severity: Severity, wiped: &mut usize) {
+        let id_of = |place: usize| u32::try_from(place + 1).expect("few machines");
+        let id = match *trouble.victim_mut() {
+            Victim::Node(place) => id_of(place),
+            Victim::Leader(place) => self.sim.leader().unwrap_or(id_of(place)),
+        };
+        let may_crash = severity == Severity::Full || self.plan.spec.has_disk;
+        match trouble {
+            Trouble::Crash { down, .. } if may_crash => self.sim.reboot(id, duration(down)),
+            Trouble::CrashInWrite { down, .. } if may_crash => {
+                self.sim.reboot_in_write(id, duration(down))
+            }
+            // Beside a witness one server may hold the only copy.
+            Trouble::Wipe { down, .. } if severity == Severity::Full && self.sim.runs(id) => {
+                let voters = self.voters();
+                if *wiped < (voters.len() - 1) / 2 && voters.iter().all(|id| !self.is_witness(*id))
+                {
+                    *wiped += 1;
+                    self.sim.reboot(id, duration(down));
+                    self.wipe(id);
+                }
+            }
+            Trouble::Pause { length, .. } => self.sim.pause(id, duration(length)),
+            Trouble::Sleep { length, .. } => self.sim.suspend(id, duration(length)),
+            Trouble::Hang { length, .. } => self.sim.hang_disk(id, duration(length)),
+            Trouble::Rate { .. } => self.sim.drift(id),
+            Trouble::Garbage { .. } => self.sim.send_garbage(id),
+            _ => {}
+        }
+    }
+}
+
+const fn duration(span: Micros) -> Duration {
+    Duration::from_micros(span.0)
+}
+
+const PHASES: usize = 5;

@@ -1,0 +1,6 @@
+//! Clients that run beside the faults, and the promises that they check.
+
+pub mod expiry;
+pub mod history;
+pub mod locks;
+pub mod registers;

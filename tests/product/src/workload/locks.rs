@@ -1,0 +1,76 @@
+//! Clients that contend for a lock. At most one may count on it, and its tokens must grow.
+
+use std::time::Duration;
+
+use coracle_store::lock::{Driver, Held, Stand, Wish};
+use coracle_store::{Client, StoreError};
+
+use crate::run::Run;
+
+/// The last holder of the lock.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Claim {
+    token: u64,
+    host: usize,
+    /// The true time until which it was told to count on the lock.
+    until: Duration,
+}
+
+/// Takes the lock, holds it for a while and releases it, until the task is killed.
+pub(crate) fn contend(run: &Run) {
+    loop {
+        run.sim.sleep(run.up_to(run.plan.election()));
+        let host = run.sim.add_client_host();
+        let mut client = run.client_on(host);
+        let Ok(mut driver) = stand_in_line(run, &mut client, "lock") else { continue };
+        let mut job = run.up_to(run.plan.bound() / 2);
+        while let Some(delay) = driver.step() {
+            let delay = delay.min(Duration::from_secs(1));
+            match driver.stand() {
+                Stand::Held(held) if !job.is_zero() => {
+                    claim(run, host, held);
+                    job = job.saturating_sub(delay);
+                }
+                Stand::Held(_) | Stand::Lost(_) => {
+                    if matches!(driver.stand(), Stand::Held(_)) && run.claim.get().host == host {
+                        run.claim.set(Claim { until: Duration::ZERO, ..run.claim.get() });
+                    }
+                    driver.leave();
+                    continue;
+                }
+                _ => {}
+            }
+            if !delay.is_zero() {
+                client.session().sleep(delay);
+            }
+        }
+    }
+}
+
+/// Joins the line of a lock, with a span that outlasts an election.
+pub(crate) fn stand_in_line(
+    run: &Run,
+    client: &mut Client,
+    name: &str,
+) -> Result<Driver, StoreError> {
+    let wish = Wish::new().who("a contender").span(6 * run.plan.election());
+    let (mut driver, _) = client.lock_driver(name, &wish)?;
+    driver.set_date(run.sim.date());
+    Ok(driver)
+}
+
+fn claim(run: &Run, host: usize, held: Held) {
+    let (before, until) = (run.claim.get(), run.sim.true_time(host, held.until));
+    if (before.token, before.host) != (held.token, host) {
+        run.sim.say(format_args!("client {host} holds the lock with token {}", held.token));
+        if before.until > run.sim.now() {
+            run.sim.fail(format!(
+                "client {host} holds the lock while another counts on it: {before:?}"
+            ));
+        }
+        if held.token <= before.token {
+            run.sim.fail(format!("token {} comes after {}", held.token, before.token));
+        }
+    }
+    run.claim.set(Claim { token: held.token, host, until });
+}

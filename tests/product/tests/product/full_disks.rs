@@ -1,0 +1,104 @@
+//! Disks that fill up, and have room again.
+
+use std::time::Duration;
+
+use coracle::{Condition, NodeId};
+use coracle_product::{Sim, Spec};
+use coracle_store::{Change, Client};
+
+use crate::{get, set, trio, until_leader, until_logged};
+
+fn value() -> String {
+    "v".repeat(900)
+}
+
+/// Sets new keys until one fails. Returns how many were set, and the error.
+fn fill(client: &mut Client) -> (usize, String) {
+    client.session().limit(Duration::from_secs(2));
+    let mut set = |number| client.change(&Change::new().set(format!("key{number}"), value()));
+    (0..1000)
+        .find_map(|number| Some((number, set(number).err()?.to_string())))
+        .expect("a full disk")
+}
+
+fn has_warning(sim: &Sim, id: u32) -> bool {
+    let report = sim.client(&[id]).session().report().unwrap();
+    report.warnings().iter().any(|warning| warning.kind == "disk_full")
+}
+
+#[test]
+fn a_node_without_room_for_the_leaders_snapshot_says_so_and_gets_it_when_there_is_room() {
+    Sim::test(|sim| {
+        trio(sim);
+        sim.kill(3);
+        (0..200).for_each(|number| set(sim, &format!("key{number}"), &value()));
+        sim.limit_disk(3, Some(50_000));
+        sim.start(3);
+        until_logged(sim, 3, "Node 3 cannot catch up: it has no room for the leader's snapshot");
+        assert_eq!(get(sim, 1, "key199"), Some(value()));
+        sim.limit_disk(3, None);
+        let commit = sim.status(until_leader(sim)).unwrap().commit;
+        sim.until("node 3 has caught up", || {
+            sim.status(3).is_some_and(|it| it.condition == Condition::Ready && it.applied >= commit)
+        });
+    });
+}
+
+#[test]
+fn a_disk_without_room_for_the_next_snapshot_is_named_until_there_is_room() {
+    Sim::test(|sim| {
+        sim.cluster(1, &Spec::default());
+        sim.limit_disk(1, Some(300_000));
+        let (count, error) = fill(&mut sim.client(&[1]));
+        assert!(count > 50 && error.contains("out of room"), "{count}: {error}");
+        until_logged(sim, 1, "Node 1 has no room on its disk for the next snapshot");
+        assert!(has_warning(sim, 1));
+        sim.limit_disk(1, None);
+        until_logged(sim, 1, "Node 1 has saved a snapshot again: its disk has room");
+        set(sim, "room", "again");
+        assert!(!has_warning(sim, 1));
+    });
+}
+
+#[test]
+fn a_leader_without_room_hands_over_to_a_member_that_has_room() {
+    Sim::test(|sim| {
+        trio(sim);
+        let leader = until_leader(sim);
+        sim.limit_disk(leader, Some(300_000));
+        (0..400).for_each(|number| set(sim, &format!("key{number}"), &value()));
+        assert_ne!(until_leader(sim), leader);
+        until_logged(
+            sim,
+            leader,
+            &format!("Node {} hands leadership over to node", NodeId(leader)),
+        );
+    });
+}
+
+#[test]
+fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
+    Sim::test(|sim| {
+        trio(sim);
+        (1..=3).for_each(|id| sim.limit_disk(id, Some(300_000)));
+        let mut client = sim.client(&[1, 2, 3]);
+        let (count, error) = fill(&mut client);
+        assert!(error.contains("out of room"), "{error}");
+        let term = || sim.status(until_leader(sim)).unwrap().term;
+        let before = term();
+        for _ in 0..5 {
+            client.change(&Change::new().set("more", value())).unwrap_err();
+        }
+        assert_eq!(term(), before);
+        let check = |id| {
+            (0..count)
+                .for_each(|number| assert_eq!(get(sim, id, &format!("key{number}")), Some(value())))
+        };
+        check(until_leader(sim));
+        (1..=3).for_each(|id| sim.reboot(id, Duration::from_secs(1)));
+        sim.heal();
+        until_leader(sim);
+        set(sim, "room", "again");
+        (1..=3).for_each(check);
+    });
+}

@@ -1,0 +1,27 @@
+//! A slice of the seeds that `tests/run product` plays.
+
+use coracle_product::{Choice, Trace, locks, run};
+
+#[test]
+fn the_first_seeds_keep_every_promise() {
+    for seed in 0..12 {
+        let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_run_with_and_without_a_trace() {
+    for seed in 12..16 {
+        let [one, other] =
+            [Trace::Off, Trace::On].map(|trace| run(seed, &Choice::default(), trace));
+        assert_eq!(one, other, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_failovers_of_locks() {
+    let both = [0, 1].map(|_| locks::run::run(1, false).expect("nothing is wrong"));
+    let [one, other] = both.map(|report| (report.times, report.counts.events));
+    assert_eq!(one, other);
+}
