@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use clap::Args;
 use coracle::Server;
 use coracle_http::{Backend, Certificate, Ending, Gateway, Settings, Tokens};
-use coracle_server::address::from_here;
+use coracle_server::address::{from_here, listen_address};
 use coracle_server::{Counted, Session, Staleness, Traffic};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -52,7 +52,11 @@ impl HttpArguments {
         backend: impl FnOnce() -> Arc<dyn Backend>,
     ) -> io::Result<Option<Gateway>> {
         let Some(address) = &self.http else { return Ok(None) };
-        let mut settings = Settings::new(look_up_one("--http", address)?);
+        // As with --listen, a bare port means all interfaces.
+        let is_port = address.trim_start().starts_with(':');
+        let listen = if is_port { listen_address(address) } else { look_up_one("--http", address) };
+        let mut settings = Settings::new(listen?);
+        settings.allow_readable_secrets = key::allows_readable_secrets();
         settings.tokens = match (&self.http_token_file, key::keys()) {
             (Some(file), _) => Tokens::File(file.clone()),
             (None, Some(keys)) => Tokens::Keys(keys.clone()),

@@ -99,14 +99,12 @@ impl Gateway {
             .enable_time()
             .build();
         let runtime = threads?;
-        let poll = |files, report| {
-            runtime.spawn(files::watch(files, limits.look, settings.staleness.clone(), report));
-        };
         if let Some(files) = access.files() {
-            poll(files, Staleness::set_tokens as fn(&Staleness, bool));
+            let staleness = settings.staleness.clone();
+            runtime.spawn(files::watch(files, limits.look, staleness, Staleness::set_tokens));
         }
         if let Some(certificate) = &certificate {
-            poll(Arc::clone(&certificate.files) as _, Staleness::set_certificate);
+            runtime.spawn(certificate.watch(limits.look, settings.staleness.clone()));
         }
         let places = Arc::new(Places::new(settings.connections));
         let ending = Ending { wanted: Arc::new(watch::Sender::new(false)), places };

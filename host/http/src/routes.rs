@@ -1,5 +1,6 @@
 //! The router. Each module has the routes of one subject.
 
+mod backup;
 mod cluster;
 mod conditions;
 mod events;
@@ -37,6 +38,7 @@ fn table(failovers: Arc<Failovers>) -> Routes {
         keys::routes(),
         locks::routes(),
         cluster::routes(failovers),
+        backup::routes(),
         live::routes(),
         page::routes(),
     ];

@@ -204,9 +204,14 @@ fn a_certificate_that_expires_is_reported_until_it_is_replaced() {
     let node = ["node", "--no-console", "--id", "1", "--listen", &udp, "--http", &web];
     let tls = ["--http-cert", chain.to_str().unwrap(), "--http-key", key.to_str().unwrap()];
     let _node = Process::start(&[&node[..], &tls].concat());
-    assert!(eventually(|| shows(&soon)));
+    let warns = || {
+        let health = Process::start(&["health", "--json", "--servers", &udp]).rest();
+        let health: serde_json::Value = serde_json::from_str(&health).unwrap();
+        health["problems"].to_string().contains("certificate")
+    };
+    assert!(eventually(|| shows(&soon) && warns()));
     let later = issue(90);
-    assert!(later != soon && eventually(|| shows(&later)));
+    assert!(later != soon && eventually(|| shows(&later) && !warns()));
 }
 
 #[test]
@@ -250,6 +255,7 @@ fn a_node_says_what_is_missing_and_does_not_start() {
     let [udp, tcp] = free_ports().map(|port| format!("127.0.0.1:{port}"));
     for (arguments, why) in [
         (vec!["--http", "192.0.2.1:8080"], "Name a file with a token, --http-token-file FILE, or"),
+        (vec!["--http", ":8080"], "other machines could change the cluster"),
         (vec!["--http", &tcp, "--http-token-file", "/none"], "/none: No such file"),
         (
             vec!["--http", &tcp, "--http-cert", path, "--http-key", path],

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::process::Process;
 use crate::web::{Answer, Nodes, ask, get};
+pub use watching::Watcher;
 
 /// What `coracle client` prints, a value a line.
 fn client(nodes: &Nodes, words: &[&str]) -> Vec<Value> {

@@ -6,6 +6,7 @@ mod integer;
 mod keys;
 mod live;
 mod locks;
+mod operating;
 mod page;
 #[allow(dead_code, reason = "it is shared with the other tests of processes")]
 #[path = "../processes/process.rs"]

@@ -1,5 +1,5 @@
 //! The live page, in a browser. With `LIVE_PICTURE=$PWD/docs/pictures/live.png` in the environment, the first test
-//! also makes the picture of the documentation.
+//! also makes the picture of the documentation. `OPERATIONS_PICTURE` does the same for the operator's view.
 
 mod browser;
 
@@ -8,7 +8,9 @@ use std::fs::File;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use crate::locks::hold;
 use crate::process::{Process, free_ports};
+use crate::web::Nodes;
 use browser::Browser;
 
 /// Three nodes with a prompt, and the address of their page.
@@ -28,7 +30,7 @@ fn cluster(more: &str) -> (Process, String) {
 
 /// The node that leads, as the page says.
 fn leader(browser: &Browser) -> String {
-    browser.expect("return /^Node \\d+ leads in term \\d+$/.test(summary.innerText)");
+    browser.expect("return /^Node \\d+ is the Raft leader in term \\d+$/.test(summary.innerText)");
     browser.text("#summary").split(' ').nth(1).unwrap().to_owned()
 }
 
@@ -57,7 +59,7 @@ fn a_button_kills_the_leader_and_the_page_explains_the_next_one() {
     browser.run("[...document.querySelectorAll('#story-list button')].at(-1).click()");
     browser.expect("return document.querySelectorAll('#sequence tbody tr').length > 3");
     if let Some(file) = var_os("LIVE_PICTURE") {
-        keep(&browser, File::create(file).unwrap());
+        keep(&browser, File::create(file).unwrap(), 900);
     }
 
     // What users write is text.
@@ -167,8 +169,68 @@ fn the_columns_of_status_line_up_even_on_a_phone() {
     assert_eq!(browser.run(&format!("return {page}.scrollWidth - {page}.clientWidth")), 0);
 }
 
-fn keep(browser: &Browser, file: File) {
-    browser.resize(1100, 900);
+#[test]
+#[ignore = "needs chromium: run tests/run http"]
+fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
+    let mut nodes = Nodes::with_witness();
+    let folder = tempfile::tempdir().unwrap();
+    let machine = |nodes: &Nodes, who: &str, lock: &str| {
+        let directory = folder.path().join(who.replace('/', ""));
+        hold(
+            nodes,
+            &["--who", who, "--ttl", "3s", "--directory", directory.to_str().unwrap(), lock],
+        )
+    };
+    let mut first = machine(&nodes, "machine-1", "shop");
+    let browser = Browser::open(&format!("http://{}/", nodes.web[1]), 1280, "light");
+    let shows = |id: &str, text: &str| {
+        browser.expect(&format!(
+            "return document.getElementById({id:?}).innerText.includes({text:?})"
+        ));
+    };
+    shows("summary", ": shop is held by machine-1");
+    let _second = machine(&nodes, "machine-2", "shop");
+    shows("lock-list", "shop\tmachine-1\tmachine-2\t");
+    shows("member-list", "Node 3\twitness\tup\tnone: it only votes");
+
+    click(&browser, "Raft");
+    leader(&browser);
+    browser.expect("return document.querySelector('[data-node=\"3\"]').innerText.includes('stores no entries')");
+    let witness = browser.text("[data-node='3']");
+    assert!(!witness.contains("behind") && !witness.contains("follower"), "{witness}");
+    click(&browser, "Operations");
+
+    first.kill();
+    nodes.processes[0].kill();
+    shows("summary", ": shop is held by machine-2");
+    shows("failover-list", "shop: machine-1 → machine-2");
+    shows("member-list", "Node 1\tvoter\tdown");
+    shows("problem-list", "node 1");
+    assert!(!browser.text("#summary").starts_with("Healthy"));
+    if let Some(file) = var_os("OPERATIONS_PICTURE") {
+        keep(&browser, File::create(file).unwrap(), 720);
+    }
+
+    // Names are text, and fit a phone.
+    let name = format!("<img src=x>{}", "long".repeat(25));
+    let _third = machine(&nodes, &name, &name);
+    shows("summary", &format!("{name} is held by {name}"));
+    assert_eq!(browser.run("return document.querySelectorAll('img').length"), 0);
+    browser.resize(360, 900);
+    let page = "document.documentElement";
+    let widths = browser.run(&format!("return [{page}.scrollWidth, {page}.clientWidth]"));
+    assert_eq!(widths[0], widths[1]);
+    assert_eq!(browser.complaints(), Vec::<serde_json::Value>::new());
+
+    // The last verdict must not outlive its source.
+    nodes.processes[2].kill();
+    shows("summary", "Critical: lock holders are unknown");
+    nodes.processes[1].kill();
+    shows("summary", "Unknown: no report from this node");
+}
+
+fn keep(browser: &Browser, file: File, height: u32) {
+    browser.resize(1100, height);
     browser.run("document.activeElement.blur(); scrollTo(0, 0)");
     let mut decoder =
         Command::new("base64").arg("-d").stdin(Stdio::piped()).stdout(file).spawn().unwrap();

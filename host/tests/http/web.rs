@@ -88,6 +88,16 @@ pub struct Nodes {
 impl Nodes {
     /// Starts so many, each with these arguments as well, and waits until all answer.
     pub fn start(count: usize, more: &[&str]) -> Self {
+        Self::start_each(&vec![more; count])
+    }
+
+    /// Two servers, and a witness as node 3.
+    pub fn with_witness() -> Self {
+        Self::start_each(&[&[], &[], &["--witness"]])
+    }
+
+    fn start_each(more: &[&[&str]]) -> Self {
+        let count = more.len();
         let free = |_| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let addresses: Vec<_> = (0..count).map(free).collect();
         let web: Vec<_> = (0..count).map(free).collect();
@@ -100,7 +110,7 @@ impl Nodes {
                 let peer = format!("{}={}", other + 1, addresses[other]);
                 arguments.extend(["--peer".to_owned(), peer]);
             }
-            arguments.extend(more.iter().map(ToString::to_string));
+            arguments.extend(more[place].iter().map(ToString::to_string));
             Process::start(&arguments)
         };
         let processes = (0..count).map(node).collect();

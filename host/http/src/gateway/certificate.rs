@@ -3,7 +3,9 @@
 use std::io::{self, Error, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use coracle_server::Staleness;
 use log::warn;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
@@ -14,13 +16,31 @@ use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{self, ServerConfig};
 use x509_cert::der::Decode as _;
 
-use super::files::{Watched, named, read_bounded};
+use super::files::{Watched, named, read_bounded, watch};
 use super::settings::Certificate;
 
 /// What makes a connection a secret.
 pub struct Encryption {
     pub acceptor: TlsAcceptor,
     pub files: Arc<Watched<Identity>>,
+}
+
+impl Encryption {
+    /// Reloads the files when they change, and keeps their state in the node's status.
+    pub fn watch(
+        &self,
+        interval: Duration,
+        staleness: Option<Staleness>,
+    ) -> impl Future<Output = ()> + use<> {
+        let files = Arc::clone(&self.files);
+        let report = move |staleness: &Staleness, is_stale| {
+            staleness.set_certificate(is_stale);
+            // Zero stands for unknown.
+            staleness.set_certificate_expiry(files.value().expiry.map_or(0, |Expiry(end)| end));
+        };
+        staleness.iter().for_each(|staleness| report(staleness, false));
+        watch(Arc::clone(&self.files) as _, interval, staleness, report)
+    }
 }
 
 /// The content of the certificate and key files.

@@ -63,7 +63,7 @@ pub async fn watch(
     files: Arc<dyn Look>,
     interval: Duration,
     staleness: Option<Staleness>,
-    report: fn(&Staleness, bool),
+    report: impl Fn(&Staleness, bool),
 ) {
     loop {
         sleep(interval).await;

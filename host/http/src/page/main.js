@@ -3,6 +3,7 @@
 import { find, write } from "./elements.js";
 import { meaning } from "./meanings.js";
 import { showNodes } from "./nodes.js";
+import { pollOperations } from "./operations.js";
 import { Past } from "./past.js";
 import { Player } from "./player.js";
 import { order, preparePrompt, showNetwork } from "./prompt.js";
@@ -12,6 +13,7 @@ import { tell } from "./stories.js";
 import { follow } from "./stream.js";
 import { showSummary } from "./summary.js";
 import { Timeline } from "./timeline.js";
+import { isShown, openView } from "./views.js";
 
 const past = new Past();
 const player = new Player(past);
@@ -24,9 +26,13 @@ const early = [];
 
 follow("/v1/live", {
   cluster(news) {
-    find("cluster").hidden = false;
     past.note(news);
     showSummary(news);
+    // Only `coracle cluster` has a prompt, and its users come to study Raft.
+    openView(news.can_order ? "cluster" : "operations", () => {
+      pollOperations();
+      showMoment();
+    });
     showNodes(news, order);
     showNetwork(news);
     early.splice(0).forEach(explain);
@@ -85,6 +91,7 @@ function choose(message) {
 
 /** Shows the messages of the moment in words. */
 function showMoment() {
+  if (!isShown("cluster")) return;
   const { chosen, isStopped } = player;
   const leftOut = past.leftOut(player.end - player.span);
   write(find("left-out"), leftOut > 0 && !isStopped ? `A sample: ${leftOut} more are not drawn.` : "");
@@ -109,7 +116,7 @@ function inWords({ from, to, sent_us, received_us, lost, text }) {
 
 /** Draws time as it goes by, or once a second where the system asks for less motion. */
 function animate() {
-  if (!player.isStopped) timeline.draw();
+  if (isShown("cluster") && !player.isStopped) timeline.draw();
   if (isCalm.matches) setTimeout(animate, 1000);
   else requestAnimationFrame(animate);
 }

@@ -61,9 +61,9 @@ class Row {
     this.#node = node;
     this.#groups = groups;
     const { state, role, term, last, commit, condition } = node;
-    const [sign, word] = STATES[state] ?? [SIGNS[role], node.is_witness ? `${role}, witness` : role];
+    const [sign, word] = STATES[state] ?? (node.is_witness ? ["◇", "witness"] : [SIGNS[role], role]);
     write(this.#role, `${sign} ${word}`);
-    this.item.className = `${state} ${role} ${termClass(term)}`;
+    this.item.className = `${state} ${role} ${termClass(term)}${node.is_witness ? " witness" : ""}`;
     if (term !== null && this.#shownTerm !== term) this.#term.replaceChildren(termChip(term));
     this.#shownTerm = term;
     const share = (index) => `${(Math.min(Math.max(index - (top - CELLS), 0), CELLS) / CELLS) * 100}%`;
@@ -89,7 +89,8 @@ class Row {
 }
 
 /** How far a log has got, beside what the cluster has committed. */
-function describe({ first, last, commit, applied }, committed) {
+function describe({ first, last, commit, applied, is_witness }, committed) {
+  if (is_witness) return "a witness votes, but stores no entries";
   const parts = [first > 1 ? `entries ${first} to ${last}` : `${last} ${last === 1 ? "entry" : "entries"}`];
   parts.push(last > commit ? `committed up to ${commit}` : "all committed");
   if (applied < commit) parts.push(`applied up to ${applied}`);

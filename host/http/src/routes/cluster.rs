@@ -9,6 +9,7 @@ mod metrics;
 mod process;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
@@ -17,6 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use coracle::{Condition, NodeId, RoleName, Status};
 use coracle_server::{Listing, Report};
+use coracle_store::health::{Health, check};
 use serde::Serialize;
 
 use super::Routes;
@@ -31,6 +33,7 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
     let lookouts = Lookouts {
         report: Lookout::new(|client| Ok(client.session().report()?)),
         listing: Lookout::new(|client| Ok(client.session().listing(PATIENCE)?)),
+        health: Lookout::new(|client| Ok(check(client, HEALTH_STEP))),
         contents: Lookout::new(Contents::read),
     };
     Routes::default()
@@ -39,6 +42,7 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
         .route("/metrics", get(metrics))
         .route("/v1/status", get(status))
         .route("/v1/members", get(members))
+        .route("/v1/health", get(cluster_health))
         .route("/v1/failovers", get(async move || object(Ok(Arc::new(failovers.recent())))))
         .share(lookouts)
 }
@@ -48,6 +52,7 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
 struct Lookouts {
     report: Arc<Lookout<Report>>,
     listing: Arc<Lookout<Listing>>,
+    health: Arc<Lookout<Health>>,
     contents: Arc<Lookout<Contents>>,
 }
 
@@ -124,6 +129,14 @@ async fn members(
     object(lookouts.listing.look(clients).await)
 }
 
+/// The status is 200 whatever the verdict: a probe of this would take all nodes out of service at once.
+async fn cluster_health(
+    State(clients): State<Arc<Clients>>,
+    Extension(lookouts): Extension<Lookouts>,
+) -> Response {
+    object(lookouts.health.look(clients).await)
+}
+
 /// As the program prints it, in the same order.
 fn object<T: Serialize>(looked: Result<Arc<T>, String>) -> Response {
     let written = |seen: Arc<T>| serde_json::to_string(&*seen).map_err(|error| error.to_string());
@@ -134,3 +147,6 @@ fn object<T: Serialize>(looked: Result<Arc<T>, String>) -> Response {
         Err(why) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
     }
 }
+
+/// The time limit of each step of a health check.
+const HEALTH_STEP: Duration = Duration::from_millis(700);

@@ -57,8 +57,8 @@ macro_rules! files {
 /// Each by its name.
 const FILES: &[(&str, &str)] = files! {
     "index.html" "icon.svg" "style.css" "diagrams.css"
-    "main.js" "elements.js" "meanings.js" "nodes.js" "past.js" "player.js" "prompt.js"
-    "requests.js" "sequence.js" "stories.js" "stream.js" "summary.js" "terms.js" "timeline.js"
+    "main.js" "elements.js" "meanings.js" "nodes.js" "operations.js" "past.js" "player.js" "prompt.js"
+    "requests.js" "sequence.js" "stories.js" "stream.js" "summary.js" "terms.js" "timeline.js" "views.js"
 };
 
 #[cfg(test)]

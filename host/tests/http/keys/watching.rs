@@ -20,12 +20,14 @@ pub struct Watcher {
 
 impl Watcher {
     pub fn start(at: SocketAddr, query: &str, last: &str) -> Self {
+        Self::with_header(at, query, &format!("last-event-id: {last}"))
+    }
+
+    pub fn with_header(at: SocketAddr, query: &str, header: &str) -> Self {
         let mut stream = TcpStream::connect(at).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         // In this version of HTTP the body is not in pieces.
-        let request = format!(
-            "GET /v1/watch?{query} HTTP/1.0\r\nhost: {at}\r\nlast-event-id: {last}\r\n\r\n"
-        );
+        let request = format!("GET /v1/watch?{query} HTTP/1.0\r\nhost: {at}\r\n{header}\r\n\r\n");
         stream.write_all(request.as_bytes()).unwrap();
         let mut watcher = Self { lines: BufReader::new(stream), last: String::new() };
         assert!(watcher.line().contains(" 200 "));

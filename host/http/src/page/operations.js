@@ -1,0 +1,101 @@
+// The operator's view: the verdict of `coracle health`, locks with their holders, and recent failovers.
+
+import { element, find, write } from "./elements.js";
+import { ask } from "./requests.js";
+import { isShown, setHeadline } from "./views.js";
+
+const INTERVAL_MS = 2000;
+const TIMEOUT_MS = 8000;
+const VERDICTS = { ok: "Healthy", warning: "Warning", critical: "Critical", unknown: "Unknown" };
+
+/** What each list shows. Redrawing an unchanged one would drop the reader's selection. */
+const drawn = new Map();
+let timer;
+let isBusy = false;
+
+/** Polls while the view is shown. Otherwise its queries would appear among the messages of the other view. */
+export async function pollOperations() {
+  clearTimeout(timer);
+  if (isBusy || !isShown("operations")) return;
+  isBusy = true;
+  try {
+    const [health, failovers] = await Promise.all(["/v1/health", "/v1/failovers"].map(read));
+    showHealth(health);
+    fill("failover-list", failovers, failover);
+    find("operations").classList.remove("outdated");
+  } catch (error) {
+    setHeadline("operations", "Unknown: no report from this node", `${error.message}. The tables may be out of date.`, "unknown");
+    find("operations").classList.add("outdated");
+  }
+  isBusy = false;
+  timer = setTimeout(pollOperations, INTERVAL_MS);
+}
+
+async function read(path) {
+  const response = await ask(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  if (!response.ok) throw new Error(`${path} answers with status ${response.status}`);
+  return response.json();
+}
+
+function showHealth({ verdict, summary, problems, members, locks, store }) {
+  setHeadline("operations", `${VERDICTS[verdict] ?? verdict}: ${services(locks)}`, `${capitalized(summary)}.`, verdict);
+  find("problems").hidden = problems.length === 0;
+  fill("problem-list", problems, problem);
+  write(find("no-locks"), locks ? "No lock is held or waited for." : "The locks cannot be read now.");
+  fill("lock-list", locks ?? [], lock);
+  fill("member-list", members, member);
+  write(find("store"), store ? usage(store) : "");
+}
+
+/** Who is active. That is a lock's holder, which need not be the Raft leader. */
+function services(locks) {
+  if (!locks) return "lock holders are unknown";
+  const held = locks.filter(({ holder }) => holder !== null);
+  if (held.length === 0) return "no lock is held";
+  if (held.length > 2) return `${held.length} locks are held`;
+  return held.map(({ name, holder }) => `${name} is held by ${holder}`).join(", ");
+}
+
+function problem({ severity, text, remedy }) {
+  return element("li", {},
+    element("strong", { class: severity }, `${VERDICTS[severity] ?? severity}: `), ...withCode(text),
+    element("p", { class: "quiet" }, ...withCode(capitalized(remedy))));
+}
+
+function lock({ name, holder, token, waiting }) {
+  return row(name, holder ?? "not granted yet", waiting.join(", ") || "nobody", `${token ?? ""}`);
+}
+
+function member({ id, address, part, witness, up, state, behind, stored }) {
+  const role = witness && state === "follower" ? "up" : state;
+  const progress = behind === null ? "unknown" : behind > 0 ? `${behind} entries behind` : "up to date";
+  const data = witness ? "none: it only votes" : stored === false ? `${progress}, in memory only` : progress;
+  return row(`Node ${id}`, witness ? "witness" : part, element("span", { class: up ? "" : "critical" }, role), data, address ?? "");
+}
+
+function failover({ time, kind, lock, from, to, term }) {
+  const date = new Date(time * 1000);
+  let text = `Raft leader: node ${from} → node ${to}, term ${term}`;
+  if (kind === "lock") text = `${lock}: ${from ?? "nobody"} → ${to ?? "nobody"}`;
+  return element("li", {}, element("time", { datetime: date.toISOString() }, date.toLocaleString()), text);
+}
+
+function usage({ keys, max_keys, bytes, max_bytes }) {
+  const share = (used, limit) => `${Math.floor((used / limit) * 100)} %`;
+  return `The store uses ${share(bytes, max_bytes)} of its space and ${share(keys, max_keys)} of its keys.`;
+}
+
+function fill(id, items, draw) {
+  const json = JSON.stringify(items);
+  if (drawn.get(id) === json) return;
+  drawn.set(id, json);
+  find(id).replaceChildren(...items.map(draw));
+  find(id).closest("section").classList.toggle("empty", items.length === 0);
+}
+
+function row(name, ...cells) {
+  return element("tr", {}, element("th", { scope: "row" }, name), ...cells.map((cell) => element("td", {}, cell)));
+}
+
+const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+const withCode = (text) => text.split("`").map((part, place) => (place % 2 ? element("code", {}, part) : part));

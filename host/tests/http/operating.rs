@@ -1,0 +1,154 @@
+//! Health, backups, and a gateway that outlasts changes of keys and members.
+
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Instant;
+use std::{fs, io};
+
+use coracle_http::{Backend, Gateway, Settings};
+use coracle_server::Session;
+use coracle_server::address::server;
+use coracle_store::Backup;
+use serde_json::{Value, json};
+
+use crate::keys::Watcher;
+use crate::process::{CORACLE, Process, eventually, free_ports};
+use crate::web::{Nodes, ask, get};
+
+#[track_caller]
+fn coracle(words: &[&str]) -> String {
+    let output = Command::new(CORACLE).args(words).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Replaces a secret atomically.
+fn write(path: &Path, text: &str, mode: u32) {
+    let new = path.with_extension("new");
+    fs::write(&new, text).unwrap();
+    fs::set_permissions(&new, fs::Permissions::from_mode(mode)).unwrap();
+    fs::rename(new, path).unwrap();
+}
+
+#[test]
+fn health_is_that_of_the_command_line_and_reports_dead_nodes() {
+    let mut nodes = Nodes::start(3, &[]);
+    let (at, server) = (nodes.web[0], nodes.addresses[0].to_string());
+    let health = || get(at, "/v1/health").json();
+    assert!(eventually(|| {
+        let printed = Process::start(&["health", "--json", "--servers", &server]).rest();
+        let served = health();
+        served["survives"] == 1 && serde_json::from_str::<Value>(&printed).unwrap() == served
+    }));
+    nodes.processes[2].kill();
+    assert!(eventually(|| health()["members"][2]["up"] == false), "{}", health());
+    nodes.processes[1].kill();
+    assert!(eventually(|| health()["verdict"] == "critical"), "{}", health());
+    assert_eq!(get(at, "/v1/health").status, 200);
+}
+
+#[test]
+fn a_witness_serves_the_store_but_reports_on_itself() {
+    let nodes = Nodes::with_witness();
+    let at = nodes.web[2];
+    assert!(eventually(|| ask(at, "PUT /v1/kv/a", &[], b"1").status == 200));
+    assert!(eventually(|| get(at, "/v1/health").json()["voters_up"] == 3));
+    let mut reports = Vec::new();
+    assert!(eventually(|| {
+        let report = get(at, "/v1/status").json();
+        assert_eq!(report["id"], 3, "{report}");
+        reports.push(report);
+        reports.dedup();
+        ask(at, "PUT /v1/kv/a", &[], b"2");
+        reports.len() > 12
+    }));
+}
+
+#[test]
+fn an_operator_downloads_a_backup_that_restores_the_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let [tokens, file, data] = ["tokens", "backup", "data"].map(|name| folder.path().join(name));
+    write(&tokens, "client-client-client\noperator operator-operator-1\n", 0o444);
+    let tokens = ["--http-token-file", tokens.to_str().unwrap(), "--allow-readable-secrets"];
+    let nodes = Nodes::start(1, &tokens);
+    let with = |token: &str, request: &str, body: &[u8]| {
+        ask(nodes.web[0], request, &[&format!("authorization: Bearer {token}")], body)
+    };
+    let value: Vec<u8> = (0..=250).cycle().take(200_000).collect();
+    assert!(eventually(|| with("client-client-client", "PUT /v1/kv/a", &value).status == 200));
+    assert_eq!(get(nodes.web[0], "/v1/backup").status, 401);
+    assert_eq!(with("client-client-client", "GET /v1/backup", b"").status, 403);
+    // The first download must free the permit for the second.
+    for _ in 0..2 {
+        let backup = with("operator-operator-1", "GET /v1/backup", b"");
+        assert_eq!(backup.header("content-length"), Some(backup.body.len().to_string().as_str()));
+        fs::write(&file, Backup::from_bytes(backup.body).unwrap().as_bytes()).unwrap();
+    }
+    let [udp, web] = free_ports().map(|port| format!("127.0.0.1:{port}"));
+    let place = ["--listen", &udp, "--id", "1", "--data-dir", data.to_str().unwrap()];
+    coracle(&[&["restore", file.to_str().unwrap()], &place[2..]].concat());
+    let _node = Process::start(&[&["node", "--no-console", "--http", &web], &place[..]].concat());
+    let web = web.parse().unwrap();
+    assert!(eventually(|| TcpStream::connect(web).is_ok() && get(web, "/v1/kv/a").body == value));
+}
+
+#[test]
+fn a_gateway_keeps_its_watches_and_clients_through_a_key_rotation() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("key");
+    let file = path.to_str().unwrap();
+    let [(old, old_token), (new, new_token)] = [(); 2].map(|()| {
+        let key = coracle(&["key", "new"]);
+        write(&path, &key, 0o600);
+        (
+            key,
+            format!(
+                "authorization: Bearer {}",
+                coracle(&["key", "http", "--key-file", file]).trim()
+            ),
+        )
+    });
+    write(&path, &old, 0o600);
+    let nodes = Nodes::start(1, &["--key-file", file]);
+    let at = nodes.web[0];
+    let put = |token: &str, value: &str| ask(at, "PUT /v1/kv/a", &[token], value.as_bytes()).status;
+    assert!(eventually(|| put(&old_token, "old") == 200));
+    let mut watcher = Watcher::with_header(at, "", &old_token);
+    write(&path, &format!("{new}{old}"), 0o600);
+    assert!(eventually(|| ask(at, "GET /v1/status", &[&new_token], b"").status == 200));
+    write(&path, &new, 0o600);
+    assert!(eventually(|| ask(at, "GET /v1/status", &[&old_token], b"").status == 401));
+    // No retry: the pooled client and the watch date from the old key.
+    assert_eq!(put(&new_token, "new"), 200);
+    assert_eq!(watcher.event()["value"], json!("new"));
+}
+
+/// The cluster, as a program that embeds a gateway on another machine names it.
+struct Remote(SocketAddr);
+
+impl Backend for Remote {
+    fn session(&self) -> io::Result<Session> {
+        Session::new(&[server(self.0)])
+    }
+}
+
+#[test]
+fn a_gateway_follows_the_members_when_its_server_is_removed() {
+    let mut nodes = Nodes::start(3, &[]);
+    let settings = Settings::new("127.0.0.1:0".parse().unwrap());
+    let backend = Arc::new(Remote(nodes.addresses[0]));
+    let gateway = Gateway::start(&settings, backend).unwrap();
+    let put = |value: &[u8]| ask(gateway.address(), "PUT /v1/kv/a", &[], value).status;
+    // Sessions refresh the members once a second while the log grows.
+    let begun = Instant::now();
+    while begun.elapsed().as_secs() < 2 {
+        assert_eq!(put(b"before"), 200);
+    }
+    coracle(&["member", "remove", "1", "--servers", &nodes.addresses[1].to_string()]);
+    nodes.processes.remove(0);
+    assert!(eventually(|| put(b"after") == 200));
+    assert_eq!(get(nodes.web[1], "/v1/kv/a").text(), "after");
+}
