@@ -218,7 +218,7 @@ mod tests {
             panic!()
         };
         client.send(Addressee { id: None, at: server }, datagram, now, &mut |_, it| {
-            sent.push(it.to_vec())
+            sent.push(it.to_vec());
         });
         while !sent.is_empty() {
             let answer = &mut |_, it: &[u8]| answers.push(it.to_vec());
