@@ -236,18 +236,24 @@ pub fn who_knows_of_an_epoch_accepts_no_first_start() {
     assert_eq!(offer(&mut bench, [true, true, false]), Some(false));
 }
 
-/// First start: who has accepted gives the coordinator half a round before it proposes another.
+/// First start: a node that has accepted gives the coordinator six election timeouts to store its epoch,
+/// and then proposes another within a round.
 pub fn who_has_accepted_waits_before_it_proposes() {
     let mut bench = Bench::first_start(3, TWO);
     let nonce = bench.drive().hello_to(THREE).expect("a hello").nonce;
     bench.pass(Ticks(HALF_A_ROUND.0 - 1));
     bench.answers_outside(member(THREE), starting(nonce));
     assert_eq!(offer(&mut bench, [true, true, false]), Some(true));
-    let nonce = next_nonce(&mut bench);
-    bench.answers_outside(member(THREE), starting(nonce));
-    let meanwhile = bench.pass(Ticks(HALF_A_ROUND.0 - HEARTBEAT.0 - 1));
-    assert!(boots(&meanwhile).next().is_none());
-    assert!(bench.pass(Ticks(1)).boot_to(THREE).is_some(), "node 1 has given up");
+    let least = 6 * ELECTION_MAX.0;
+    let proposed_after = (1..=least + 2 * HALF_A_ROUND.0).find(|_| {
+        let sent = bench.pass(Ticks(1));
+        if let Some(hello) = sent.hello_to(THREE) {
+            let answered = bench.answers_outside(member(THREE), starting(hello.nonce));
+            assert!(boots(&answered).next().is_none());
+        }
+        sent.boot_to(THREE).is_some()
+    });
+    assert!(proposed_after.expect("node 1 has given up") >= least);
 }
 
 /// First start: the first append binds, durably: whoever was taken into one epoch accepts no other,
