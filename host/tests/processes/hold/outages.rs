@@ -74,8 +74,9 @@ impl Clients {
         let mut keeper =
             start(&["client"], &[&["lease", "keep-alive", &lease][..], &service].concat());
         keeper.expect("up");
-        start(&["client"], &["set", "k", "before"]).line();
-        let mut watch = start(&["client"], &["watch", "k"]);
+        let set = start(&["client"], &["set", "--json", "k", "before"]).line();
+        let version = serde_json::from_str::<serde_json::Value>(&set).unwrap()["index"].to_string();
+        let mut watch = start(&["client"], &["watch", "--from", &version, "k"]);
         assert!(watch.line().contains("before"), "{}", watch.output);
         Self { holder, standby, watch, keeper, _folder: folder }
     }
