@@ -56,15 +56,13 @@ fn a_witness_serves_the_store_but_reports_on_itself() {
     let at = nodes.web[2];
     assert!(eventually(|| ask(at, "PUT /v1/kv/a", &[], b"1").status == 200));
     assert!(eventually(|| get(at, "/v1/health").json()["voters_up"] == 3));
-    let mut reports = Vec::new();
-    assert!(eventually(|| {
+    // Sessions refresh the members once a second, and then prefer the servers.
+    let begun = Instant::now();
+    while begun.elapsed().as_secs() < 3 {
+        ask(at, "PUT /v1/kv/a", &[], b"2");
         let report = get(at, "/v1/status").json();
         assert_eq!(report["id"], 3, "{report}");
-        reports.push(report);
-        reports.dedup();
-        ask(at, "PUT /v1/kv/a", &[], b"2");
-        reports.len() > 12
-    }));
+    }
 }
 
 #[test]
@@ -137,7 +135,9 @@ impl Backend for Remote {
 
 #[test]
 fn a_gateway_follows_the_members_when_its_server_is_removed() {
-    let mut nodes = Nodes::start(3, &[]);
+    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let flags = folders.each_ref().map(|folder| ["--data-dir", folder.path().to_str().unwrap()]);
+    let mut nodes = Nodes::start_each(&flags.each_ref().map(<[_; 2]>::as_slice));
     let settings = Settings::new("127.0.0.1:0".parse().unwrap());
     let backend = Arc::new(Remote(nodes.addresses[0]));
     let gateway = Gateway::start(&settings, backend).unwrap();

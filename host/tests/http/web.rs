@@ -96,7 +96,7 @@ impl Nodes {
         Self::start_each(&[&[], &[], &["--witness"]])
     }
 
-    fn start_each(more: &[&[&str]]) -> Self {
+    pub fn start_each(more: &[&[&str]]) -> Self {
         let count = more.len();
         let free = |_| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let addresses: Vec<_> = (0..count).map(free).collect();

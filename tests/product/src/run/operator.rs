@@ -156,7 +156,11 @@ pub(super) fn recover(run: &Rc<Run>) {
         run.settle();
         run.wipe(id);
         run.sim.configure(id, |spec| {
-            spec.entry = Entry::Joins { via: vec![survivor], is_voter: spec.entry.is_voter() }
+            spec.entry = Entry::Joins { via: vec![survivor], is_voter: spec.entry.is_voter() };
+            // Alone, the survivor may have raised the level, and then older programs cannot join.
+            if spec.program == Program::FirstLevel {
+                spec.program = Program::Store;
+            }
         });
         run.sim.start(id);
         run.members.borrow_mut().push(id);
