@@ -135,18 +135,28 @@ fn clients_keep_working_when_the_key_is_replaced() {
 
 #[test]
 fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
-    let mut trio = Trio::start(&[]);
+    // Only a cluster with disks can change its voters.
+    let folder = Folder::new("hold-members");
+    let data = |port: u16| format!("{}/{port}", folder.path());
+    let ports: [u16; 3] = free_ports();
+    let nodes = [0, 1, 2].map(|place| {
+        Process::start(&trio::arguments(ports, place, &["--data-dir", &data(ports[place])]))
+    });
+    let mut trio = Trio { ports, nodes };
+    trio.leader_of(3);
     let mut clients = Clients::start(&["--servers", &trio.servers()]);
     for (place, port) in free_ports::<3>().into_iter().enumerate() {
         let (id, address) = (port.to_string(), format!("127.0.0.1:{port}"));
-        let new =
-            Process::start(&["node", "--id", &id, "--listen", &address, "--wait-to-be-added"]);
+        let node = ["node", "--id", &id, "--listen", &address, "--wait-to-be-added"];
+        let new = Process::start(&[&node[..], &["--data-dir", &data(port)]].concat());
         status_of(port);
         let old = trio.ports[place].to_string();
         let replaced = run(&["member", "replace", &old, &address, "--servers", &trio.servers()]);
         assert_eq!(replaced.code, Some(0), "{replaced:?}");
         assert_eq!(trio.nodes[place].status().code(), Some(0));
         (trio.nodes[place], trio.ports[place]) = (new, port);
+        // Clients learn of new members when they next renew, which they do not report.
+        thread::sleep(Duration::from_secs(4));
     }
     clients.expect_unharmed(&["--servers", &trio.servers()]);
 }
