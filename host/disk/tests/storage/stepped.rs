@@ -68,9 +68,10 @@ fn a_witness_takes_the_same_steps() {
     let (files, (write, receipt)) = (Fake::default(), first_write());
     let (disk, stepper, _) = WitnessDisk::open_stepped(files.clone(), IDENTITY).unwrap();
     let stored = || Ballot::read(&files.cut_off_at(0)).unwrap().map(|ballot| ballot.seen);
+    let syncs_of_opening = files.syncs();
     disk.submit(&write, receipt).unwrap();
     assert!(stepper.begin());
-    assert_eq!((stored(), files.syncs()), (None, 0));
+    assert_eq!((stored(), files.syncs()), (None, syncs_of_opening));
     stepper.write();
     assert_eq!((stored(), disk.take_durable().unwrap()), (Some(LAST), None));
     stepper.complete();
