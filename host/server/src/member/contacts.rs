@@ -150,15 +150,17 @@ impl Contacts {
         now: Ticks,
     ) -> bool {
         // By id, not by address: another member may have had the address before.
+        let raft = node.raft();
+        let is_replication = raft.role() == RoleName::Leader || raft.leader() == Some(id);
         let known = self.all.iter_mut().find(|known| known.id == id);
-        if let Some(known) = known.filter(|known| known.address == Some(from.remote)) {
+        if let Some(known) = known.filter(|it| is_replication && it.address == Some(from.remote)) {
             (known.heard, known.own) = (now, from.local);
             return false;
         }
         self.hear_elsewhere(id, from, datagram, node.raft().configuration(), now).is_some()
     }
 
-    /// Takes note of a datagram that comes from where this member was not.
+    /// Handles a datagram from a new address, or one that may be from a new incarnation.
     #[cold]
     fn hear_elsewhere(
         &mut self,
@@ -182,6 +184,7 @@ impl Contacts {
         // A stray process must not keep a member's datagrams from the member.
         let has_precedence = newcomer.is_none() && known.newcomer.as_ref().is_some_and(is_unnamed);
         match known.address {
+            Some(before) if before == from.remote => {}
             Some(before) if !known.is_silent(now, self.silence) && !has_precedence => {
                 debug!("node {id} is at {before}, and heard from {} too", from.remote);
                 if !matches!(message, Message::PreVote(_) | Message::Vote(_) | Message::Hello(_)) {

@@ -52,7 +52,7 @@ fn a_stale_clone_of_the_leader_loses_its_identity() {
 
 /// Node 3 is cloned, and then the node at this place leads.
 fn clone_is_stopped(name: &str, leader: usize) {
-    // If the original stalled for an election timeout, the leader would replace it by the blank clone.
+    // With slow elections, the other follower has not heard the original lately when the clone speaks.
     let mut nodes = Cluster::form_with::<3>(name, &["--election", "1500ms..2s"]);
     nodes.hand_to(0);
     nodes.done(&["add", "1"]);
