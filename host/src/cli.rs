@@ -155,6 +155,7 @@ pub enum Action {
     ///   1    an error
     ///   2    the lock was lost, and the command was terminated
     ///   5    the lock was not free in time (--try, --wait); nothing happened
+    ///   123  --on-loss failed
     ///   124  --on-gain timed out
     ///   125  the command's guard failed
     ///   126  the command cannot be run

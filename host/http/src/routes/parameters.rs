@@ -190,13 +190,14 @@ mod tests {
         for (text, milliseconds) in [
             ("30", 30_000),
             ("30s", 30_000),
+            ("1 s", 1000),
             ("1500ms", 1500),
             ("2h", 7_200_000),
             ("1d", 86_400_000),
         ] {
             assert_eq!(span(text).unwrap(), Duration::from_millis(milliseconds), "{text}");
         }
-        for text in ["", "s", "-1s", "+1s", "1w", "1 s", "99999999999999999d"] {
+        for text in ["", "s", "-1s", "+1s", "1w", "1 2s", "99999999999999999d"] {
             assert!(span(text).is_err(), "{text}");
         }
     }
