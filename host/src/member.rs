@@ -234,8 +234,8 @@ fn shown(listing: &Listing, json: bool) -> String {
     listing.to_string()
 }
 
-const MAY_BE_OLD: &str = "this list may be old: none of its members knows a leader, so the node that gave it may \
-    have been removed";
+const MAY_BE_OLD: &str = "this list may be old: none of its members knows a leader, so either a majority is \
+    down or the node that answered was removed";
 /// Appended to the result for a future voter.
 pub const WHEN_IT_HAS_THE_LOG: &str = "; it gets its vote when it has the log";
 /// Appended to the result for a witness.
