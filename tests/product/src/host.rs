@@ -91,7 +91,7 @@ impl Environment for Host {
     fn open_memory(&mut self, snapshot_bytes: usize) -> HostStorage {
         let tasks = Arc::clone(&self.disk.borrow().memory_tasks);
         HostStorage::background_with(snapshot_bytes, move |task| {
-            tasks.lock().expect("no panic").push(task)
+            tasks.lock().expect("no panic").push(task);
         })
     }
 

@@ -262,7 +262,7 @@ impl Machine {
             Ok(_) => self.exit = Some(Exit::Left),
             // A service keeps asking the cluster that it is to join.
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                self.start_after(Duration::from_secs(1))
+                self.start_after(Duration::from_secs(1));
             }
             Err(error) => self.exit = Some(Exit::Failed(error.to_string())),
         }

@@ -63,7 +63,7 @@ pub(super) fn change_members(run: &Rc<Run>) {
                 }
             }
             2 if run.plan.spec.has_disk && run.has_room_for(1) && spare.is_empty() => {
-                _ = run.add(Program::Witness, true)
+                _ = run.add(Program::Witness, true);
             }
             2 if run.plan.spec.has_disk
                 && run.plan.has(Dimension::SpareWitnesses)
@@ -122,9 +122,9 @@ pub(super) fn restore(run: &Rc<Run>) {
     }
     run.sim.crash(id);
     if run.permille(500) {
-        run.sim.restore(id, image)
+        run.sim.restore(id, image);
     } else {
-        run.wipe(id)
+        run.wipe(id);
     }
     run.sim.start(id);
 }

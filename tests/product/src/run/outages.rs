@@ -38,9 +38,9 @@ pub(super) fn majority(run: &Rc<Run>) {
     run.set_healthy(false);
     for id in failed {
         if run.plan.spec.has_disk && run.permille(600) {
-            run.sim.crash(*id)
+            run.sim.crash(*id);
         } else {
-            run.sim.cut(*id)
+            run.sim.cut(*id);
         }
     }
     run.sim.sleep(run.up_to(run.plan.election()) * run.pick(&[0, 1, 3]));

@@ -98,7 +98,7 @@ impl Run {
         match trouble {
             Trouble::Crash { down, .. } if may_crash => self.sim.reboot(id, duration(down)),
             Trouble::CrashInWrite { down, .. } if may_crash => {
-                self.sim.reboot_in_write(id, duration(down))
+                self.sim.reboot_in_write(id, duration(down));
             }
             // Beside a witness one server may hold the only copy.
             Trouble::Wipe { down, .. } if severity == Severity::Full && self.sim.runs(id) => {

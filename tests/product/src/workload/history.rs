@@ -188,7 +188,7 @@ impl History {
                 }
                 // It has survived a recovery.
                 Write { outcome: Outcome::Applied { epoch, .. }, .. } if *epoch != read.epoch => {
-                    version = None
+                    version = None;
                 }
                 Write { called, .. } => {
                     zone = Zone { first_return: Moment::MAX, last_call: *called, ..initial }
@@ -304,7 +304,7 @@ mod tests {
     fn a_watch_sees_each_write_once() {
         let watch = |events: &[(u64, Option<WriteId>)]| {
             verdict(|it| {
-                it.watches.push(Watched { epoch: EPOCH, from: 1, events: events.to_vec() })
+                it.watches.push(Watched { epoch: EPOCH, from: 1, events: events.to_vec() });
             })
         };
         assert_eq!(watch(&[(5, Some(0)), (6, Some(1))]), "");
