@@ -46,7 +46,7 @@ const FIRST_CAPACITY: Capacity = Capacity { keys: 1 << 16, bytes: 56 << 20 };
 type Store = SmallStore<2048, 32, Vec<u8, 160>>;
 
 type Log = Buffers<[u8; LOG_BYTES as usize], [Slot; 128]>;
-const LOG_BYTES: u32 = 8192;
+const LOG_BYTES: u32 = 6144;
 
 /// Three members, and one that takes the place of another; 32 sessions, and 8 requests that wait.
 type Member = Node<Board, 4, 32, 8>;

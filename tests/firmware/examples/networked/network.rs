@@ -38,8 +38,8 @@ struct Departures {
 /// How many receivers have a socket at one time: those that are off must leave one to the others.
 const RECEIVERS: usize = 4;
 
-/// What a socket has room for: one of the largest datagrams, and some small ones.
-const BYTES: usize = 1536;
+/// What a socket has room for: one of the largest datagrams and a small one.
+const BYTES: usize = 1344;
 const DATAGRAMS: usize = 4;
 type Bytes = [[u8; BYTES]; 1 + RECEIVERS];
 type Places = [[PacketMetadata; DATAGRAMS]; 1 + RECEIVERS];
