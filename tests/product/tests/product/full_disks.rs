@@ -91,8 +91,9 @@ fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
         }
         assert_eq!(term(), before);
         let check = |id| {
-            (0..count)
-                .for_each(|number| assert_eq!(get(sim, id, &format!("key{number}")), Some(value())))
+            (0..count).for_each(|number| {
+                assert_eq!(get(sim, id, &format!("key{number}")), Some(value()))
+            });
         };
         check(until_leader(sim));
         (1..=3).for_each(|id| sim.reboot(id, Duration::from_secs(1)));

@@ -67,7 +67,7 @@ fn a_node_that_has_joined_and_was_removed_while_it_was_away_ends_too() {
 #[test]
 fn a_node_that_has_joined_ends_also_when_it_has_applied_its_removal() {
     a_learner_comes_back_and_ends(|sim| {
-        _ = sim.client(&[1, 2, 3]).session().transfer(None).unwrap()
+        _ = sim.client(&[1, 2, 3]).session().transfer(None).unwrap();
     });
 }
 
