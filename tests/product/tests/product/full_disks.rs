@@ -92,7 +92,7 @@ fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
         assert_eq!(term(), before);
         let check = |id| {
             (0..count).for_each(|number| {
-                assert_eq!(get(sim, id, &format!("key{number}")), Some(value()))
+                assert_eq!(get(sim, id, &format!("key{number}")), Some(value()));
             });
         };
         check(until_leader(sim));
