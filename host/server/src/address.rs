@@ -359,7 +359,7 @@ mod tests {
         assert_eq!(listen_address("127.0.0.1").unwrap(), loopback(DEFAULT_PORT));
     }
 
-    /// Answers whatever comes, at a port that is closed in the other family.
+    /// Answers every datagram, at a port that is closed in the other family.
     fn node(at: IpAddr) -> u16 {
         let socket = UdpSocket::bind((at, 0)).unwrap();
         let port = socket.local_addr().unwrap().port();

@@ -1,7 +1,7 @@
-//! A node's clock, in microseconds since it was made.
+//! A node's clock, in microseconds since its creation.
 //!
-//! It goes on while the machine sleeps: a leader that wakes up must not believe in a lease from before,
-//! nor a follower that it has just heard its leader. `Instant` stands still meanwhile on Linux.
+//! It keeps running during a suspend, unlike `Instant` on Linux. Otherwise a leader would wake up
+//! with an expired lease, and a follower would believe that it has just heard its leader.
 
 use coracle::Ticks;
 #[cfg(target_os = "linux")]
@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 #[cfg(not(target_os = "linux"))]
 use std::time::Instant;
 
-/// A clock that never goes back.
+/// A monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     #[cfg(target_os = "linux")]
@@ -20,18 +20,18 @@ pub struct Clock {
 
 #[cfg(target_os = "linux")]
 impl Clock {
-    /// A clock that shows zero now.
+    /// Starts a clock at zero.
     pub fn start() -> Self {
         Self { started: microseconds() }
     }
 
-    /// What it shows.
+    /// Reads the clock.
     pub fn now(&self) -> Ticks {
         Ticks(microseconds().saturating_sub(self.started))
     }
 }
 
-/// Since the machine was started, with the time that it has slept.
+/// The time since boot, including suspends.
 #[cfg(target_os = "linux")]
 fn microseconds() -> u64 {
     let time = clock_gettime(ClockId::Boottime);
@@ -42,12 +42,12 @@ fn microseconds() -> u64 {
 
 #[cfg(not(target_os = "linux"))]
 impl Clock {
-    /// A clock that shows zero now.
+    /// Starts a clock at zero.
     pub fn start() -> Self {
         Self { started: Instant::now() }
     }
 
-    /// What it shows.
+    /// Reads the clock.
     pub fn now(&self) -> Ticks {
         Ticks(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
     }

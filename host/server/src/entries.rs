@@ -1,11 +1,11 @@
-//! Entries of the log, in words.
+//! Describes log entries as text.
 
 use coracle::{Entry, EntryKind};
 
-/// Puts a command, given as its postcard bytes, in words; none if it is not understood.
+/// Describes a command, given its postcard bytes. Returns `None` if they cannot be decoded.
 pub type Describe = fn(&[u8]) -> Option<String>;
 
-/// Says what stands in an entry.
+/// Describes an entry's content.
 #[must_use]
 pub fn content(entry: Option<Entry<'_>>, describe: Describe) -> String {
     let Some(entry) = entry else { return "no longer in the log".to_owned() };
@@ -19,13 +19,13 @@ pub fn content(entry: Option<Entry<'_>>, describe: Describe) -> String {
     }
 }
 
-/// For state machines whose user said nothing about their commands.
+/// The default for state machines without a [`Describe`] function.
 #[allow(clippy::unnecessary_wraps, reason = "others may not understand a command")]
 pub fn length(command: &[u8]) -> Option<String> {
     Some(format!("a command of {} bytes", command.len()))
 }
 
-/// What a command's entry holds, as WIRE.md says.
+/// Describes a command entry, whose layout is in WIRE.md.
 fn command(data: &[u8], describe: Describe) -> Option<String> {
     let (tag, rest) = data.split_first()?;
     let bytes = match tag {

@@ -1,4 +1,4 @@
-//! The one place where a node waits: a UDP socket, a timer and a waker behind one `mio::Poll`.
+//! The only place where a node waits: a UDP socket, a timer and a waker in one `mio::Poll`.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::timer::Timer;
 use crate::traffic::Traffic;
 use crate::unsent::Unsent;
 
-/// What a node's thread waits for. A tick is a microsecond since its creation.
+/// A node's event sources. A tick is a microsecond since the loop was created.
 pub struct EventLoop {
     poll: Poll,
     events: Events,
@@ -27,16 +27,15 @@ pub struct EventLoop {
     timer: Timer,
     waker: Arc<Waker>,
     clock: Clock,
-    /// Whether the socket may hold datagrams: its events come only when that begins.
+    /// Whether the socket may hold datagrams. Its events are edge-triggered.
     readable: bool,
-    /// What stands between this loop and its socket, if anything does.
+    /// Injects faults between the loop and its socket.
     pub filter: Option<Box<dyn Filter>>,
-    /// What has passed here.
     pub traffic: Traffic,
 }
 
 impl EventLoop {
-    /// Waits on this socket.
+    /// Creates a loop around this socket.
     pub fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         enlarge_buffers(&socket)?;
@@ -52,20 +51,20 @@ impl EventLoop {
         Ok(Self { poll, events, socket, unsent, timer, waker, clock, readable, filter, traffic })
     }
 
-    /// Ends a wait from another thread.
+    /// Returns a waker that interrupts a wait from another thread.
     pub fn waker(&self) -> Arc<Waker> {
         Arc::clone(&self.waker)
     }
 
-    /// The time.
+    /// The current time.
     pub fn now(&self) -> Ticks {
         self.clock.now()
     }
 
     /// Receives the next datagram, if there is one.
     ///
-    /// On a UDP socket an error is news about a datagram sent earlier (nobody listened there), so
-    /// it ends nothing.
+    /// An error on a UDP socket concerns an earlier datagram, such as one sent to a closed port, so
+    /// it is not fatal.
     pub fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, Endpoint)> {
         if self.filter.is_some()
             && let Some((from, datagram)) = self.next_due(Way::In)
@@ -101,7 +100,7 @@ impl EventLoop {
         socket.send(to, datagram, &mut lost);
     }
 
-    /// Sends what the filter has held back until now.
+    /// Sends the delayed datagrams that are due.
     #[cold]
     fn transmit_held(&mut self) {
         while let Some((to, datagram)) = self.next_due(Way::Out) {
@@ -109,7 +108,7 @@ impl EventLoop {
         }
     }
 
-    /// Waits for a datagram, a wake-up or the deadline; not at all while datagrams are left.
+    /// Waits for a datagram, a wake-up or the deadline. Returns at once if datagrams are pending.
     pub fn wait(&mut self, deadline: Option<Ticks>) -> io::Result<()> {
         self.flush();
         let held = self.filter.as_ref().and_then(|filter| filter.deadline());
@@ -161,10 +160,10 @@ impl Outbox for EventLoop {
     }
 }
 
-/// Takes an address of this machine, and waits `patience` for one that is still in use.
+/// Binds a socket, and retries for `patience` while the address is in use.
 ///
 /// # Errors
-/// Says which address it is, and what is wrong with it.
+/// Names the address and the problem.
 pub fn bind(address: SocketAddr, patience: Duration) -> io::Result<std::net::UdpSocket> {
     let deadline = Instant::now() + patience;
     let mut is_told = false;
@@ -189,11 +188,11 @@ const SOCKET: Token = Token(0);
 const TIMER: Token = Token(1);
 const WAKER: Token = Token(2);
 const SOURCES: usize = 3;
-/// In one go, so that a flood from a sender that is cut off does not hold the loop.
+/// The limit for one call, so that a flood from a filtered sender does not stall the loop.
 const MOST_DROPPED: usize = 1024;
 const BIND_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Ends the wait of a loop.
+/// Interrupts a loop's wait.
 pub fn wake(waker: &Waker) {
     if let Err(error) = waker.wake() {
         warn!("the loop cannot be woken: {error}");

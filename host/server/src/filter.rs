@@ -1,4 +1,4 @@
-//! What may stand between a node and its socket, to lose, delay or repeat datagrams in tests.
+//! A hook between a node and its socket that drops, delays or repeats datagrams in tests.
 
 use std::net::SocketAddr;
 
@@ -6,22 +6,22 @@ use coracle::Ticks;
 
 /// Decides which datagrams pass, and when.
 pub trait Filter {
-    /// Whether a datagram passes now, to `other` or from it. One that does not is lost, unless the
-    /// filter keeps a copy.
+    /// Whether a datagram to or from `other` passes now. If not, it is lost unless the filter keeps
+    /// a copy.
     fn admits(&mut self, way: Way, other: SocketAddr, datagram: &[u8], now: Ticks) -> bool;
 
-    /// Takes out a datagram that was kept and is due, with the address it goes to or comes from.
+    /// Returns the next delayed datagram that is due, with its remote address.
     fn next_due(&mut self, way: Way, now: Ticks) -> Option<(SocketAddr, Vec<u8>)>;
 
-    /// When the next one is due.
+    /// When the next delayed datagram is due.
     fn deadline(&self) -> Option<Ticks>;
 }
 
-/// A direction, as the node sees it.
+/// A direction, from the node's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// Datagrams that arrive.
+    /// Incoming datagrams.
     In,
-    /// Datagrams that leave.
+    /// Outgoing datagrams.
     Out,
 }

@@ -26,14 +26,14 @@ type Secrets = Zeroizing<Vec<Key>>;
 
 #[derive(Debug)]
 struct Shared {
-    /// Where they are from.
+    /// The source of the keys.
     file: Option<(KeyFile, Mutex<FileWatch>)>,
     /// Whether the file has changed and cannot be loaded.
     is_stale: AtomicBool,
     keys: Mutex<Secrets>,
     /// The number of replacements so far.
     version: AtomicU32,
-    /// Whether a thread looks for changes of the file.
+    /// Whether a thread watches the file.
     is_watched: AtomicBool,
 }
 
@@ -55,7 +55,7 @@ impl Keyring {
     /// while that fails.
     ///
     /// # Errors
-    /// When it cannot be read, holds something else, or everybody on this machine may read it.
+    /// If it is unreadable, malformed, or readable by all users.
     pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
         Self::from_file(KeyFile { path: path.into(), allows_readable: false })
     }
@@ -64,7 +64,7 @@ impl Keyring {
     /// mount secrets that way.
     ///
     /// # Errors
-    /// If it cannot be read, holds something else, or all users can write it.
+    /// If it is unreadable, malformed, or writable by all users.
     pub fn open_readable(path: impl Into<PathBuf>) -> io::Result<Self> {
         Self::from_file(KeyFile { path: path.into(), allows_readable: true })
     }
@@ -300,7 +300,7 @@ mod tests {
         set(0o600);
         let keyring = Keyring::open(&path).unwrap();
         assert_eq!((keyring.keys(), keyring.version()), (vec![Key::Plain], 0));
-        // No member can use a client's key, nor two keys that have one name.
+        // A member cannot use a client key, or two keys with the same name.
         let [client, member] =
             ["client", "member"].map(|kind| format!("{kind} {}\n", "01".repeat(32)));
         for bad in ["nothing of use\n", "", "# nothing\n", &client, &member.repeat(2)] {

@@ -1,4 +1,4 @@
-//! Runs a state machine of yours as a member of a coracle cluster, over UDP.
+//! Runs your state machine as a member of a coracle cluster, over UDP.
 //!
 //! ```no_run
 //! # use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
@@ -28,43 +28,44 @@
 //! # Ok(()) }
 //! ```
 //!
-//! `Locks` is a [`coracle::StateMachine`]: it applies commands, answers queries, and writes its state into
-//! snapshots, for which [`snapshot`] has two functions. Whole programs are in `examples/`: `locks`, the same
-//! with tokio in `async`, and `killed`, whose leader dies and comes back.
+//! `Locks` is a [`coracle::StateMachine`]: it applies commands, answers queries, and saves its
+//! state in snapshots, for which [`snapshot`] has two helpers. `examples/` has complete programs:
+//! `locks`, its tokio variant `async`, and `killed`, whose leader dies and restarts.
 //!
 //! # Threads
 //!
 //! | thread | what it does |
 //! |---|---|
 //! | `member ID` | everything: the protocol, the state machine, the socket |
-//! | `disk` | writes and syncs, where there is a [`data_dir`](Server::data_dir) |
-//! | `snapshot` | writes a snapshot, to the disk or into memory, and ends |
-//! | `names` | resolves one name, and ends |
-//! | `keys` | looks whether the file of keys has changed, where there is one |
+//! | `disk` | writes and syncs, if there is a [`data_dir`](Server::data_dir) |
+//! | `snapshot` | writes one snapshot, to the disk or into memory |
+//! | `names` | resolves one name |
+//! | `keys` | watches the key file, if there is one |
 //!
-//! The state machine runs on the member's thread, and so do the functions that are given to
-//! [`Handle::read`], [`Handle::watch`] and [`Pending::then`]. None of them may block: a leader that sends
-//! no heartbeats is replaced.
+//! The state machine runs on the member's thread, as do the callbacks passed to [`Handle::read`],
+//! [`Handle::watch`] and [`Pending::then`]. None of them may block: a leader that sends no
+//! heartbeats is replaced.
 //!
-//! [`Server::start`] waits for the socket, the directory and, for a member that joins, for its cluster;
-//! not for the other members. [`Handle::command`], [`Handle::query`] and [`Handle::read`] wait for their
-//! outcome, 10 seconds at most unless [`Server::patience`] says otherwise. The same operations with
-//! `begin_` return at once: their [`Pending`] can be awaited in any runtime, or calls a function.
+//! [`Server::start`] waits for the socket, the directory and, when joining, the cluster's first
+//! answer. It does not wait for the other members. [`Handle::command`], [`Handle::query`] and
+//! [`Handle::read`] block for at most 10 seconds, or for [`Server::patience`]. Their `begin_`
+//! variants return a [`Pending`] at once, which any runtime can await, or which takes a callback.
 //!
 //! # Two servers and a third vote
 //!
-//! [`Server::witness`] is a member without a state machine and without a log: a vote on a third machine, however
-//! small that is.
+//! [`Server::witness`] is a member without a state machine or a log. It adds a vote on a third
+//! machine, which can be very small.
 //!
 //! # Failures
 //!
-//! An operation that fails says either that nothing happened or that the outcome is unknown, and never
-//! leaves that open: see [`Failure`].
+//! A failed operation always states either that nothing happened or that its outcome is unknown:
+//! see [`Failure`].
 //!
-//! A state machine that **panics** ends its member. Operations under way fail, [`Handle::wait`] says why,
-//! and the process goes on. What was committed is safe; but the command that caused the panic is in the
-//! log, so the member panics again when it is started again, and so do all others. Have it answer with an
-//! error instead: a state machine must carry out or refuse every command that can be decoded.
+//! A **panic** in the state machine ends its member. Pending operations fail, [`Handle::wait`]
+//! returns the reason, and the process continues. Committed data is safe. But the command that
+//! caused the panic is in the log, so the member panics again after a restart, as do all the
+//! others. Return an error instead: a state machine must execute or refuse every command that can
+//! be decoded.
 //!
 //! When a majority is permanently lost, [`recover`] starts a new cluster from the directory of one stopped
 //! member. Offer it in your own program: `coracle recover` knows only the state machine of `coracle node`.

@@ -1,4 +1,4 @@
-//! An operation that was begun, and its outcome when there is one.
+//! An operation in progress, and its eventual outcome.
 
 use std::fmt;
 use std::future::Future;
@@ -8,19 +8,19 @@ use std::task::{Context, Poll, Waker};
 
 use crate::failure::Failure;
 
-/// An operation under way. It goes on whether or not a thread waits for it.
+/// An operation in progress. It continues whether or not a thread waits for it.
 ///
-/// There are three ways to learn its outcome: [`wait`](Self::wait) blocks the thread,
-/// [`then`](Self::then) calls a function, and `.await` works in any runtime.
+/// There are three ways to get its outcome: [`wait`](Self::wait) blocks the thread,
+/// [`then`](Self::then) takes a callback, and `.await` works in any runtime.
 #[must_use = "its outcome tells whether it took effect"]
 pub struct Pending<T> {
     shared: Arc<Shared<T>>,
 }
 
-/// The other side: the member's loop, which owes the outcome.
+/// The sending side, held by the member's loop.
 pub struct Promise<T> {
     shared: Arc<Shared<T>>,
-    /// What is told if the member ends first; none once the outcome was told.
+    /// Creates the failure if the member ends first. `None` once the outcome is delivered.
     broken: Option<fn(String) -> Failure>,
 }
 
@@ -32,9 +32,9 @@ struct Shared<T> {
 type Callback<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
 
 enum State<T> {
-    /// The task that waits is woken.
+    /// No outcome yet. Holds the waker of a waiting task.
     Open(Option<Waker>),
-    /// The function is called.
+    /// No outcome yet. Holds the callback.
     Called(Callback<T>),
     Ended(Result<T, Failure>),
     /// The outcome was taken.
@@ -42,7 +42,7 @@ enum State<T> {
 }
 
 impl<T> Pending<T> {
-    /// Both sides of an operation, and the kind of its failure if the member ends first.
+    /// Creates both sides of an operation. `broken` creates its failure if the member ends first.
     pub(crate) fn new(broken: fn(String) -> Failure) -> (Promise<T>, Self) {
         let shared =
             Arc::new(Shared { state: Mutex::new(State::Open(None)), ended: Condvar::new() });
@@ -64,8 +64,8 @@ impl<T> Pending<T> {
         }
     }
 
-    /// Calls a function with the outcome: on the member's own thread, so it must not block, or
-    /// at once if there is an outcome already.
+    /// Passes the outcome to a callback. That runs at once if the outcome is ready, and otherwise
+    /// on the member's thread, so it must not block.
     pub fn then(self, call: impl FnOnce(Result<T, Failure>) + Send + 'static) {
         let mut state = self.shared.lock();
         match std::mem::replace(&mut *state, State::Over) {
@@ -89,7 +89,7 @@ impl<T> Future for Pending<T> {
                 *state = State::Open(Some(context.waker().clone()));
                 Poll::Pending
             }
-            // Its outcome was given before.
+            // The outcome was already delivered.
             State::Called(_) | State::Over => Poll::Pending,
         }
     }
@@ -102,7 +102,7 @@ impl<T> fmt::Debug for Pending<T> {
 }
 
 impl<T> Promise<T> {
-    /// Tells the outcome.
+    /// Delivers the outcome.
     pub fn keep(mut self, outcome: Result<T, Failure>) {
         self.tell(outcome);
     }
@@ -128,7 +128,7 @@ impl<T> Promise<T> {
     }
 }
 
-/// Ends all waits for a member that has ended.
+/// Fails the operation of a member that has ended.
 impl<T> Drop for Promise<T> {
     fn drop(&mut self) {
         if let Some(failure) = self.broken {
@@ -143,7 +143,7 @@ impl<T> Shared<T> {
     }
 }
 
-/// Why there is no outcome.
+/// The reason for a missing outcome.
 pub const HAS_ENDED: &str = "the member has ended";
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::seal::FastChecksum;
 use crate::socket::Endpoint;
 use crate::storage::HostStorage;
 
-/// What a member on a host is made of, whatever its state machine `M` is.
+/// The platform types of a member on a host, for any state machine `M`.
 pub struct Host<M>(PhantomData<M>);
 
 impl<M: StateMachine> Platform for Host<M> {
@@ -39,23 +39,23 @@ pub type HostNode<M> =
 pub type HostClient =
     Client<SocketAddr, FastChecksum, ChaCha8Rng, MAX_NODES, { DATAGRAM_BYTES as usize }>;
 
-/// A state machine that can run on a thread of its own.
+/// A state machine that can run on its own thread.
 pub trait ThreadMachine: StateMachine<Response: Send> + Send + 'static {}
 
 impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}
 
-/// A client of these servers, which asks the first one first.
+/// Creates a client of these servers. It starts with the first.
 ///
 /// # Errors
-/// When there is no server, or one is named twice.
+/// If there is no server, or one is listed twice.
 pub fn client(servers: &[Server<SocketAddr>]) -> io::Result<Box<HostClient>> {
     forked_client(servers, &mut random()?)
 }
 
-/// The same, with the waits before it asks again, in microseconds.
+/// Like [`client`], with a range of retry delays in microseconds.
 ///
 /// # Errors
-/// As [`client`], and when the waits make no sense.
+/// As [`client`], and if the range is invalid.
 pub fn patient_client(
     servers: &[Server<SocketAddr>],
     retry_min: Ticks,
@@ -85,11 +85,11 @@ pub fn forked_client(
     seeded_client(servers, Ticks(20_000), Ticks(200_000), ChaCha8Rng::from_rng(random))
 }
 
-/// Random numbers that differ from member to member.
+/// Creates a generator with a seed from the system.
 pub fn random() -> io::Result<ChaCha8Rng> {
     let random = ChaCha8Rng::try_from_rng(&mut SysRng);
     random.map_err(|error| io::Error::other(format!("no random numbers: {error}")))
 }
 
-/// The cluster id of every server. Their lists of node ids tell clusters apart.
+/// The cluster id of all servers. Clusters are told apart by their lists of node ids.
 pub const CLUSTER: ClusterId = ClusterId(u64::from_le_bytes(*b"coracle\0"));

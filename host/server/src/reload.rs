@@ -9,8 +9,7 @@ use std::time::SystemTime;
 
 use coracle::StaleCredentials;
 
-/// Tells a member which credentials of the program around it are out of date, for its status. Clones share the
-/// flags.
+/// Reports the program's stale credentials to a member, for its status. Clones share the flags.
 #[derive(Clone, Debug, Default)]
 pub struct Staleness(Arc<Flags>);
 
@@ -37,7 +36,7 @@ impl Staleness {
         self.0.certificate_expires.store(seconds, Ordering::Relaxed);
     }
 
-    /// The flags that were set last.
+    /// The current flags.
     #[must_use]
     pub fn credentials(&self) -> StaleCredentials {
         let mut stale = StaleCredentials::default();

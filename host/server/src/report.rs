@@ -29,7 +29,7 @@ pub use warnings::Warning;
 pub struct Report {
     /// The node itself.
     pub status: Status,
-    /// The others, as it sees them.
+    /// Its view of the other members.
     pub peers: Vec<PeerStatus>,
     /// The peers that are witnesses.
     pub witnesses: Vec<NodeId>,

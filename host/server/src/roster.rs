@@ -1,4 +1,4 @@
-//! The nodes and addresses that a member is started with.
+//! A member's initial nodes and addresses.
 
 use std::io::{self, Error, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -10,7 +10,7 @@ use crate::address::{OWN_NAME, listen_address, loopback, preferred, reached_from
 use crate::environment::Network;
 use crate::system::SystemNetwork;
 
-/// The nodes that a member is started with.
+/// A member's initial nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Roster {

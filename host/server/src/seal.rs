@@ -1,4 +1,4 @@
-//! The checksum of the core's datagrams, with the processor's own instructions for it.
+//! The core's datagram checksum, computed with hardware instructions.
 
 use coracle::Seal;
 

@@ -1,4 +1,4 @@
-//! Seals what a process sends, and opens what it receives, between its loop and its socket.
+//! Seals outgoing datagrams and opens incoming ones, between a loop and its socket.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,25 +13,25 @@ use crate::keyring::Keyring;
 use crate::limits::{MAX_NODES, MAX_SESSIONS};
 use crate::socket::Endpoint;
 
-/// The envelope of one process, and what waits for processes that it has not met.
+/// The envelope of one process, and the datagrams that wait for a handshake.
 pub struct Sealing<const CLIENTS: usize> {
     envelope: Box<Envelope<SocketAddr, MAX_NODES, CLIENTS>>,
     keyring: Keyring,
-    /// Which of its versions the envelope has.
+    /// The version of the keyring that the envelope uses.
     version: u32,
-    /// The time that the envelope knows of.
+    /// The envelope's current time.
     now: Ticks,
     /// When a full table of clients may be swept again.
     sweep_at: Ticks,
-    /// Where datagrams are sealed.
+    /// The buffer for sealing.
     outgoing: Vec<u8>,
-    /// The last datagram for each receiver that was not met yet.
+    /// The last datagram for each receiver whose handshake is incomplete.
     waiting: Vec<Waiting>,
 }
 
-/// That of a member, which has clients.
+/// The sealing of a member, with a table of clients.
 pub type MemberSealing = Sealing<CLIENTS>;
-/// That of a client.
+/// The sealing of a client.
 pub type ClientSealing = Sealing<0>;
 
 struct Waiting {
@@ -39,12 +39,12 @@ struct Waiting {
     datagram: Vec<u8>,
 }
 
-/// Who gets a datagram.
+/// The receiver of a datagram.
 #[derive(Clone, Copy, Debug)]
 pub struct Addressee {
-    /// None for a client, and for a server that a client asks.
+    /// `None` unless a member addresses another member.
     pub id: Option<NodeId>,
-    /// Where it is.
+    /// Its address.
     pub at: Endpoint,
 }
 
@@ -64,14 +64,14 @@ impl Addressee {
     }
 }
 
-/// How sealed datagrams leave.
+/// Sends a sealed datagram.
 pub type Transmit<'a> = &'a mut dyn FnMut(Endpoint, &[u8]);
 
 impl<const CLIENTS: usize> Sealing<CLIENTS> {
-    /// For a member with this id and this heartbeat, or for a client.
+    /// Creates the sealing of a member with this id and heartbeat, or of a client.
     ///
     /// # Errors
-    /// When the keys cannot be used together, or not by a member.
+    /// If the keys cannot be used together, or not by a member.
     pub fn new(keyring: &Keyring, id: Option<NodeId>, heartbeat: Ticks) -> io::Result<Self> {
         let mut salt = [0; 16];
         getrandom::fill(&mut salt).map_err(|error| io::Error::other(error.to_string()))?;
@@ -118,7 +118,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         }
     }
 
-    /// Sends a datagram, or keeps it until its receiver is met.
+    /// Sends a datagram, or queues it until the handshake with its receiver completes.
     pub fn send(&mut self, to: Addressee, datagram: &[u8], now: Ticks, transmit: Transmit<'_>) {
         self.pass_time(now);
         let mut greeting = [0; MEETING_BYTES];
@@ -126,8 +126,8 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         if is_greeted {
             transmit(to.at, &greeting);
         }
-        // A member that was met and is greeted again may have restarted. It cannot open this then, and gets it
-        // again when its new process is met.
+        // A known member that needs another handshake may have restarted. Its new process cannot
+        // open this datagram, so it is sent again after the handshake.
         let may_be_lost = is_greeted && to.id.is_some();
         if self.seal(to, datagram, transmit) && !may_be_lost {
             return;
@@ -143,7 +143,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
     }
 
     fn seal(&mut self, to: Addressee, datagram: &[u8], transmit: Transmit<'_>) -> bool {
-        // What is left of the one before is written over.
+        // The previous content is overwritten.
         self.outgoing.resize(datagram.len() + ENVELOPE_BYTES, 0);
         let place = self.outgoing.iter_mut().skip(ENVELOPE_FRONT);
         place.zip(datagram).for_each(|(to, from)| *to = *from);
@@ -152,11 +152,11 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         sealed.map(|sealed| transmit(to.at, sealed)).is_some()
     }
 
-    /// Opens a datagram, and puts what it holds at its beginning. Gives the length of that, if it holds
-    /// anything for the caller.
+    /// Opens a datagram in place. Returns the length of its content, unless it is part of a
+    /// handshake.
     ///
     /// # Errors
-    /// Why it is dropped.
+    /// The reason that it is dropped.
     pub fn open(
         &mut self,
         from: Endpoint,
@@ -192,11 +192,11 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
     }
 }
 
-/// How many clients a member may have met within the last ten seconds.
+/// The maximum number of clients within ten seconds.
 const CLIENTS: usize = MAX_SESSIONS as usize;
-/// A client that is in use proves that it is alive twice within this time.
+/// An active client proves that it is alive twice within this time.
 const CLIENT_IDLE: Ticks = Ticks(5_000_000);
-/// Clients do not know the heartbeat of the cluster, and take it to be this.
+/// The heartbeat that clients assume, since they do not know the cluster's.
 const SHORTEST_BEAT: Ticks = Ticks(50_000);
 
 #[cfg(test)]

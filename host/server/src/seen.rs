@@ -1,4 +1,4 @@
-//! What can be seen of the datagrams of a member, for its log and for whoever watches a cluster.
+//! Observation of a member's datagrams, for logging and monitoring.
 
 use std::net::SocketAddr;
 
@@ -8,25 +8,25 @@ use coracle::wire::{Header, decode};
 use crate::filter::Way;
 use crate::seal::FastChecksum;
 
-/// A datagram that a member sends or has received, as it is without a seal.
+/// A datagram that a member sends or receives, unsealed.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Seen<'a> {
-    /// Which way it goes.
+    /// Its direction.
     pub way: Way,
-    /// Where it goes, or where it comes from.
+    /// Its destination or source.
     pub other: SocketAddr,
-    /// Its bytes, the same for the member that sends it and for the one that receives it.
+    /// Its bytes, which are the same for the sender and the receiver.
     pub datagram: &'a [u8],
 }
 
 impl Seen<'_> {
-    /// What it says; none if it is not understood.
+    /// Decodes the message. Returns `None` if it is malformed.
     #[must_use]
     pub fn message(&self) -> Option<(Header, Message<'_>)> {
         decode(self.datagram, &FastChecksum).ok()
     }
 }
 
-/// Is told what a member sends and receives.
+/// A callback for each datagram that a member sends or receives.
 pub type Observer = Box<dyn FnMut(&Seen<'_>) + Send>;

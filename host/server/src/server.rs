@@ -1,4 +1,4 @@
-//! The options of a member, and its start.
+//! The builder of a member.
 
 use std::io;
 use std::net::UdpSocket;
@@ -27,11 +27,11 @@ use crate::steps::Steps;
 use crate::system::SystemNetwork;
 use crate::witness::Witness;
 
-/// A member that is about to start: its state machine, its id, addresses and options.
+/// A builder for a member: its state machine, id, addresses and options.
 ///
-/// [`id`](Self::id) and [`listen`](Self::listen) are required, and [`peer`](Self::peer) for each other
-/// member, unless it joins a running cluster. The options of `coracle node` have the same names and
-/// defaults, and its help says more about them.
+/// [`id`](Self::id) and [`listen`](Self::listen) are required, as is [`peer`](Self::peer) for each
+/// other member, unless the member joins a running cluster. The options of `coracle node` have the
+/// same names and defaults, and its help describes them in detail.
 #[must_use = "a member runs once it is started"]
 pub struct Server<M: ThreadMachine> {
     application: Application<M>,
@@ -45,12 +45,12 @@ pub struct Server<M: ThreadMachine> {
 }
 
 impl Server<Witness> {
-    /// A witness: a voter without data, for a cluster of two servers and a third machine, or of three and two. It
-    /// takes little memory, and its directory holds its vote and the id of one entry. Witnesses are
-    /// never a majority of the voters.
+    /// Creates a witness: a voter without data, to add to two servers (or two of them to three). It
+    /// needs little memory, and stores only its vote and one entry id. Witnesses can never be a
+    /// majority of the voters.
     ///
-    /// Settings of logs, snapshots, tables, reads and leadership have no effect on it, and operations of its
-    /// [`Handle`] fail.
+    /// Options for logs, snapshots, tables, reads and leadership have no effect on it, and the
+    /// operations of its [`Handle`] fail.
     pub fn witness() -> Self {
         let mut server = Self::new(Witness);
         server.settings.be_witness();
@@ -59,8 +59,8 @@ impl Server<Witness> {
 }
 
 impl<M: ThreadMachine> Server<M> {
-    /// A member with this state machine, in its first state. That must be the same on all members, or they
-    /// would stay different.
+    /// Creates a member with this state machine. Its initial state must be the same on all members,
+    /// or they would diverge.
     pub fn new(machine: M) -> Self {
         Self {
             application: Application {
@@ -80,163 +80,165 @@ impl<M: ThreadMachine> Server<M> {
         }
     }
 
-    /// Its id, a number that no other member has or had.
+    /// Sets the member's id, which no other member has or had.
     pub fn id(mut self, id: u32) -> Self {
         self.id = Some(NodeId(id));
         self
     }
 
-    /// The address at which it takes datagrams, as `HOST:PORT`.
+    /// Sets the address to listen on, as `HOST:PORT`.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.listen = address.into();
         self
     }
 
-    /// Another member, and where it is, as `HOST:PORT`.
+    /// Adds another member and its address, as `HOST:PORT`.
     pub fn peer(mut self, id: u32, address: impl Into<String>) -> Self {
         self.peers.push((NodeId(id), address.into()));
         self
     }
 
-    /// All of the above, looked up already.
+    /// Sets the id, the address and the peers at once, already resolved.
     pub fn roster(mut self, roster: Roster) -> Self {
         self.roster = Some(roster);
         self
     }
 
-    /// Uses a socket that is bound already, at the address that is listened on.
+    /// Uses a socket that is already bound to the listening address.
     pub fn socket(mut self, socket: UdpSocket) -> Self {
         self.socket = Some(socket);
         self
     }
 
-    /// Stores its state in this directory, and continues from it. Without this nothing is stored.
+    /// Stores the state in this directory, and resumes from it. By default nothing is stored.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.settings.data_dir = Some(path.into());
         self
     }
 
-    /// Forms a new cluster with a majority of the members, each started with this. Use it once, at the
-    /// first start. Without this all of them must be running, so that a member that lost its state is not
-    /// taken for a new one.
+    /// Lets a majority of the members form a new cluster, if each has this option. Use it only at
+    /// the first start. By default all members must be running, so that one that lost its state is
+    /// not mistaken for a new one.
     pub const fn first_start(mut self) -> Self {
         self.settings.is_first_start = true;
         self
     }
 
-    /// Joins the running cluster of these members, given as `HOST:PORT,...`, with a vote or without
-    /// one.
+    /// Joins the running cluster of these members, given as `HOST:PORT,...`, as a voter or a
+    /// learner.
     pub fn join(mut self, members: impl Into<String>, is_voter: bool) -> Self {
         self.settings.joining = Joining::Asks { members: members.into(), is_voter };
         self
     }
 
-    /// Waits until it is added to a running cluster.
+    /// Waits until an operator adds it to a running cluster.
     pub fn wait_to_be_added(mut self) -> Self {
         self.settings.joining = Joining::Waits;
         self
     }
 
-    /// The address at which the others reach it, if that is another one than it listens on.
+    /// Sets the address at which the others reach it, if that differs from the listening address.
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.settings.advertised = Some(address.into());
         self
     }
 
-    /// Seals its datagrams with these keys, which all members must have. Without this, anybody who can send
-    /// datagrams to it can change or end the cluster.
+    /// Seals datagrams with these keys, which all members must have. Without keys, anyone who can
+    /// reach the member can change or destroy the cluster.
     pub fn keys(mut self, keys: Keyring) -> Self {
         self.settings.keys = Some(keys);
         self
     }
 
-    /// Its preference as the leader, from 0 to 100.
+    /// Sets its priority for leadership, from 0 to 100.
     pub const fn priority(mut self, priority: u8) -> Self {
         self.settings.priority = priority;
         self
     }
 
-    /// It votes and holds the data, but leaves leading to others: for a slow or distant server.
+    /// Makes it vote and hold data, but leave leadership to others. This suits a slow or distant
+    /// server.
     pub const fn never_lead(mut self) -> Self {
         self.settings.never_leads = true;
         self
     }
 
-    /// The interval between heartbeats. Election timeouts are three to six times as long.
+    /// Sets the heartbeat interval. Election timeouts are three to six times as long.
     pub fn heartbeat(self, span: Duration) -> Self {
         let retransmit_min = self.settings.timing.retransmit_min;
         self.timing(Timing { retransmit_min, ..Timing::from_heartbeat(ticks(span)) })
     }
 
-    /// How long a leader must be silent before this member becomes a candidate, drawn anew from this range
-    /// each time.
+    /// Sets the range of election timeouts: how long the leader must be silent before this member
+    /// campaigns. Each timeout is drawn at random.
     pub fn election(mut self, spans: RangeInclusive<Duration>) -> Self {
         self.settings.timing.election_min = ticks(*spans.start());
         self.settings.timing.election_max = ticks(*spans.end());
         self
     }
 
-    /// Heartbeat, election and retransmission timeouts at once, in microseconds. `Timing::quiet(Ticks(1_000_000))` is
-    /// what `coracle node --profile quiet` has.
+    /// Sets the heartbeat, election and retransmission timeouts, in microseconds.
+    /// `Timing::quiet(Ticks(1_000_000))` equals `coracle node --profile quiet`.
     pub const fn timing(mut self, timing: Timing) -> Self {
         self.settings.timing = timing;
         self
     }
 
-    /// Answers reads under a lease, without asking a majority. All members must do so, and their
-    /// clocks must keep to the drift that it states.
+    /// Serves reads under a lease, without asking a majority. All members need this option, and
+    /// their clocks must stay within the lease's drift.
     pub const fn lease(mut self, lease: Lease) -> Self {
         self.settings.lease = Some(lease);
         self
     }
 
-    /// How many bytes and how many entries its log has room for; the entries are a power of two.
+    /// Sets the log's capacity in bytes and in entries. The latter must be a power of two.
     pub const fn log(mut self, bytes: usize, entries: usize) -> Self {
         self.settings.log_bytes = bytes;
         self.settings.log_entries = entries;
         self
     }
 
-    /// How many bytes of entries may be on their way to one follower.
+    /// Sets how many bytes of entries may be in flight to one follower.
     pub const fn window(mut self, bytes: usize) -> Self {
         self.settings.window_bytes = bytes;
         self
     }
 
-    /// How many datagrams of snapshots may leave between two heartbeats.
+    /// Sets how many snapshot datagrams may be sent per heartbeat.
     pub const fn snapshot_chunks(mut self, count: u16) -> Self {
         self.settings.snapshot_chunks = count;
         self
     }
 
-    /// The maximum size of a snapshot in memory, for a member without a directory: 64 GiB by default. Memory
-    /// is allocated as the snapshot is written.
+    /// Sets the maximum size of a snapshot in memory, for a member without a directory: 64 GiB by
+    /// default. Memory is allocated as the snapshot is written.
     pub const fn snapshot_bytes(mut self, bytes: usize) -> Self {
         self.settings.snapshot_bytes = bytes;
         self
     }
 
-    /// How many sessions of clients it remembers when it leads, and how many requests may wait at it.
+    /// Sets the limits for client sessions, which apply while it leads, and for pending requests.
     pub const fn tables(mut self, limits: TableLimits) -> Self {
         self.settings.tables = limits;
         self
     }
 
-    /// When it leads, and has witnesses beside it, it takes no commands while fewer servers than these would
-    /// hold them; 1 by default. Clients are told to ask again.
+    /// In a cluster with witnesses, refuses commands while fewer servers would store them; 1 by
+    /// default. Clients are told to retry.
     pub const fn least_copies(mut self, copies: u8) -> Self {
         self.settings.least_copies = copies;
         self
     }
 
-    /// How long an operation of a [`Handle`] may take before it fails: 10 seconds by default.
+    /// Sets the timeout for the operations of a [`Handle`]: 10 seconds by default.
     pub const fn patience(mut self, span: Duration) -> Self {
         self.settings.patience = span;
         self
     }
 
-    /// When its cluster can never elect a leader again, a member that stores nothing gives up its data and
-    /// starts over with this state machine. Without this it keeps its data, and waits for its operator.
+    /// Makes a member without storage discard its data and restart with this state machine, once
+    /// its cluster can never elect a leader again. By default it keeps its data and waits for an
+    /// operator.
     pub fn start_over(mut self, machine: impl Fn() -> M + Send + 'static) -> Self {
         self.settings.starts_over = true;
         self.constructor(machine)
@@ -251,42 +253,42 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// Has queries of clients wait here until there is an answer worth telling, for 2 seconds at most. Without
-    /// this all are answered at once, and a client that waits for something to happen asks all the time.
+    /// Holds clients' queries for up to 2 seconds, until their answer changes (long polling). By
+    /// default queries are answered at once, and a waiting client has to poll.
     pub fn waiting(mut self, questions: impl Questions<M> + 'static) -> Self {
         self.application.questions = Some(Box::new(questions));
         self
     }
 
-    /// Puts commands in words for the log of this program.
+    /// Sets how commands are described in log messages.
     pub fn describe(mut self, describe: Describe) -> Self {
         self.application.describe = describe;
         self
     }
 
-    /// Puts a filter between the member and its socket: for tests that want a bad network.
+    /// Inserts a filter between the member and its socket, to simulate a bad network in tests.
     pub fn filter(mut self, filter: impl Filter + Send + 'static) -> Self {
         self.filter = Some(Box::new(filter));
         self
     }
 
-    /// Has a function told of each datagram that the member sends and receives. It runs on the member's own
-    /// thread, so it must not block.
+    /// Sets a callback for each datagram sent or received. It runs on the member's thread, so it
+    /// must not block.
     pub fn observe(mut self, observer: impl FnMut(&Seen<'_>) + Send + 'static) -> Self {
         self.application.observer = Some(Box::new(observer));
         self
     }
 
-    /// Starts the member on a thread of its own, and returns when it runs. It need not have met the
-    /// others by then: operations wait for them.
+    /// Starts the member on its own thread, and returns once it runs. It may not have reached the
+    /// others yet; operations wait for them.
     ///
     /// # Errors
-    /// When an address is not found or stays in use, its directory cannot be used, its options contradict
-    /// each other, or the cluster that it is to join does not answer.
+    /// If an address does not resolve or stays in use, the directory is unusable, options conflict,
+    /// or the cluster to join does not answer.
     pub fn start(self) -> io::Result<Handle<M>> {
         let (tell, told) = sync_channel(1);
         let name = self.id.or(self.roster.as_ref().map(|roster| roster.id)).unwrap_or_default();
-        // The node is built on the stack, with its state machine in it.
+        // The node, including its state machine, is built on the stack.
         let stack = STACK_BYTES + 4 * size_of::<HostNode<M>>();
         let thread = thread::Builder::new().name(format!("member {name}")).stack_size(stack);
         thread.spawn(move || {
@@ -306,7 +308,7 @@ impl<M: ThreadMachine> Server<M> {
         told.recv().unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))
     }
 
-    /// Prepares the member for a program that turns its loop itself.
+    /// Prepares the member for a program that drives it from its own event loop.
     ///
     /// # Errors
     /// As [`start`](Self::start).

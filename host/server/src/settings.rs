@@ -1,4 +1,4 @@
-//! What a member is told at its start, and how it is made of that.
+//! A member's options, and the construction of its node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use crate::storage::{self, HostStorage};
 
 type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
 
-/// What a member is told, but for its name, its socket and its state machine.
+/// A member's options, except for its identity, socket and state machine.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub timing: Timing,
@@ -36,41 +36,40 @@ pub struct Settings {
     pub window_bytes: usize,
     pub snapshot_chunks: u16,
     pub tables: TableLimits,
-    /// How many bytes a snapshot may have where nothing is stored. They are taken from the system as it is
-    /// written.
+    /// The maximum size of a snapshot without a directory. Memory is allocated on demand.
     pub snapshot_bytes: usize,
     pub data_dir: Option<PathBuf>,
     pub is_first_start: bool,
     pub advertised: Option<String>,
     pub joining: Joining,
-    /// What seals its datagrams, if they are sealed.
+    /// The keys that seal its datagrams, if any.
     pub keys: Option<Keyring>,
-    /// How long an operation of a [`Handle`](crate::Handle) may take.
+    /// The timeout for the operations of a [`Handle`](crate::Handle).
     pub patience: Duration,
     /// How many servers must hold new commands, where there are witnesses.
     pub least_copies: u8,
     /// Whether it votes without a log.
     pub is_witness: bool,
-    /// Whether it leaves leading to others.
+    /// Whether it leaves leadership to others.
     pub never_leads: bool,
-    /// Whether it gives up its data when it has halted.
+    /// Whether it discards its data after halting.
     pub starts_over: bool,
 }
 
-/// How a member comes into its cluster.
+/// How a member enters its cluster.
 #[derive(Clone, Debug, Default)]
 pub enum Joining {
-    /// It forms one with those that it was named, or was in one before.
+    /// It forms a cluster with its peers, or resumes as a member.
     #[default]
     Forms,
-    /// It asks these members to take it in.
+    /// It asks these members to add it.
     Asks {
         /// Their addresses, separated by commas.
         members: String,
-        /// Whether it is to have a vote.
+        /// Whether it asks to be a voter.
         is_voter: bool,
     },
-    /// It waits until an operator has it added.
+    /// It waits for an operator to add it.
     Waits,
 }
 
@@ -102,7 +101,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Makes a witness of the member, with no more memory than that needs.
+    /// Turns the member into a witness, with minimal buffers.
     pub const fn be_witness(&mut self) {
         self.is_witness = true;
         (self.log_bytes, self.log_entries) = (8 << 10, MIN_LOG_SLOTS);
@@ -171,7 +170,7 @@ impl Settings {
         node
     }
 
-    /// Creates a witness, which continues with a vote and the id of an entry.
+    /// Creates a witness, blank or from its stored vote and entry id.
     fn witness(
         &self,
         roster: &Roster,
@@ -209,10 +208,11 @@ impl Settings {
         }
     }
 
-    /// What this member knows of its own address, and where the others reach it, if that is known yet.
+    /// This member's configured addresses, and the one at which others reach it, if that is known
+    /// yet.
     ///
     /// # Errors
-    /// When the address that it is to advertise is not found.
+    /// If the advertised address does not resolve.
     pub fn own_address(
         &self,
         roster: &Roster,
@@ -231,7 +231,7 @@ impl Settings {
         Ok((own, address))
     }
 
-    /// Says what an empty directory is taken for, and that a first start is over.
+    /// Logs how an empty directory is treated, or that the first start is over.
     fn tell(&self, id: NodeId, hard: Option<&HardState>) {
         let is_blank = hard.is_none_or(|hard| hard.epoch == Epoch(0));
         match (self.data_dir.is_some(), is_blank, self.is_first_start) {
@@ -263,7 +263,7 @@ pub fn memory(bytes: usize, entries: usize) -> Memory {
     Buffers::new(vec![0; bytes].into_boxed_slice(), slots.into_boxed_slice())
 }
 
-/// Takes the state of the snapshot that a directory holds, if there is one.
+/// Restores the directory's snapshot, if there is one.
 fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<()> {
     if let Some(hard) = recovered.hard {
         info!(
@@ -276,7 +276,7 @@ fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io
     storage::restore(node, recovered).map(drop)
 }
 
-/// The protocol's part, which begins or goes on.
+/// Creates the protocol state, blank or recovered.
 pub fn raft(
     options: &Options,
     others: &[NodeId],
@@ -299,7 +299,7 @@ pub fn raft(
     })
 }
 
-/// Why a node of a cluster with this number of members cannot start.
+/// Explains why a node cannot start in a cluster of this size.
 fn why(error: &SetupError, members: usize) -> String {
     match error {
         SetupError::Datagram { least } if *least > DATAGRAM_BYTES => format!(

@@ -1,5 +1,5 @@
-//! A UDP socket that takes and sends many datagrams at once where the system can, and answers from the
-//! address that was asked.
+//! A UDP socket that batches system calls where possible, and replies from the address that was
+//! contacted.
 
 #[cfg(target_os = "linux")]
 mod batched;
@@ -19,14 +19,14 @@ pub use single::{Socket, allow_fragments};
 
 pub use buffers::enlarge_buffers;
 
-/// The addresses between which a datagram travels.
+/// The two addresses of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Endpoint {
-    /// The other one.
+    /// The remote address.
     pub remote: SocketAddr,
-    /// The own address, where that is known and the socket has several. Answers leave from it: others
-    /// take no answer from an address that they did not ask.
+    /// The local address, if it is known and the socket has several. Replies are sent from it,
+    /// since peers ignore a reply from an address that they did not contact.
     pub local: Option<IpAddr>,
 }
 
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
     use crate::address::loopback;
 
-    /// What a socket receives within a second, with where it comes from.
+    /// Collects the datagrams that arrive within a second, with their sources.
     fn receive(
         mut take: impl FnMut(&mut [u8]) -> Option<(usize, Endpoint)>,
     ) -> (Vec<u8>, Endpoint) {
@@ -77,7 +77,7 @@ mod tests {
                 one.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
                 let mut socket = <$kind>::new(other).unwrap();
                 assert_eq!(socket.source().local_addr().unwrap(), at_other);
-                // More than go at once, of many lengths, and one to nobody among them.
+                // More than one batch, of many lengths, including one to a closed port.
                 for number in 0..100u8 {
                     one.send_to(&vec![number; 15 * usize::from(number)], at_other).unwrap();
                 }
@@ -120,7 +120,7 @@ mod tests {
         let at_one: SocketAddr = one.local_addr().unwrap();
         let port = other.local_addr().unwrap().port();
         let mut socket = Socket::new(other).unwrap();
-        // Each row is cut into datagrams of one length, and ends with a shorter one.
+        // Each row is split into datagrams of equal length, and a shorter last one.
         let lengths = [[700; 9].as_slice(), &[20], &[60; 40], &[59], &[1200; 3], &[0]].concat();
         for local in [None, Some(Ipv4Addr::LOCALHOST.into())] {
             for (number, length) in (0..).zip(&lengths) {

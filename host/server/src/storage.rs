@@ -1,4 +1,4 @@
-//! Where a node keeps itself: in a directory, or nowhere.
+//! A node's storage: a directory, or memory.
 
 mod area;
 mod clock;
@@ -37,17 +37,17 @@ use witness::Ballots;
 /// Where a member keeps its state.
 #[non_exhaustive]
 pub enum HostStorage {
-    /// Nowhere. Snapshots for others are in memory, and the node waits until they are written.
+    /// No persistence. Snapshots are kept in memory, and writing one blocks the node.
     Memory(VolatileSnapshots<Box<[u8]>>),
-    /// The same, but another thread writes them.
+    /// Like `Memory`, but another thread writes the snapshots.
     Background(Box<Background>),
     /// In a directory.
     Disk(Box<Timed>),
-    /// That of a witness, in a directory or nowhere.
+    /// A witness's vote, with or without a directory.
     Witness(Box<Ballots>),
 }
 
-/// Snapshots in memory, and since when one is written.
+/// Snapshots in memory, and when the current one started.
 pub struct Background {
     snapshots: Snapshots,
     clock: Clock,
@@ -56,7 +56,7 @@ pub struct Background {
 
 /// Times a snapshot of the node's own state, for the log.
 struct Stopwatch {
-    /// Whether the node takes real time. In a simulation it takes none.
+    /// Whether it measures real time. In a simulation, work takes no time.
     is_real: bool,
     /// When the snapshot started, and how long it blocked the node.
     started: Option<(Ticks, Ticks)>,
@@ -67,26 +67,26 @@ pub struct Timed {
     disk: Disk<Metered>,
     clock: Clock,
     saving: Stopwatch,
-    /// When one of a leader was handed over.
+    /// When the install of a leader's snapshot started.
     installing: Option<Ticks>,
     unwritten: Unwritten,
-    /// Whether the node was told bytes of the kept snapshot that the disk has not given yet.
+    /// Whether the node has read snapshot bytes that the disk has not delivered yet.
     is_missing: bool,
-    /// Since when it has no room for every command, or for a snapshot.
+    /// Since when it lacks space for commands, or for a snapshot.
     full_since: Option<Ticks>,
     lacks_snapshot: bool,
 }
 
 impl HostStorage {
-    /// Nothing is stored; each of two snapshots may have this many bytes. They take memory from the
-    /// system only as they are written.
+    /// Creates a storage without persistence. Each of its two snapshots may have this many bytes,
+    /// which are allocated on demand.
     pub fn memory(bytes: usize) -> Self {
         let area = || vec![0; bytes].into_boxed_slice();
         Self::Memory(VolatileSnapshots::new(area(), area()))
     }
 
-    /// Nothing is stored, and another thread writes snapshots, of at most this many bytes each. `wake` is
-    /// called from there when there is news. They take memory from the system only as they are written.
+    /// Like [`memory`](Self::memory), but another thread writes the snapshots, and calls `wake`
+    /// when one is complete.
     pub fn background(bytes: usize, wake: impl Fn() + Send + Sync + 'static) -> Self {
         let snapshots = Snapshots::new(bytes, wake);
         let saving = Stopwatch { is_real: true, started: None };
@@ -94,7 +94,7 @@ impl HostStorage {
     }
 
     /// Like [`background`](Self::background), but starts no thread: `spawn` receives each task that
-    /// writes a snapshot, and the caller runs it when it likes.
+    /// writes a snapshot, and the caller decides when to run it.
     pub fn background_with(
         bytes: usize,
         spawn: impl Fn(Box<dyn FnOnce() + Send>) + Send + Sync + 'static,
@@ -107,11 +107,11 @@ impl HostStorage {
         Self::Background(Box::new(Background { snapshots, clock: Clock::Member(Ticks(0)), saving }))
     }
 
-    /// A directory, and what was found in it. `wake` is called from another thread whenever there is
-    /// news. Every sync is counted.
+    /// Opens a directory, and returns its contents. Another thread calls `wake` whenever a write
+    /// completes. Syncs are counted.
     ///
     /// # Errors
-    /// When it cannot be used. Nothing that it holds is lost.
+    /// If the directory is unusable. Its data is intact.
     pub fn open(
         path: &Path,
         identity: Identity,
@@ -128,7 +128,7 @@ impl HostStorage {
     /// Like [`open`](Self::open), but on any files and without threads: the [`Stepper`] writes.
     ///
     /// # Errors
-    /// When the files cannot be used. Nothing that they hold is lost.
+    /// If the files are unusable. Their data is intact.
     pub fn stepped(
         files: impl Files + Sync,
         identity: Identity,
@@ -168,11 +168,10 @@ impl HostStorage {
         Self::Disk(Box::new(timed))
     }
 
-    /// What a witness keeps, in a directory if one is given, and what was found there. The rest is as in
-    /// [`open`](Self::open).
+    /// Like [`open`](Self::open), for a witness. Without a directory it stores nothing.
     ///
     /// # Errors
-    /// When it cannot be used. Nothing that it holds is lost.
+    /// If the directory is unusable. Its data is intact.
     pub fn witness(
         path: Option<&Path>,
         identity: Identity,
@@ -188,7 +187,7 @@ impl HostStorage {
     /// Like [`witness`](Self::witness), but on any files and without a thread: the [`Stepper`] writes.
     ///
     /// # Errors
-    /// When the files cannot be used. Nothing that they hold is lost.
+    /// If the files are unusable. Their data is intact.
     pub fn stepped_witness(
         files: impl Files,
         identity: Identity,
@@ -219,10 +218,10 @@ impl HostStorage {
         }
     }
 
-    /// What is done since this was called last.
+    /// Returns the writes completed since the last call.
     ///
     /// # Errors
-    /// Something could not be written, and the node must end.
+    /// If a write has failed. The node must stop.
     pub fn take_news(&mut self) -> io::Result<News> {
         match self {
             Self::Memory(_) => Ok(News::default()),
@@ -234,9 +233,8 @@ impl HostStorage {
 }
 
 impl HostStorage {
-    /// Whether a datagram that the node has written since this was called last lacks bytes of a snapshot:
-    /// the disk has not given them yet, and it must not be sent. The node takes it for lost and writes
-    /// it again.
+    /// Whether a datagram written since the last call lacks snapshot bytes that the disk has not
+    /// delivered yet. It must not be sent. The node treats it as lost, and retransmits.
     pub(crate) const fn take_missing(&mut self) -> bool {
         match self {
             Self::Memory(_) | Self::Background(_) | Self::Witness(_) => false,
@@ -277,7 +275,7 @@ impl Stopwatch {
         saving
     }
 
-    /// Logs how long the node was held: it was silent for that time.
+    /// Logs how long the node was blocked, and therefore silent.
     fn stop(&mut self, saved: SaveOutcome, clock: Clock, place: &str) {
         if let (Some((began, held)), SaveOutcome::Kept(summary)) = (self.started.take(), saved) {
             info!(
@@ -291,7 +289,7 @@ impl Stopwatch {
 }
 
 impl Timed {
-    /// Waits no longer than a moment for bytes of the kept snapshot.
+    /// Reads from the current snapshot, waiting only briefly for the disk.
     fn read_snapshot(
         &mut self,
         place: Place,
@@ -505,8 +503,8 @@ fn milliseconds(span: Ticks) -> String {
     format!("{:.1} ms", Duration::from_micros(span.0).as_secs_f64() * 1000.0)
 }
 
-/// Takes a directory, and waits a while for one that is still in use: a node that was just ended may
-/// be about to let go of it.
+/// Locks a directory. Retries for a while if it is in use, since a node that was just stopped may
+/// be about to release it.
 fn take(path: &Path) -> Result<Directory, DiskError> {
     let deadline = Instant::now() + PATIENCE;
     loop {

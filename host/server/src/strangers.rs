@@ -1,17 +1,17 @@
-//! Says from where datagrams come that are sealed with another key, or not at all: the usual mistake, which
-//! would otherwise look like silence.
+//! Logs the sources of datagrams with a wrong or missing key. This common mistake would otherwise
+//! look like silence.
 
 use std::net::SocketAddr;
 
 use coracle::{Refused, Ticks};
 use log::warn;
 
-/// Addresses that were told lately.
+/// The addresses that were logged recently.
 #[derive(Default)]
 pub struct Strangers(Vec<(SocketAddr, Ticks)>);
 
 impl Strangers {
-    /// A datagram from there was refused, where the own key has this name.
+    /// Handles a refused datagram, given the name of this node's key.
     pub fn on_refused(&mut self, from: SocketAddr, refused: Refused, own: u8, now: Ticks) {
         match refused {
             Refused::OtherKey(name) if self.is_new(from, now) => warn!(
@@ -29,14 +29,15 @@ impl Strangers {
         }
     }
 
-    /// A sealed datagram has come to a node without a key.
+    /// Handles a sealed datagram at a node without a key.
     pub fn on_sealed(&mut self, from: SocketAddr, now: Ticks) {
         if self.is_new(from, now) {
             warn!("datagrams from {from} are sealed, and this node has no key: they are dropped");
         }
     }
 
-    /// Whether this address was not told within the last minute. Many at once are a flood, and are not told.
+    /// Whether this address was not logged within the last minute. A flood of addresses is not
+    /// logged.
     fn is_new(&mut self, from: SocketAddr, now: Ticks) -> bool {
         if self.0.iter().any(|(known, at)| *known == from && now.since(*at) < PAUSE) {
             return false;
@@ -50,7 +51,8 @@ impl Strangers {
     }
 }
 
-/// Whether a datagram has the first byte of an envelope or of a meeting; that of a plain one is its version, 1.
+/// Whether a datagram starts like an envelope or a handshake. A plain one starts with its version,
+/// 1.
 pub const fn is_sealed(datagram: &[u8]) -> bool {
     matches!(datagram, [2..=5, ..])
 }

@@ -28,9 +28,9 @@ pub use restore::Restore;
 /// Starts a new cluster from the directory of a stopped member, after a majority is permanently lost. Returns
 /// the new cluster's first entry.
 ///
-/// `machine` is the state machine in its first state, as for [`Server::new`](crate::Server::new). Every entry
-/// of the log is applied to it, committed or not. Afterwards start the member as before: it leads alone, and
-/// others join it with empty directories.
+/// `machine` must be in its initial state, as for [`Server::new`](crate::Server::new). Every entry
+/// of the log is applied to it, committed or not. Afterwards start the member as before: it leads
+/// alone, and others join it with empty directories.
 ///
 /// Commands that this member lacks are lost. **Never start another member with its old directory again**: it
 /// could go on as a second cluster. [`Recovery`] does the same in two steps, so that an operator can confirm.

@@ -1,5 +1,5 @@
-//! A deadline that `mio` can wait for. Its own time-out rounds up to whole milliseconds, so where the
-//! system has a finer timer there is one of its own.
+//! A deadline for `mio`. Its own timeout rounds up to milliseconds, so a finer timer is used where
+//! the system has one.
 
 #[cfg(target_os = "linux")]
 mod fine;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-/// Counters that one thread raises and others read.
+/// Counters that one thread increments and others read.
 #[derive(Clone, Default)]
 pub struct Traffic {
     shared: Arc<Shared>,
@@ -22,56 +22,56 @@ struct Shared {
     syncs: AtomicU64,
 }
 
-/// The counters at one moment.
+/// A snapshot of the counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Counted {
     /// Datagrams sent.
     pub sent: u64,
-    /// Their bytes.
+    /// Bytes sent.
     pub sent_bytes: u64,
     /// Datagrams received.
     pub received: u64,
-    /// Their bytes.
+    /// Bytes received.
     pub received_bytes: u64,
-    /// How often the loop has waited.
+    /// The number of times that the loop has waited.
     pub waits: u64,
-    /// System calls of the loop: those that wait, receive, send and set its timer.
+    /// The loop's system calls: waiting, receiving, sending and setting its timer.
     #[serde(default)]
     pub calls: u64,
-    /// How often files or their names were synced.
+    /// The number of syncs of files and directories.
     pub syncs: u64,
 }
 
 impl Traffic {
-    /// A datagram of this length was sent.
+    /// Counts a sent datagram.
     pub fn sent(&self, bytes: usize) {
         raise(&self.shared.sent, 1);
         raise(&self.shared.sent_bytes, bytes as u64);
     }
 
-    /// A datagram of this length was received.
+    /// Counts a received datagram.
     pub fn received(&self, bytes: usize) {
         raise(&self.shared.received, 1);
         raise(&self.shared.received_bytes, bytes as u64);
     }
 
-    /// The loop waits.
+    /// Counts a wait.
     pub fn waited(&self) {
         raise(&self.shared.waits, 1);
     }
 
-    /// The loop has called the system.
+    /// Counts system calls.
     pub fn called(&self, times: u64) {
         raise(&self.shared.calls, times);
     }
 
-    /// A file, or the names of files, are synced. Any thread may say so.
+    /// Counts a sync. Any thread may call this.
     pub fn synced(&self) {
         self.shared.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What was counted so far.
+    /// Reads the counters.
     pub fn counted(&self) -> Counted {
         let Shared { sent, sent_bytes, received, received_bytes, waits, calls, syncs } =
             &*self.shared;
@@ -83,7 +83,7 @@ impl Traffic {
 }
 
 impl Counted {
-    /// What was counted since an earlier moment.
+    /// The increase since an earlier snapshot.
     pub const fn since(&self, earlier: &Self) -> Self {
         Self {
             sent: self.sent - earlier.sent,
@@ -96,7 +96,7 @@ impl Counted {
         }
     }
 
-    /// The sum of two.
+    /// Adds two snapshots.
     pub const fn plus(&self, other: &Self) -> Self {
         Self {
             sent: self.sent + other.sent,
@@ -110,7 +110,7 @@ impl Counted {
     }
 }
 
-/// Only one thread raises these, so no atomic addition is needed.
+/// Only one thread increments these, so no atomic addition is needed.
 fn raise(counter: &AtomicU64, by: u64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(by), Ordering::Relaxed);
 }

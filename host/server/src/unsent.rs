@@ -1,5 +1,5 @@
-//! Says to which addresses the system refuses to send. One datagram that is lost is normal; one after the
-//! other is a wrong route, a firewall, or an interface that is down.
+//! Logs the addresses to which sending fails. A single failure is normal; repeated ones indicate a
+//! wrong route, a firewall, or an interface that is down.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use coracle::Ticks;
 use log::{debug, info, warn};
 
-/// Addresses that the system has refused to send to lately.
+/// The addresses to which sending has failed recently.
 #[derive(Default)]
 pub struct Unsent {
     all: Vec<Refused>,
@@ -21,7 +21,7 @@ struct Refused {
 }
 
 impl Unsent {
-    /// A datagram to this address could not be sent.
+    /// Records a failed send.
     #[cold]
     pub fn on_refused(&mut self, to: SocketAddr, error: &io::Error, now: Ticks) {
         debug!("a datagram to {to} is lost: {error}");
@@ -38,7 +38,7 @@ impl Unsent {
         }
     }
 
-    /// Forgets those to which something was sent again, or nothing at all.
+    /// Forgets addresses without a recent failure.
     pub fn update(&mut self, now: Ticks) {
         if !self.all.is_empty() {
             self.forget(now);
@@ -57,9 +57,9 @@ impl Unsent {
     }
 }
 
-/// How long it must go on before it is told.
+/// How long failures must persist before they are logged.
 const LONG: Ticks = Ticks(1_000_000);
-/// More than there are members; the rest are clients.
+/// More than the number of members, to leave space for clients.
 const MOST: usize = 64;
 
 #[cfg(test)]

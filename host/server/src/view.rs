@@ -1,4 +1,4 @@
-//! What can be watched of a cluster from one of its members.
+//! A member's view of its cluster, for watchers.
 
 use coracle::{Condition, Index, Member, MemberId, NodeId, RoleName, StateMachine, Term};
 
@@ -10,24 +10,24 @@ use crate::platform::HostNode;
 pub struct View {
     /// This member.
     pub member: MemberId,
-    /// What it is in its term.
+    /// Its role in the current term.
     pub role: RoleName,
     /// Its term.
     pub term: Term,
     /// The leader, if it knows one. A leader that was cut off may believe for a while that it leads.
     pub leader: Option<NodeId>,
-    /// Whether it can serve, and what keeps it from that.
+    /// Whether it can serve, or why not.
     pub condition: Condition,
-    /// The index of the entry that names the members; zero without one.
+    /// The index of the configuration entry; zero without one.
     pub version: Index,
-    /// Whether that is committed: a change may still be undone before.
+    /// Whether that entry is committed. Until then the change may be undone.
     pub is_committed: bool,
     /// The members, by ascending id.
     pub members: Vec<Member>,
 }
 
 impl View {
-    /// What this node sees now.
+    /// Captures a node's current view.
     pub(crate) fn of<M: StateMachine>(node: &HostNode<M>) -> Self {
         let raft = node.raft();
         let configuration = raft.configuration();
@@ -43,7 +43,7 @@ impl View {
         }
     }
 
-    /// Whether this node sees something else now. Nothing is allocated for it.
+    /// Whether the node's view has changed. Does not allocate.
     pub(crate) fn is_outdated<M: StateMachine>(&self, node: &HostNode<M>) -> bool {
         let raft = node.raft();
         let version = raft.configuration().index;

@@ -1,4 +1,4 @@
-//! What runs on a witness in the place of a state machine.
+//! The placeholder state machine of a witness.
 
 use std::fmt;
 
@@ -6,12 +6,12 @@ use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The state machine of a [witness](crate::Server::witness), which has no state. Whatever clients ask is for the
-/// leader.
+/// The empty state machine of a [witness](crate::Server::witness). All requests of clients are for
+/// the leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Witness;
 
-/// Commands and queries of other members' state machines, which a witness does not look into.
+/// An opaque command or query of the other members' state machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Anything;
 
@@ -34,7 +34,7 @@ impl StateMachine for Witness {
         Ok(())
     }
 
-    /// So that queries are passed on to the leader, too.
+    /// Makes the witness forward queries to the leader too.
     fn is_renewal(_query: &Anything) -> bool {
         true
     }
@@ -46,7 +46,7 @@ impl Serialize for Anything {
     }
 }
 
-/// Takes all bytes that there are.
+/// Consumes all remaining bytes.
 impl<'de> Deserialize<'de> for Anything {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_tuple(usize::from(u16::MAX), Rest)
@@ -63,7 +63,7 @@ impl<'de> Visitor<'de> for Rest {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut bytes: A) -> Result<Anything, A::Error> {
-        // The end of the bytes is an error to the decoder.
+        // The decoder reports the end of the input as an error.
         while let Ok(Some(_byte)) = bytes.next_element::<u8>() {}
         Ok(Anything)
     }

@@ -1,6 +1,6 @@
-//! Messages in words: for the log of a member, and for programs that show what a cluster says.
+//! Describes messages as text, for a member's log and for monitoring tools.
 //!
-//! `19@3` stands for the entry at index 19, of term 3. No text has a user's keys or values in it.
+//! `19@3` denotes the entry at index 19, of term 3. No text contains a user's keys or values.
 
 use coracle::message::{
     Admin, Answer, AppendOutcome, AppendReply, Chunk, ChunkOutcome, ChunkReply, Message, Reply,
@@ -10,43 +10,43 @@ use coracle::{EntryId, Term};
 use coracle_disk::walk;
 use serde::{Deserialize, Serialize};
 
-/// What kind of message it is.
+/// The kind of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Kind {
     /// Entries from a leader.
     Append,
-    /// A leader's sign of life: an append without entries.
+    /// An append without entries.
     #[serde(rename(serialize = "append"))]
     Heartbeat,
-    /// The answer to either.
+    /// The reply to an append or a heartbeat.
     AppendReply,
     /// A request for a vote.
     Vote,
     /// A vote, or its refusal.
     VoteReply,
-    /// A question whether a vote would be granted.
+    /// A request for a pre-vote.
     PreVote,
-    /// The answer to it.
+    /// A pre-vote, or its refusal.
     PreVoteReply,
-    /// A follower's question up to where it must have applied the log before it can answer a read.
+    /// A follower's request for the index that it must apply before it answers a read.
     Read,
-    /// The answer to it.
+    /// The reply with that index.
     ReadReply,
-    /// A piece of a snapshot.
+    /// A chunk of a snapshot.
     Snapshot,
     /// How much of a snapshot has arrived.
     SnapshotReply,
-    /// A leader's order to take its place.
+    /// A leader's order to start an election at once.
     TimeoutNow,
-    /// What nodes ask and answer before they are in one cluster.
+    /// A request or reply between nodes that are not in one cluster yet.
     Hello,
     /// A client's request.
     Client,
-    /// The answer to a client.
+    /// The reply to a client.
     Reply,
-    /// What is no [`Message`].
+    /// Anything that is not a [`Message`].
     Other,
 }
 
@@ -98,7 +98,7 @@ impl Kind {
         }
     }
 
-    /// Whether it belongs to an election: there are few of these, and they explain all others.
+    /// Whether it belongs to an election. These messages are rare, and explain the others.
     #[must_use]
     pub const fn elects(self) -> bool {
         matches!(
@@ -108,8 +108,8 @@ impl Kind {
     }
 }
 
-/// The term that a message names: the sender's, or the one that it wants to be elected in. Clients and nodes
-/// that are in no cluster yet name none.
+/// The term in a message: the sender's, or the one in which it seeks election. Messages of clients
+/// and of nodes outside a cluster have none.
 #[must_use]
 pub const fn term(message: &Message<'_>) -> Option<Term> {
     Some(match message {
@@ -131,7 +131,7 @@ pub const fn term(message: &Message<'_>) -> Option<Term> {
     })
 }
 
-/// What a message says, in one short line.
+/// Describes a message in one short line.
 #[must_use]
 pub fn text(message: &Message<'_>) -> String {
     match message {

@@ -1,4 +1,4 @@
-//! Which family of addresses a client uses, where names have both.
+//! Chooses a client's address family where names resolve to both.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -10,8 +10,8 @@ use coracle::{ClientEvent, Server};
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform;
 
-/// Whether nodes answer at the IPv6 addresses alone. All are asked at once, and where a port is
-/// closed the system says so, so a node on this machine is found without a wait.
+/// Whether nodes answer over IPv6 only. All addresses are probed at once. The system reports closed
+/// ports, so a local node is found without waiting.
 pub fn is_newer_only(older: &[SocketAddr], newer: &[SocketAddr]) -> bool {
     let (mut older, mut newer) = (Asked::new(older), Asked::new(newer));
     let mut deadline = Instant::now() + PATIENCE;
@@ -36,9 +36,9 @@ pub fn is_newer_only(older: &[SocketAddr], newer: &[SocketAddr]) -> bool {
     }
 }
 
-/// Servers of one family that are asked for their status.
+/// Status probes to the servers of one family.
 struct Asked {
-    /// Those that may still answer.
+    /// The probes that may still be answered.
     sockets: Vec<(UdpSocket, Vec<u8>)>,
     has_answered: bool,
 }
@@ -46,7 +46,7 @@ struct Asked {
 enum Said {
     Answer,
     Nothing,
-    /// Nobody is there.
+    /// The port is closed.
     Refusal,
 }
 
@@ -58,7 +58,7 @@ impl Asked {
 
     fn ask(&self) {
         for (socket, question) in &self.sockets {
-            // What is wrong is heard next.
+            // The next receive reports a failure.
             let _sent = socket.send(question);
         }
     }
@@ -82,7 +82,7 @@ impl Asked {
     }
 }
 
-/// A socket that is told when the port at the other end is closed.
+/// Opens a connected socket, which is told if the remote port is closed.
 fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
     let from: SocketAddr = match to {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
@@ -94,7 +94,7 @@ fn connect(to: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// The datagram that asks a node for its status.
+/// Encodes a status request.
 fn question(address: SocketAddr) -> Option<Vec<u8>> {
     let mut client = platform::client(&[Server { address, id: None }]).ok()?;
     client.status(Some(0)).ok()?;
@@ -105,7 +105,7 @@ fn question(address: SocketAddr) -> Option<Vec<u8>> {
 }
 
 const PATIENCE: Duration = Duration::from_millis(500);
-/// How much later an answer over IPv4 may come than one over IPv6.
+/// How long to wait for an IPv4 answer after an IPv6 one.
 const LEAD: Duration = Duration::from_millis(50);
 const REPEAT: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_micros(100);

@@ -1,4 +1,4 @@
-//! Looks names up side by side: a name server that is silent delays each by many seconds.
+//! Resolves names concurrently, since a silent name server delays each by many seconds.
 
 use std::io::{self, Error, ErrorKind};
 use std::net::SocketAddr;
@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use super::{look_up_other, numeric};
 
-/// What some names mean, as far as it is known.
+/// Lookups in progress, and their results so far.
 pub struct Lookup {
-    /// In the order of the names. Without an answer so far it is an error of the kind `AddrNotAvailable`.
+    /// In the order of the names. A pending lookup has an `AddrNotAvailable` error.
     pub found: Vec<io::Result<Vec<SocketAddr>>>,
     answers: Receiver<Answer>,
 }
 
-/// What the name at this place means.
+/// A name's index and its addresses.
 type Answer = (usize, io::Result<Vec<SocketAddr>>);
 
 impl Lookup {
-    /// Begins to look these up. What is written as numbers is known at once.
+    /// Starts the lookups. Numeric addresses resolve at once.
     pub fn begin(names: &[&str]) -> Self {
         let (tell, answers) = channel();
         let look_up = |(place, name): (usize, &&str)| {
@@ -30,7 +30,7 @@ impl Lookup {
             let waits = format!("{name}: the name server has not answered yet");
             let tell = tell.clone();
             thread::Builder::new().name("names".to_owned()).spawn(move || {
-                // Nothing may wait for it any more.
+                // The receiver may have stopped waiting.
                 let _told = tell.send((place, look_up_other(&name)));
             })?;
             Err(Error::new(ErrorKind::AddrNotAvailable, waits))
@@ -38,7 +38,7 @@ impl Lookup {
         Self { found: names.iter().enumerate().map(look_up).collect(), answers }
     }
 
-    /// Waits until all are looked up, but no longer than this.
+    /// Waits for all lookups, or for `limit`.
     pub fn wait(&mut self, limit: Duration) {
         let deadline = Instant::now() + limit;
         let left = || deadline.saturating_duration_since(Instant::now());
@@ -47,7 +47,7 @@ impl Lookup {
         }
     }
 
-    /// Waits until one is found, or there is an answer for each.
+    /// Waits until one name resolves, or all have failed.
     pub fn wait_for_any(&mut self) {
         while !self.found.iter().any(Result::is_ok)
             && let Ok(answer) = self.answers.recv()

@@ -1,8 +1,8 @@
-//! The ways in which people write an address.
+//! Accepted notations of an address.
 
 use std::io::{self, Error, ErrorKind};
 
-/// The port of an address that names none.
+/// The port of an address that has none.
 pub const DEFAULT_PORT: u16 = 50051;
 
 /// Rewrites an address as `HOST:PORT`, without looking it up.

@@ -1,4 +1,4 @@
-//! The address at which the others reach this member.
+//! Determines the address at which the other members reach this one.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -9,22 +9,22 @@ use log::warn;
 use super::reached_from;
 use crate::environment::Network;
 
-/// What this member was told of its own address. Whether that reaches it depends on where the others are.
+/// This member's configured addresses. Whether they are reachable depends on where the others are.
 #[derive(Clone, Debug)]
 pub struct Own {
     id: NodeId,
     listen: SocketAddr,
-    /// The address that it was told to advertise, as a name, and what that means.
+    /// The name to advertise, and its address.
     advertised: Option<(String, SocketAddr)>,
-    /// Whether the log says that others cannot reach that.
+    /// Whether it was logged as unreachable.
     is_told: bool,
 }
 
 impl Own {
-    /// A member that listens here, and advertises this.
+    /// Resolves the advertised address of a member that listens at `listen`.
     ///
     /// # Errors
-    /// When that is not found.
+    /// If it does not resolve.
     pub fn new(
         id: NodeId,
         listen: SocketAddr,
@@ -39,8 +39,8 @@ impl Own {
         Ok(Self { id, listen, advertised, is_told: false })
     }
 
-    /// Where members at these addresses reach this one, if that is known. An address of the loopback
-    /// interface counts only while all that are known are on this machine; others may be `missing`.
+    /// The address at which `others` reach this member, if it is known. A loopback address counts
+    /// only while all of them are local and none is `missing`.
     pub fn toward(
         &mut self,
         others: impl Iterator<Item = SocketAddr> + Clone,
@@ -59,9 +59,9 @@ impl Own {
             self.warn(told, found);
         }
         let is_alone = others.clone().next().is_none();
-        // Members that are found or join later may be on other machines.
+        // Members that resolve or join later may be on other machines.
         let may_mislead = match near {
-            // The own name means another address there.
+            // Other machines resolve this machine's name to another address.
             Some(near) if near.ip() == OWN_NAME => missing || is_alone && self.advertised.is_some(),
             Some(_) => missing && is_alone,
             None => missing,
@@ -69,7 +69,7 @@ impl Own {
         found.filter(|found| !may_mislead || !found.ip().is_loopback())
     }
 
-    /// Where the others reach this member, whatever it was told to advertise.
+    /// The address at which the others reach this member, ignoring the advertised one.
     fn find(
         &self,
         told: Option<SocketAddr>,
@@ -86,10 +86,10 @@ impl Own {
         asked.find_map(|other| Some(SocketAddr::new(network.route(self.listen.ip(), other)?, port)))
     }
 
-    /// Says once that other machines cannot reach what this member was told.
+    /// Warns once that other machines cannot reach the configured address.
     fn warn(&mut self, told: SocketAddr, found: Option<SocketAddr>) {
         let Self { id, listen, is_told, .. } = self;
-        // Without a network yet there is nothing to say.
+        // The network may not be up yet.
         let is_lasting = found.is_some() || !listen.ip().is_unspecified();
         if !is_lasting || std::mem::replace(is_told, true) {
             return;
@@ -106,8 +106,7 @@ impl Own {
         }
     }
 
-    /// Whether an address that was stated for this member is as good as one that it would find: this machine
-    /// still has it, maybe among others.
+    /// Whether a listed address is still valid, because this machine still has it.
     pub fn is_still(&self, stated: SocketAddr, network: &dyn Network) -> bool {
         self.is_found_out()
             && stated.port() == self.listen.port()
@@ -120,18 +119,18 @@ impl Own {
         self.listen.ip().is_loopback()
     }
 
-    /// Whether this member has to find its address out.
+    /// Whether this member has to discover its address.
     pub const fn is_found_out(&self) -> bool {
         self.advertised.is_none() && self.listen.ip().is_unspecified()
     }
 
-    /// The name that it advertises, if that is not an address, and what it means now.
+    /// The advertised name and its current address, unless the name is numeric.
     pub fn name(&self) -> Option<(&str, SocketAddr)> {
         let (name, address) = self.advertised.as_ref()?;
         name.parse::<SocketAddr>().is_err().then_some((name, *address))
     }
 
-    /// The name that it advertises means this address now.
+    /// Records a new address for the advertised name.
     pub fn rename(&mut self, found: SocketAddr) {
         if let Some((_, address)) = &mut self.advertised {
             *address = found;
@@ -139,7 +138,7 @@ impl Own {
     }
 }
 
-/// What Debian writes into `/etc/hosts` for a machine's own name.
+/// The address that Debian's `/etc/hosts` gives to the machine's own name.
 pub const OWN_NAME: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 1, 1));
 
 #[cfg(test)]

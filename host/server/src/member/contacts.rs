@@ -1,9 +1,9 @@
-//! Where the other members are.
+//! Tracks the addresses of the other members.
 //!
-//! A member is known by the name that this one was told at its start, by the address that the log
-//! states, and by where its datagrams come from. The first two may be out of date: a name means another
-//! address after a machine was replaced, and a container gets a new one with each start. So what is heard
-//! counts, and a name is looked up again while its member is silent.
+//! There are three sources: the name configured at the start, the address in the log, and the
+//! source of the member's datagrams. The first two can be stale, since a replaced machine or a
+//! restarted container gets a new address. So the source of datagrams takes precedence, and a
+//! silent member's name is resolved again.
 
 mod names;
 mod twin;
@@ -27,34 +27,34 @@ use names::Found;
 pub use names::Names;
 use twin::Twin;
 
-/// All other members that this one knows a way to.
+/// The addresses of all other known members.
 pub struct Contacts {
     id: NodeId,
     all: Vec<Contact>,
     names: Names,
-    /// The members that this one was told to join: their addresses, without ids.
+    /// The servers to join, whose ids are unknown.
     joined: Option<String>,
-    /// How long a member must be silent before it is looked for elsewhere.
+    /// How long a member must be silent before its other addresses are tried.
     silence: Ticks,
-    /// When to look next whether a member is silent.
+    /// When to check for silent members next.
     look_at: Ticks,
 }
 
 struct Contact {
     id: NodeId,
-    /// As this member was told at its start.
+    /// The name configured at the start.
     name: Option<String>,
-    /// Where it is by its name, or by what this member was told of it.
+    /// The address from its name, or from another node.
     told: Option<SocketAddr>,
-    /// What the log states.
+    /// The address in the log.
     stated: Option<SocketAddr>,
-    /// Where its datagrams go; where the log says, without this.
+    /// The destination of its datagrams. If `None`, the address in the log is used.
     address: Option<SocketAddr>,
-    /// The own address at which it was heard.
+    /// The local address at which it was heard.
     own: Option<IpAddr>,
-    /// When it was last heard from there.
+    /// When it was last heard from `address`.
     heard: Ticks,
-    /// Whether its name was not found, and the log says so.
+    /// Whether its name failed to resolve, which has been logged.
     is_lost: bool,
     /// The incarnation that `address` was learned from, if the configuration did not name it.
     newcomer: Option<MemberId>,
@@ -91,7 +91,7 @@ impl Contacts {
         }
     }
 
-    /// Where to send what is for this member, which the log states at this address.
+    /// The destination for a member whose address in the log is `stated`.
     pub fn locate(&self, id: NodeId, stated: &Address) -> Option<Endpoint> {
         let known = self.all.iter().find(|contact| contact.id == id);
         let remote = known.and_then(|contact| contact.address).or_else(|| place(stated))?;
@@ -111,7 +111,7 @@ impl Contacts {
             .collect()
     }
 
-    /// Notes that a member is at this address, unless more is known.
+    /// Records a member's address, unless a better one is known.
     pub fn meet(&mut self, id: NodeId, address: SocketAddr) {
         match self.all.iter_mut().find(|contact| contact.id == id) {
             Some(contact) => {
@@ -121,26 +121,26 @@ impl Contacts {
         }
     }
 
-    /// Where the others are, as far as that is known.
+    /// The known addresses of the others.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + Clone {
         self.all.iter().filter_map(|contact| contact.address)
     }
 
-    /// Whether the address of some is not known.
+    /// Whether any member's address is unknown.
     pub fn has_lost(&self) -> bool {
         self.all.iter().any(|contact| contact.address.is_none())
     }
 
-    /// Where a member was heard lately.
+    /// The address at which a member was recently heard.
     pub fn heard_at(&self, id: NodeId, now: Ticks) -> Option<SocketAddr> {
         let known = self.all.iter().find(|contact| contact.id == id)?;
         known.address.filter(|_| !known.is_silent(now, self.silence))
     }
 
-    /// Takes note of where a datagram comes from. A member that was heard elsewhere lately stays there:
-    /// one with several addresses may answer from any of them.
+    /// Records the source of a datagram. A member that was recently heard at another address keeps
+    /// that one, since a multi-homed member may answer from any of its addresses.
     ///
-    /// Returns whether the sender may be a clone of it, and is to be challenged.
+    /// Returns whether the sender may be a clone, and must be challenged.
     pub fn hear<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -181,7 +181,7 @@ impl Contacts {
             self.add(Contact { own, heard: now, newcomer, ..Contact::new(id, Some(from.remote)) });
             return None;
         };
-        // A stray process must not keep a member's datagrams from the member.
+        // A stray process must not divert a member's datagrams.
         let has_precedence = newcomer.is_none() && known.newcomer.as_ref().is_some_and(is_unnamed);
         match known.address {
             Some(before) if before == from.remote => {}
@@ -210,13 +210,13 @@ impl Contacts {
     }
 
     fn add(&mut self, contact: Contact) {
-        // Only members are heard, so there are never many more than a cluster has.
+        // Only members are recorded, so the table stays near the size of a cluster.
         if self.all.len() < 2 * MAX_NODES {
             self.all.push(contact);
         }
     }
 
-    /// Looks for silent members elsewhere: where the log states them, and by their names.
+    /// Tries the other addresses of silent members: those in the log, and those of their names.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
         if now >= self.look_at {
             self.search(node, now);
@@ -250,7 +250,7 @@ impl Contacts {
             {
                 self.names.ask(contact.id, name, contact.told);
             }
-            // What this member was told may be out of date, and so may the log: it tries both in turn.
+            // Either address may be stale, so they are tried in turn.
             let other = if contact.address == contact.told { contact.stated } else { contact.told };
             if let Some(other) = other.filter(|it| !is_first && Some(*it) != contact.address) {
                 debug!("node {} is looked for at {other} too", contact.id);
@@ -283,7 +283,7 @@ impl Contacts {
             Ok(address) => {
                 contact.is_lost = false;
                 let is_new = contact.told.replace(address) != Some(address);
-                // One that is heard is where it is heard, whatever others know of it.
+                // The source of its datagrams takes precedence over what others report.
                 if is_new && contact.is_silent(now, silence) {
                     info!("Node {id} is looked for at {address}");
                     contact.address = Some(address);
@@ -297,17 +297,18 @@ impl Contacts {
         }
     }
 
-    /// When to look again though nothing happens.
+    /// When the next update is due.
     pub const fn deadline(&self) -> Ticks {
         self.look_at
     }
 }
 
-/// Where the log states a member.
+/// A member's address in the log.
 fn stated(members: &Configuration<MAX_NODES>, id: NodeId) -> Option<SocketAddr> {
     let named = members.members.iter().rfind(|member| member.member.id == id)?;
     place(&named.address)
 }
 
-/// How long a member is silent at least before it is looked for. With slow heartbeats it is three of them.
+/// The minimum silence before other addresses are tried. With slow heartbeats it is three
+/// intervals.
 const SILENCE: Ticks = Ticks(2_000_000);

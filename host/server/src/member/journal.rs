@@ -1,4 +1,4 @@
-//! Logs what happens to a node: elections, entries, and what its operator must know.
+//! Logs a node's elections, entries and operational problems.
 
 mod alarms;
 mod copies;
@@ -32,10 +32,10 @@ use silence::Silence;
 use tail::Tail;
 use unsaved::Unsaved;
 
-/// Says what has changed since it last looked.
+/// Logs the changes since its last update.
 ///
-/// Only a log level that shows single entries pays for them. At others an entry costs one
-/// comparison, and neither an allocation nor a description.
+/// Entries cost time only at log levels that show them. At other levels an entry costs one
+/// comparison, with no allocation or formatting.
 pub struct Journal {
     describe: Describe,
     role: Option<RoleName>,
@@ -47,34 +47,33 @@ pub struct Journal {
     forgetful: Forgetful,
     copies: Copies,
     alarms: Alarms,
-    /// Since when the disk has no room for every command, and whether that was told.
+    /// Since when the disk is full, and whether that was logged.
     full_since: Option<Ticks>,
     full_told: bool,
-    /// For how long the disk had not finished a write when that was looked at last; zero while it is
-    /// quick.
+    /// How long a write had been pending at the last update; zero while the disk is fast.
     unwritten_told: Ticks,
-    /// How often the leader's snapshot found no room here, and how many were installed when that
-    /// was told.
+    /// How often the leader's snapshot did not fit, and the number of installs when that was
+    /// logged.
     refused: u32,
     refusal_told: Option<u32>,
     unsaved: Unsaved,
     counters: Counters,
-    /// When the leader last sent heartbeats, and when that was last told.
+    /// When the leader last sent heartbeats, and when that was last logged.
     beat_at: Option<Ticks>,
     beat_told: Option<Ticks>,
-    /// The last entries that were told.
+    /// The last entries logged as committed and as applied.
     commit: Index,
     applied: Index,
-    /// What is behind them.
+    /// The uncommitted entries.
     tail: Tail,
     messages: Messages,
     followers: Followers,
-    /// Since it last knew a leader.
+    /// The requests for votes since it last knew a leader.
     asking: Repeated,
 }
 
 impl Journal {
-    /// Of a node as it begins, of which nothing is told yet. Commands are shown as `describe` puts them.
+    /// Creates the journal of a starting node. `describe` formats its commands.
     pub fn new<M: StateMachine>(node: &HostNode<M>, describe: Describe, timing: Timing) -> Self {
         Self {
             describe,
@@ -105,7 +104,7 @@ impl Journal {
         }
     }
 
-    /// Is shown a datagram before the node takes it.
+    /// Observes a datagram before the node receives it.
     pub fn on_received<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -118,7 +117,7 @@ impl Journal {
         }
     }
 
-    /// Is shown a datagram that leaves for another member. What has led to it is told first.
+    /// Observes a datagram to another member. The events that caused it are logged first.
     pub fn on_sent<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -133,7 +132,7 @@ impl Journal {
         }
     }
 
-    /// Looks at the node.
+    /// Logs what has changed.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         let raft = node.raft();
         let id = raft.member().id;
@@ -175,7 +174,7 @@ impl Journal {
             info!("Node {id} follows node {leader} in term {}", raft.term());
         }
         self.leader = leader;
-        // A witness hears of entries, and has none.
+        // A witness learns of entries, but stores none.
         if log_enabled!(Level::Info) && !raft.is_witness() {
             self.tail.update(node, self.describe);
             self.tell_entries(id, node);
@@ -187,14 +186,14 @@ impl Journal {
         self.outside.remind(node, roster, now);
     }
 
-    /// When to look again though nothing happens.
+    /// When the next update is due.
     pub fn deadline(&self) -> Option<Ticks> {
         let full = self.full_since.filter(|_| !self.full_told);
         self.outside.deadline().into_iter().chain(full.map(|since| since.plus(FULL_FOR))).min()
     }
 
-    /// A disk that is full for a moment only waits for the next segment to be made ready. What waits to
-    /// be written takes room too, so one that hangs is told of as such.
+    /// Logs a disk that stays full. A brief shortage only means that the next segment is not ready.
+    /// Pending writes also count as used space, so a hung disk is reported as hung, not as full.
     fn tell_room(&mut self, id: NodeId, storage: &impl Storage, now: Ticks) {
         if storage.room() >= usize::from(DATAGRAM_BYTES) {
             let since = self.full_since.take();
@@ -217,7 +216,7 @@ impl Journal {
         }
     }
 
-    /// The others go on meanwhile, and a leader hands over; but an operator must look at the disk.
+    /// Logs a slow write. The cluster works around it, but an operator must check the disk.
     fn tell_wait(&mut self, id: NodeId, span: Ticks) {
         let told = self.unwritten_told;
         if span >= SLOW_FOR && told < span {
@@ -264,7 +263,7 @@ impl Journal {
         }
     }
 
-    /// At most once a second, or quick heartbeats would leave nothing else to read.
+    /// Logs heartbeats at most once a second, so that they do not flood the log.
     fn tell_beat<M: StateMachine>(&mut self, id: NodeId, node: &HostNode<M>, now: Ticks) {
         let counters = node.raft().counters();
         if counters.heartbeats != self.counters.heartbeats {
@@ -292,7 +291,7 @@ impl Journal {
             self.applied = base;
         }
         while self.commit < commit || self.applied < applied {
-            // Each entry is committed before it is applied, and the next one comes behind both.
+            // An entry is committed, then applied, before the next one is logged.
             let is_next = self.commit <= self.applied || self.applied >= applied;
             if self.commit < commit && is_next {
                 self.commit = self.commit.next();
@@ -309,7 +308,7 @@ impl Journal {
     }
 }
 
-/// What an operator waits for, and what only an operator can do something about.
+/// Logs the conditions that an operator waits for or must act on.
 fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, condition: Condition) {
     let id = node.raft().member().id;
     let is_lost = matches!(condition, Condition::Hopeless | Condition::Halted);
@@ -354,8 +353,8 @@ fn seconds(span: Ticks) -> String {
     format!("{:.1} s", std::time::Duration::from_micros(span.0).as_secs_f64())
 }
 
-/// How long a write must take before that is told.
+/// A write that takes this long is logged.
 const SLOW_FOR: Ticks = Ticks(1_000_000);
-/// How long there must be no room before that is told.
+/// A disk that is full for this long is logged.
 const FULL_FOR: Ticks = Ticks(1_000_000);
 const BEAT_INTERVAL: Ticks = Ticks(1_000_000);

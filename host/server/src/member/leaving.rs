@@ -1,13 +1,13 @@
-//! Ends a member that is asked to: a leader first hands leadership over.
+//! Stops a member on request. A leader first transfers leadership.
 
 use coracle::{NodeId, Part, RoleName, StateMachine, Ticks, Timing, TransferError};
 use log::{info, warn};
 
 use crate::platform::HostNode;
 
-/// How far a member has come with its end.
+/// The progress of a planned stop.
 pub struct Leaving {
-    /// Why it is to end.
+    /// The reason for the stop.
     reason: String,
     patience: Ticks,
     stage: Stage,
@@ -15,9 +15,9 @@ pub struct Leaving {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// Nothing was done yet.
+    /// Not started yet.
     Asked,
-    /// Another voter shall lead before `ends_at`. If none was heard for as long as `silence`, none will.
+    /// Waits until `ends_at` for another voter to lead, unless all are silent for `silence`.
     HandingOver {
         heard_at: Ticks,
         silence: Ticks,
@@ -30,18 +30,18 @@ enum Stage {
 }
 
 impl Leaving {
-    /// The end of a member with these spans of time, for this reason.
+    /// Plans a stop for this reason.
     pub fn new(reason: String, timing: Timing) -> Self {
         let patience = timing.election_min.min(MOST_PATIENCE);
         Self { reason, patience, stage: Stage::Asked }
     }
 
-    /// Begins a handover where one is needed. To be called before the node is polled, so that it is
+    /// Starts a transfer if one is needed. Call it before polling the node, so that the order is
     /// sent at once.
     pub fn begin<M: StateMachine>(&mut self, node: &mut HostNode<M>, now: Ticks) {
         if let Stage::Asked = self.stage {
             let is_needed = node.raft().role() == RoleName::Leader && has_other_voters(node);
-            // The successor must hear of it, be elected and say so.
+            // The successor must receive the order, win the election and announce it.
             let least = node.raft().broadcast_time().times(3);
             let (silence, ends_at) =
                 (ANSWER_PATIENCE.max(least), now.plus(self.patience.max(least)));
@@ -56,7 +56,7 @@ impl Leaving {
             return;
         };
         if std::mem::replace(leads, node.raft().role() == RoleName::Leader) {
-            // A node that stands in its place has just said so.
+            // A candidate has just been heard.
             *heard_at = if *leads { last_heard(node, now).max(*heard_at) } else { now };
         }
         if now >= heard_at.plus(*silence) {
@@ -72,9 +72,9 @@ impl Leaving {
                 info!("Node {id} hands leadership over to node {to}: {}", self.reason);
                 *told = Some(to);
             }
-            // It may be otherwise before the time is over.
+            // That may change before the deadline.
             Err(TransferError::InProgress | TransferError::Unreachable) => {}
-            // It leads no longer.
+            // It no longer leads.
             Err(TransferError::NotLeader(_)) => {}
             Err(error) => {
                 warn!("Node {id} cannot hand leadership over: {error:?}");
@@ -83,8 +83,8 @@ impl Leaving {
         }
     }
 
-    /// Whether the node may end now. To be called after the node was polled: what it owes has left
-    /// then, its vote for the successor as well.
+    /// Whether the node may stop now. Call it after polling the node, so that its pending datagrams
+    /// have been sent, including its vote for the successor.
     pub fn is_over<M: StateMachine>(&self, node: &HostNode<M>, now: Ticks) -> bool {
         let raft = node.raft();
         let id = raft.member().id;
@@ -102,7 +102,7 @@ impl Leaving {
         true
     }
 
-    /// When to look again though nothing happens.
+    /// When the next check is due.
     pub fn deadline(&self) -> Option<Ticks> {
         match self.stage {
             Stage::HandingOver { heard_at, silence, ends_at, .. } => {
@@ -119,13 +119,13 @@ fn has_other_voters<M: StateMachine>(node: &HostNode<M>) -> bool {
     members.any(|member| member.member.id != raft.member().id && member.part == Part::Voter)
 }
 
-/// When a leader has heard another node last.
+/// When a leader last heard another node.
 fn last_heard<M: StateMachine>(node: &HostNode<M>, now: Ticks) -> Ticks {
     let others = node.raft().peers().filter_map(|peer| peer.progress);
     others.map(|progress| now.since(progress.silent_for)).max().unwrap_or_default()
 }
 
-/// How long a node that runs may take to answer, where elections have not taken longer.
+/// The time allowed for a running node's answer, unless elections have taken longer.
 const ANSWER_PATIENCE: Ticks = Ticks(100_000);
-/// However slow elections are: an operator or a service manager waits for the end.
+/// The limit even with slow elections, since an operator or a service manager is waiting.
 const MOST_PATIENCE: Ticks = Ticks(1_000_000);

@@ -7,22 +7,22 @@ use log::{Level, info, log_enabled};
 use crate::address;
 use crate::platform::HostNode;
 
-/// What was told last. Only committed configurations are told: others may still be undone.
+/// The configuration that was last logged. Uncommitted ones are not logged, as they may be undone.
 #[derive(Default)]
 pub struct Membership {
     version: Index,
     members: Vec<Member>,
-    /// The node whose request to join was logged last: it repeats the request.
+    /// The node whose request to join was last logged. It repeats its request.
     asked: Option<MemberId>,
-    /// Whether this node has yet to get what was there when it was taken in.
+    /// Whether this node has yet to catch up after being added.
     is_behind: bool,
-    /// Whether it was blank when it was looked at first.
+    /// Whether it was blank at the first update.
     began_blank: bool,
     has_looked: bool,
 }
 
 impl Membership {
-    /// Tells of a client's request, if it is one to be taken in.
+    /// Logs a request to join.
     pub fn on_request<M: StateMachine>(&mut self, node: &HostNode<M>, request: &Request<'_>) {
         if !log_enabled!(Level::Info) {
             return;
@@ -41,7 +41,7 @@ impl Membership {
         }
     }
 
-    /// Tells of another configuration, if one is committed, and when this node has what was there.
+    /// Logs a newly committed configuration, and when this node has caught up.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>) {
         let raft = node.raft();
         let configuration = raft.configuration();
@@ -62,7 +62,7 @@ impl Membership {
         }
     }
 
-    /// What is new in a configuration, for the node that is `own`.
+    /// Describes the changes in a configuration, from the point of view of `own`.
     fn follow(
         &mut self,
         own: MemberId,
@@ -71,14 +71,14 @@ impl Membership {
     ) -> Vec<(NodeId, String)> {
         let mut told = Vec::new();
         let is_first = self.members.is_empty();
-        // A snapshot may bring a configuration from before this node was taken in.
+        // A snapshot may bring a configuration from before this node was added.
         let is_newcomer = self.members.iter().all(|it| it.member != own);
-        // A node that has joined may get the log so quickly that it has its vote already.
+        // A new node may catch up so quickly that it is already a voter.
         let was_taken_in = is_newcomer && self.began_blank && version > Index(1);
         for member in members {
             let is_own = member.member == own;
             let is_promoted = is_own && was_taken_in && member.part == Part::Voter;
-            // The members that a cluster begins with, or that were there before, are no news.
+            // Founders and earlier members are not logged.
             if is_first && (!is_own || member.part == Part::Voter && !is_promoted) {
                 continue;
             }
@@ -97,7 +97,7 @@ impl Membership {
                 continue;
             }
             let what = if members.iter().any(|it| it.member.id == id) {
-                // The node that was promoted is still there.
+                // The promoted node is still a member.
                 format!("has replaced its earlier incarnation {}", gone.member.incarnation)
             } else {
                 "is no longer a member".to_owned()
@@ -111,7 +111,7 @@ impl Membership {
     }
 }
 
-/// What a member is now that it was not before.
+/// Describes the change of a member's part.
 const fn news(before: Option<Part>, now: Part) -> Option<&'static str> {
     match (before, now) {
         (None, Part::Learner) => Some("is a learner"),
@@ -124,7 +124,7 @@ const fn news(before: Option<Part>, now: Part) -> Option<&'static str> {
         (Some(Part::Learner), Part::Recruit) => Some("is to be promoted when it has caught up"),
         (Some(Part::Recruit), Part::Learner) => Some("is not to be promoted any more"),
         (Some(Part::Voter | Part::Demoted), Part::Learner) => Some("is demoted: it is a learner"),
-        // The same as before, or half way in a joint configuration.
+        // Unchanged, or in the middle of a joint configuration.
         (_, _) => None,
     }
 }
@@ -141,7 +141,7 @@ mod tests {
         Member { member, sizes, part, address: Address::EMPTY }
     }
 
-    /// What node 4 tells, which began blank, of one configuration behind the other.
+    /// The lines that node 4, which started blank, logs for a sequence of configurations.
     fn told(configurations: &[&[Member]]) -> (Vec<(NodeId, String)>, bool) {
         let mut membership = Membership { began_blank: true, ..Membership::default() };
         let own = member(4, Part::Learner).member;

@@ -1,11 +1,11 @@
-//! Says when the path to a follower takes smaller datagrams than members send, and when that is over.
+//! Logs when the path to a follower drops full-size datagrams, and when it recovers.
 
 use coracle::{NarrowPath, StateMachine, Ticks};
 use log::{info, warn};
 
 use crate::platform::HostNode;
 
-/// The narrow paths of a leader, as they were seen last.
+/// A leader's narrow paths at the last update.
 #[derive(Default)]
 pub struct Paths {
     seen: Vec<Seen>,
@@ -15,20 +15,20 @@ pub struct Paths {
 struct Seen {
     path: NarrowPath,
     since: Ticks,
-    /// Whether that was told, and that an entry is too large for it.
+    /// Whether the narrow path was logged, and whether an entry too large for it was.
     is_told: bool,
     is_blocked_told: bool,
 }
 
 impl Paths {
-    /// Looks at a node, once a second.
+    /// Checks the paths, once a second.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
         if now.since(self.looked) < LOOK_INTERVAL {
             return;
         }
         self.looked = now;
         let raft = node.raft();
-        // Another leader finds out for itself.
+        // The next leader probes its own paths.
         let leads = raft.leader() == Some(raft.member().id);
         self.seen.retain(|seen| {
             let to = seen.path.to;
@@ -75,5 +75,5 @@ impl Seen {
 }
 
 const LOOK_INTERVAL: Ticks = Ticks(1_000_000);
-/// Where datagrams are lost at random a path may look narrow for a moment.
+/// Random loss can make a path look narrow briefly.
 const LASTS_FOR: Ticks = Ticks(2_000_000);

@@ -1,4 +1,4 @@
-//! Replaces a node that cannot go on by a blank one, in the same process.
+//! Replaces a node that cannot continue with a blank one, in the same process.
 
 use std::io;
 
@@ -12,8 +12,8 @@ use crate::platform::ThreadMachine;
 use crate::settings::Settings;
 
 impl<M: ThreadMachine> Member<M> {
-    /// Gives up the data of a halted node, if its settings say so. Otherwise its commands and reads
-    /// fail, since no leader will ever answer them.
+    /// Discards the data of a halted node, if its settings allow that. Otherwise fails its commands
+    /// and reads, since no leader will ever answer them.
     #[cold]
     pub(super) fn start_over_if_halted(&mut self) -> io::Result<()> {
         if self.node.raft().condition() != Condition::Halted {
@@ -28,10 +28,10 @@ impl<M: ThreadMachine> Member<M> {
         self.replace_node()
     }
 
-    /// Handles a node that has stopped for good.
+    /// Handles a node that has stopped permanently.
     ///
     /// # Errors
-    /// Says why it has stopped, unless a blank node has taken its place.
+    /// The reason that it stopped, unless a blank node has replaced it.
     #[cold]
     pub(super) fn on_stopped(&mut self, error: &NodeError<DiskError>) -> io::Result<()> {
         match error {
@@ -76,7 +76,7 @@ impl<M: ThreadMachine> Member<M> {
         self.replace_node()
     }
 
-    /// The new node holds nothing, so reads that were under way are asked for again.
+    /// The new node is empty, so pending reads are restarted.
     fn replace_node(&mut self) -> io::Result<()> {
         let Some(constructor) = &self.constructor else { return Ok(()) };
         let mut blank = |settings: &Settings| {

@@ -1,4 +1,4 @@
-//! Many datagrams in one system call, as Linux can.
+//! Batched socket calls on Linux.
 
 use std::array;
 use std::io::{self, IoSliceMut};
@@ -21,36 +21,36 @@ use rustix::net::sockopt::{
 use super::Endpoint;
 use super::outgoing::Outgoing;
 
-/// A socket that does not block.
+/// A non-blocking socket.
 pub struct Socket {
     inner: UdpSocket,
     incoming: Incoming,
     outgoing: Outgoing,
-    /// How often the system was called, beyond what was told.
+    /// System calls since the last `take_calls`.
     calls: u64,
 }
 
-/// Datagrams that were taken from the system.
+/// A batch of received datagrams.
 struct Incoming {
     headers: MultiHeaders<SockaddrStorage>,
     bytes: Box<[[u8; DATAGRAM_BYTES]]>,
-    /// Whether the socket has several addresses, and says for each datagram at which one it was reached.
+    /// Whether the socket has several addresses, and so reports each datagram's destination.
     has_several: bool,
     arrived: [Option<(usize, Endpoint)>; BATCH],
-    /// The next one to be given, and how many there are.
+    /// The index of the next datagram, and the size of the batch.
     next: usize,
     count: usize,
-    /// How many the system is asked for. Each costs a little, so it is fewer while few arrive together.
+    /// The batch size to request. Each slot has a cost, so it shrinks while traffic is light.
     wanted: usize,
-    /// Whether the system had no more than these.
+    /// Whether this batch drained the socket.
     is_all: bool,
 }
 
 impl Socket {
-    /// Takes a socket that does not block.
+    /// Wraps a non-blocking socket.
     ///
     /// # Errors
-    /// When a socket with several addresses cannot be asked at which one it was reached.
+    /// If a wildcard socket cannot report the destination of datagrams.
     pub fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         let own = socket.local_addr()?;
         let room = || match own {
@@ -79,21 +79,21 @@ impl Socket {
         Ok(Self { inner: UdpSocket::from_std(socket), incoming, outgoing, calls: 0 })
     }
 
-    /// What is waited for.
+    /// The event source to register.
     pub const fn source(&mut self) -> &mut UdpSocket {
         &mut self.inner
     }
 
-    /// How often the system was called to receive and to send since this was asked last.
+    /// Returns and resets the count of receive and send calls.
     pub const fn take_calls(&mut self) -> u64 {
         std::mem::replace(&mut self.calls, 0)
     }
 
-    /// Takes the next datagram that has arrived; none when there is none. The system is asked for as many
-    /// as fit, and if there were fewer, not at once again: the next one makes an event.
+    /// Returns the next datagram, if any. After a partial batch the socket is not read again at
+    /// once, since the next arrival raises an event.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Those of the system call.
     pub fn receive(&mut self, into: &mut [u8]) -> io::Result<Option<(usize, Endpoint)>> {
         let incoming = &mut self.incoming;
         if incoming.next == incoming.count {
@@ -101,7 +101,7 @@ impl Socket {
                 return Ok(None);
             }
             self.calls += 1;
-            // Room for many would be cleared for each lone datagram.
+            // A large batch would have to be zeroed for each single datagram.
             if incoming.wanted <= FEWEST {
                 incoming.fill::<FEWEST>(&self.inner)?;
             } else if incoming.wanted <= FEW {
@@ -123,8 +123,8 @@ impl Socket {
         Ok(Some((length.min(into.len()), from)))
     }
 
-    /// Sends a datagram, together with those that come before [`flush`](Self::flush). `lost` is told of
-    /// each that cannot be sent.
+    /// Queues a datagram until [`flush`](Self::flush). `lost` is called for each that cannot be
+    /// sent.
     pub fn send(
         &mut self,
         to: Endpoint,
@@ -137,14 +137,14 @@ impl Socket {
         self.outgoing.add(to, datagram);
     }
 
-    /// Has everything leave that was sent.
+    /// Flushes queued datagrams.
     pub fn flush(&mut self, lost: &mut dyn FnMut(Endpoint, io::Error)) {
         self.calls += self.outgoing.flush(&self.inner, lost);
     }
 }
 
 impl Incoming {
-    /// Asks the system for as many as are wanted, which are no more than `MOST`.
+    /// Receives a batch of `wanted` datagrams, which is at most `MOST`.
     fn fill<const MOST: usize>(&mut self, socket: &UdpSocket) -> io::Result<()> {
         (self.next, self.count) = (0, 0);
         let mut places = self.bytes.iter_mut().map(<[u8; DATAGRAM_BYTES]>::as_mut_slice);
@@ -172,11 +172,11 @@ impl Incoming {
     }
 }
 
-/// Has routers cut what is too long for them. Where a tunnel takes smaller datagrams and nothing says so,
-/// all those that may not be cut would be lost.
+/// Lets routers fragment datagrams. Otherwise a tunnel with a smaller MTU and no ICMP errors would
+/// drop all large ones.
 ///
 /// # Errors
-/// When the system does not know the socket.
+/// If the socket option cannot be set.
 pub fn allow_fragments(socket: &std::net::UdpSocket) -> io::Result<()> {
     match socket.local_addr()? {
         SocketAddr::V4(_) => set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?,
@@ -190,7 +190,7 @@ fn address(storage: &SockaddrStorage) -> Option<SocketAddr> {
     old.or_else(|| storage.as_sockaddr_in6().map(|it| SocketAddrV6::from(*it).into()))
 }
 
-/// The own address at which a datagram has arrived.
+/// The local address at which a datagram arrived.
 fn own(info: &ControlMessageOwned) -> Option<IpAddr> {
     match info {
         ControlMessageOwned::Ipv4PacketInfo(info) => {
@@ -203,9 +203,9 @@ fn own(info: &ControlMessageOwned) -> Option<IpAddr> {
     }
 }
 
-/// Longer than any that is sent; what is longer is damaged.
+/// Longer than any valid datagram.
 const DATAGRAM_BYTES: usize = 1500;
 const BATCH: usize = 64;
 const FEW: usize = 8;
-/// One more than one, so that it is seen when that was all.
+/// Two, so that a single datagram shows that the socket is drained.
 const FEWEST: usize = 2;

@@ -1,4 +1,4 @@
-//! How much the system keeps for a socket.
+//! The socket's kernel buffers.
 
 use std::io;
 use std::net::UdpSocket;
@@ -9,18 +9,18 @@ use rustix::net::sockopt::{
     socket_send_buffer_size,
 };
 
-/// Has the system keep more of what arrives and leaves than usual: the usual room is full within a millisecond
-/// of a flood, or with a few hundred clients, and what comes then is lost. The system may allow less than that
-/// (`net.core.rmem_max` and `net.core.wmem_max` of Linux), which is logged.
+/// Enlarges the receive and send buffers. The default size overflows within a millisecond of a
+/// flood, or with a few hundred clients. A lower system limit (`net.core.rmem_max` and
+/// `net.core.wmem_max` on Linux) is logged.
 ///
 /// # Errors
-/// When the socket cannot be asked what it has.
+/// If the buffer sizes cannot be read.
 pub fn enlarge_buffers(socket: &UdpSocket) -> io::Result<()> {
     let wanted = [
         set_socket_recv_buffer_size(socket, WANTED_BYTES),
         set_socket_send_buffer_size(socket, WANTED_BYTES),
     ];
-    // Some systems refuse what is more than they allow, and leave it as it was.
+    // Some systems refuse a size above their limit, and keep the old one.
     for error in wanted.into_iter().filter_map(Result::err) {
         debug!("a buffer of {WANTED_BYTES} bytes is refused: {error}");
     }

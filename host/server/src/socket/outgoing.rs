@@ -1,8 +1,8 @@
-//! Datagrams that wait to be sent, and leave with as few system calls as Linux allows.
+//! Queues datagrams, and sends them with as few system calls as Linux allows.
 //!
-//! Those that go to one address one behind the other, and are equally long but for a shorter last one, pass
-//! the system as one piece that it cuts at the end (segmentation offload): six times as fast as one by one.
-//! To their receivers there is no difference.
+//! Consecutive datagrams of equal length to one address, of which the last may be shorter, are
+//! passed to the kernel as one buffer (segmentation offload). That is six times as fast as sending
+//! them one by one, and receivers see no difference.
 
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
@@ -22,16 +22,16 @@ use super::Endpoint;
 use crate::environment::Network;
 use crate::system::SystemNetwork;
 
-/// Datagrams that are to be sent together, all from the same own address.
+/// A batch of outgoing datagrams from one local address.
 pub struct Outgoing {
     headers: Headers,
     local: Option<IpAddr>,
-    /// All datagrams, one behind the other.
+    /// All datagrams, concatenated.
     bytes: Box<[u8]>,
     used: usize,
     runs: [Run; RUNS],
     count: usize,
-    /// Whether the system cuts what is sent in one piece.
+    /// Whether segmentation offload is available.
     cuts: bool,
 }
 
@@ -44,28 +44,28 @@ struct Run {
     to: SocketAddr,
 }
 
-/// One set for each combination of what is told to the system beside a datagram.
+/// One set of headers for each combination of control messages.
 struct Headers {
     plain: MultiHeaders<SockaddrStorage>,
-    /// With the own address.
+    /// With the source address.
     addressed: MultiHeaders<SockaddrStorage>,
-    /// With the length of each datagram, for one run.
+    /// With the segment size of one run.
     cut: MultiHeaders<SockaddrStorage>,
     /// With both.
     cut_addressed: MultiHeaders<SockaddrStorage>,
 }
 
 impl Outgoing {
-    /// None yet, for this socket.
+    /// Creates an empty batch for this socket.
     ///
     /// # Errors
-    /// When it has no address.
+    /// If the socket has no address.
     pub fn new(socket: &std::net::UdpSocket) -> io::Result<Self> {
         let (own, both) = match socket.local_addr()? {
             SocketAddr::V4(_) => (cmsg_space!(in_pktinfo), cmsg_space!(u16, in_pktinfo)),
             SocketAddr::V6(_) => (cmsg_space!(in6_pktinfo), cmsg_space!(u16, in6_pktinfo)),
         };
-        // A system that does not know this would send all of them as one long datagram.
+        // A kernel without this option would send the whole run as one datagram.
         let cuts = setsockopt(socket, UdpGsoSegment, &0).is_ok();
         let nobody = Run { start: 0, end: 0, each: 0, to: SocketAddr::from(([0; 4], 0)) };
         Ok(Self {
@@ -84,15 +84,15 @@ impl Outgoing {
         })
     }
 
-    /// Whether another datagram can go with those that wait.
+    /// Whether another datagram fits this batch.
     pub fn takes(&self, to: Endpoint) -> bool {
         self.count == 0
             || self.local == to.local && self.count < RUNS && self.used + DATAGRAM_BYTES <= BYTES
     }
 
-    /// Adds a datagram that it takes.
+    /// Adds a datagram that fits.
     pub fn add(&mut self, to: Endpoint, datagram: &[u8]) {
-        // Nothing longer is ever sent: it would not cross a network whole.
+        // Longer datagrams are never sent, since they would be fragmented.
         let length = datagram.len().min(DATAGRAM_BYTES);
         let (start, end) = (self.used, self.used + length);
         let Some(place) = self.bytes.get_mut(start..end) else { return };
@@ -110,24 +110,23 @@ impl Outgoing {
         }
     }
 
-    /// Has all of them leave, and says how often the system was called. `lost` is told of each address to
-    /// which some could not be sent.
+    /// Flushes the batch, and returns the number of system calls. `lost` is called for each address
+    /// to which a send failed.
     pub fn flush(&mut self, socket: &UdpSocket, lost: &mut dyn FnMut(Endpoint, io::Error)) -> u64 {
         let (mut done, mut calls) = (0, 0);
         while done < self.count {
             calls += 1;
             match self.send_from(done, socket) {
-                // A datagram that cannot be sent ends the call before it, and makes an error at its
-                // front.
+                // A failing datagram ends the call early, and yields its error once it comes first.
                 Ok(sent) => done += sent,
                 Err(Errno::EINTR) => {}
-                // This machine has lost the address that was asked: the system chooses another one.
+                // The machine no longer has this source address, so the kernel must choose one.
                 Err(Errno::EINVAL | Errno::EADDRNOTAVAIL | Errno::ENETUNREACH)
                     if self.local.is_some_and(|own| !SystemNetwork.has_address(own)) =>
                 {
                     self.local = None;
                 }
-                // The interface cannot, or takes only what is shorter than each of them.
+                // The interface lacks offload, or its MTU is below the segment size.
                 Err(error @ (Errno::EINVAL | Errno::EIO | Errno::EMSGSIZE | Errno::EOPNOTSUPP))
                     if self.cuts && self.runs.get(done).is_some_and(Run::has_several) =>
                 {
@@ -146,14 +145,14 @@ impl Outgoing {
         calls
     }
 
-    /// Sends some runs from this one on, and says how many of them have left whole.
+    /// Sends runs starting at `first`, and returns how many were sent completely.
     fn send_from(&mut self, first: usize, socket: &UdpSocket) -> Result<usize, Errno> {
         let waiting = self.runs.get_mut(first..self.count).unwrap_or_default();
         let Some(run) = waiting.first_mut().filter(|run| run.has_several()) else {
             return self.send_single(first, socket);
         };
         let (is_cut, each) = (self.cuts, u16::try_from(run.each).unwrap_or(u16::MAX));
-        // Where the system does not cut them, one leaves with each call.
+        // Without offload, each call sends one datagram.
         let end = if is_cut { run.end } else { run.start + run.each };
         let slices = [[IoSlice::new(self.bytes.get(run.start..end).unwrap_or_default())]];
         let to = [Some(SockaddrStorage::from(run.to))];
@@ -163,17 +162,17 @@ impl Outgoing {
         Ok(usize::from(run.start == run.end))
     }
 
-    /// The same of those that are one datagram each.
+    /// Like `send_from`, for runs of one datagram each.
     fn send_single(&mut self, first: usize, socket: &UdpSocket) -> Result<usize, Errno> {
         let waiting = self.runs.get(first..self.count).unwrap_or_default();
         if let ([run], None) = (waiting, self.local) {
-            // A lone datagram needs none of the headers.
+            // A single datagram needs no headers.
             let datagram = self.bytes.get(run.start..run.end).unwrap_or_default();
             let sent = socket.send_to(datagram, run.to);
             let error = |error: io::Error| error.raw_os_error().map_or(Errno::EIO, Errno::from_raw);
             return sent.map(|_| 1).map_err(error);
         }
-        // Nor do a few need room for many, which would be cleared each time.
+        // A small batch avoids zeroing the space for a large one.
         if waiting.len() <= FEW {
             self.send_up_to::<FEW>(first, socket)
         } else {
@@ -206,7 +205,7 @@ impl Run {
         self.end - self.start > self.each
     }
 
-    /// Whether a datagram of this length can follow its last one.
+    /// Whether a datagram of this length can extend the run.
     fn takes(&self, to: SocketAddr, length: usize) -> bool {
         let bytes = self.end - self.start;
         let is_whole = self.each > 0 && bytes.is_multiple_of(self.each);
@@ -219,7 +218,7 @@ impl Run {
 }
 
 impl Headers {
-    /// Sends one message for each slice, and says how many have left.
+    /// Sends one message per slice, and returns how many were sent.
     fn send<'a>(
         &'a mut self,
         socket: &UdpSocket,
@@ -257,12 +256,12 @@ impl Headers {
 }
 
 const DATAGRAM_BYTES: usize = 1500;
-/// How many runs leave together at most.
+/// The maximum number of runs in a batch.
 const RUNS: usize = 32;
-/// As many as a lone command makes at once in a cluster of five.
+/// The datagrams of a single command in a cluster of five.
 const FEW: usize = 4;
 const BYTES: usize = 1 << 16;
-/// What the system takes as one piece: no more bytes than fit one datagram of UDP, nor more datagrams.
+/// The kernel's limits for one run: the size of a UDP datagram, and a number of segments.
 const LONGEST_RUN: usize = 65_000;
 const MOST_CUT: usize = 64;
 

@@ -1,4 +1,4 @@
-//! One datagram at a time, as every system can.
+//! Portable socket calls, one datagram at a time.
 
 use std::io::{self, ErrorKind};
 
@@ -6,47 +6,47 @@ use mio::net::UdpSocket;
 
 use super::Endpoint;
 
-/// Has routers cut what is too long for them, where there is a call for it.
+/// Would let routers fragment datagrams, but there is no portable option for that.
 ///
 /// # Errors
-/// None here.
+/// Never on this platform.
 #[allow(clippy::unnecessary_wraps, reason = "the other kind can fail")]
 #[cfg(not(target_os = "linux"))]
 pub const fn allow_fragments(_socket: &std::net::UdpSocket) -> io::Result<()> {
     Ok(())
 }
 
-/// A socket that does not block.
+/// A non-blocking socket.
 pub struct Socket {
     inner: UdpSocket,
-    /// How often the system was called, beyond what was told.
+    /// System calls since the last `take_calls`.
     calls: u64,
 }
 
 impl Socket {
-    /// Takes a socket that does not block.
+    /// Wraps a non-blocking socket.
     ///
     /// # Errors
-    /// None here; others may lack what they need.
+    /// Never on this platform.
     #[allow(clippy::unnecessary_wraps, reason = "the other kind can fail")]
     pub fn new(socket: std::net::UdpSocket) -> io::Result<Self> {
         Ok(Self { inner: UdpSocket::from_std(socket), calls: 0 })
     }
 
-    /// What is waited for.
+    /// The event source to register.
     pub const fn source(&mut self) -> &mut UdpSocket {
         &mut self.inner
     }
 
-    /// How often the system was called to receive and to send since this was asked last.
+    /// Returns and resets the count of receive and send calls.
     pub const fn take_calls(&mut self) -> u64 {
         std::mem::replace(&mut self.calls, 0)
     }
 
-    /// Takes the next datagram that has arrived; none when there is none.
+    /// Returns the next datagram, if any.
     ///
     /// # Errors
-    /// Those of the system.
+    /// Those of the system call.
     pub fn receive(&mut self, into: &mut [u8]) -> io::Result<Option<(usize, Endpoint)>> {
         self.calls += 1;
         match self.inner.recv_from(into) {
@@ -56,7 +56,7 @@ impl Socket {
         }
     }
 
-    /// Sends a datagram. `lost` is told of one that cannot be sent.
+    /// Sends a datagram. `lost` is called if that fails.
     pub fn send(
         &mut self,
         to: Endpoint,
@@ -69,6 +69,6 @@ impl Socket {
         }
     }
 
-    /// Has everything leave that was sent: here it has.
+    /// Does nothing, since no datagram is queued.
     pub const fn flush(&mut self, _lost: &mut dyn FnMut(Endpoint, io::Error)) {}
 }

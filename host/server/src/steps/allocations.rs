@@ -1,5 +1,5 @@
-//! The loop of a member allocates nothing for a client's command: counted by the allocator of these
-//! tests, on three members that speak over the loopback interface.
+//! Checks that a member's loop allocates nothing for a client's command, with a counting allocator
+//! and three members on the loopback interface.
 
 use std::array;
 use std::net::UdpSocket;
@@ -63,7 +63,7 @@ fn members_allocate_nothing_for_a_command() {
     // The first commands find the leader and open the session.
     (0..50).for_each(|_| _ = clients.command(&mut members));
     let mut commands: Vec<u64> = (0..1000).map(|_| clients.command(&mut members)).collect();
-    // What is looked at every two seconds may allocate, and falls into a few of them.
+    // Periodic chores may allocate, and coincide with a few commands.
     commands.sort_unstable();
     assert_eq!(commands[900], 0, "one command in ten has members allocate something");
 }

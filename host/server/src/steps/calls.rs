@@ -1,5 +1,5 @@
-//! How often the loops of members call the system for commands. The turns of three members and of their
-//! clients are taken in one thread, so that nothing depends on which of them is quick.
+//! Counts the system calls per command. Three members and their clients take turns in one thread,
+//! so that scheduling has no effect.
 
 use std::array;
 use std::net::UdpSocket;
@@ -16,7 +16,7 @@ use crate::event_loop::bind;
 use crate::platform::{HostClient, client};
 use crate::roster::servers_on;
 
-/// Clients that share a socket, and ask together.
+/// Clients that share a socket, and send their requests together.
 pub struct Clients {
     socket: UdpSocket,
     all: Box<[Box<HostClient>]>,
@@ -30,7 +30,7 @@ impl Clients {
         Self { socket, all }
     }
 
-    /// Has each of them carry out a command, and says how often the members have allocated anything for it.
+    /// Runs one command per client, and returns the number of the members' allocations.
     pub fn command(&mut self, members: &mut [Steps<Store>; 3]) -> u64 {
         let mut allocated = 0;
         let mut buffer = [0; 1500];
@@ -39,7 +39,7 @@ impl Clients {
         let mut left = self.all.len();
         while left > 0 {
             for client in &mut self.all {
-                // Their time is that of turns: on a slow machine they would repeat their requests.
+                // Time is counted in turns, or a slow machine would cause retries.
                 client.tick(Ticks(10));
                 left -= usize::from(poll(client, &self.socket));
             }
@@ -57,7 +57,7 @@ impl Clients {
     }
 }
 
-/// Sends what a client has to send. Whether its command is done.
+/// Sends a client's pending datagrams. Returns whether its command is done.
 fn poll(client: &mut HostClient, socket: &UdpSocket) -> bool {
     let mut buffer = [0; 1500];
     loop {
@@ -85,7 +85,7 @@ pub fn turn(members: &mut [Steps<Store>; 3]) {
     }
 }
 
-/// All calls but those that wait: turns that found nothing have waited too.
+/// All calls except waits, which idle turns make too.
 fn calls(members: &[Steps<Store>; 3]) -> u64 {
     let counted = members.iter().map(|member| member.traffic().counted());
     counted.map(|counted| counted.calls - counted.waits).sum()
@@ -110,7 +110,7 @@ fn commands_that_come_together_cost_few_system_calls() {
         let mut clients = Clients::new(count, &ports);
         // Sessions are opened first, and the leader found.
         (0..3).for_each(|_| _ = clients.command(&mut members));
-        // Heartbeats fall into some rounds, the more the slower a machine is: the median has none.
+        // Some rounds include heartbeats, more on a slow machine. The median has none.
         let mut rounds = [0; ROUNDS];
         for round in &mut rounds {
             let before = calls(&members);

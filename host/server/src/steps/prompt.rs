@@ -1,4 +1,4 @@
-//! What a member has to send leaves before it does anything else: others wait for it.
+//! Checks that a member sends its datagrams before any other work, since peers wait for them.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ fn datagrams_have_left_when_a_member_was_polled() {
     other.set_nonblocking(true).unwrap();
     let mut member = member(ports, 0);
     let start = Instant::now();
-    // It is alone, and asks the others.
+    // It is alone, and contacts its peers.
     while member.traffic().counted().sent == 0 {
         assert!(start.elapsed() < Duration::from_secs(20), "it asks nobody");
         member.wait().unwrap();
@@ -21,6 +21,6 @@ fn datagrams_have_left_when_a_member_was_polled() {
         member.receive();
         assert_eq!(member.poll().unwrap(), None);
     }
-    // On the loopback interface a datagram has arrived when it is sent.
+    // Loopback delivery is immediate.
     other.recv(&mut [0; 1500]).unwrap();
 }

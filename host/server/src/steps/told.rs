@@ -1,5 +1,5 @@
-//! A member is told the time after a datagram was taken and before it gets it: the process may have
-//! been stopped in between, for longer than a lease lasts.
+//! Checks that the clock is read between receiving a datagram and handling it. The process may have
+//! been stopped in between, for longer than a lease.
 
 use std::thread;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn a_datagram_finds_a_member_that_knows_the_time() {
     let ports = ports();
     let mut member = member(ports, 0);
     let sender = bind(loopback(0), Duration::ZERO).unwrap();
-    // On the loopback interface it has arrived when it is sent.
+    // Loopback delivery is immediate.
     sender.send_to(b"anything", loopback(ports[0])).unwrap();
     member.pass_time().unwrap();
     let before = member.member.now();

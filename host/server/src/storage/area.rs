@@ -1,20 +1,20 @@
-//! The bytes of a snapshot in memory, in blocks that are taken from the system as they are written.
+//! A snapshot in memory, in blocks that are allocated on demand.
 
 use coracle::{Full, Sink};
 
-/// So many bytes at most.
+/// A byte array with a maximum size.
 pub struct Area {
     blocks: Vec<Vec<u8>>,
     most: usize,
 }
 
 impl Area {
-    /// Nothing yet.
+    /// Creates an empty area.
     pub const fn new(most: usize) -> Self {
         Self { blocks: Vec::new(), most }
     }
 
-    /// How many bytes it has, from the first to the last one written.
+    /// The offset after the last byte written.
     pub fn length(&self) -> usize {
         let before = self.blocks.len().saturating_sub(1) * BLOCK_BYTES;
         before + self.blocks.last().map_or(0, Vec::len)
@@ -25,10 +25,10 @@ impl Area {
         self.blocks.iter().map(Vec::as_slice)
     }
 
-    /// Writes at this place.
+    /// Writes at this offset.
     ///
     /// # Errors
-    /// `Full`: they are too many, or the system has no memory for them.
+    /// `Full` if the limit is exceeded, or an allocation fails.
     pub fn put(&mut self, offset: usize, bytes: &[u8]) -> Result<(), Full> {
         offset.checked_add(bytes.len()).filter(|end| *end <= self.most).ok_or(Full)?;
         let (mut offset, mut rest) = (offset, bytes);
@@ -45,7 +45,7 @@ impl Area {
             if block.len() == start {
                 block.extend_from_slice(now);
             } else {
-                // Pieces of a leader's snapshot come in any order.
+                // Chunks of a leader's snapshot arrive in any order.
                 block.resize(block.len().max(start + now.len()), 0);
                 let place = block.get_mut(start..start + now.len()).ok_or(Full)?;
                 place.copy_from_slice(now);
@@ -56,7 +56,7 @@ impl Area {
         Ok(())
     }
 
-    /// Reads from this place on. What was never written is zeros.
+    /// Reads from this offset. Unwritten bytes are zero.
     pub fn read(&self, offset: usize, into: &mut [u8]) {
         let (mut offset, mut rest) = (offset, into);
         while !rest.is_empty() {
@@ -73,7 +73,7 @@ impl Area {
     }
 }
 
-/// Writes behind what is there.
+/// Appends to the area.
 impl Sink for Area {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Full> {
         self.put(self.length(), bytes)

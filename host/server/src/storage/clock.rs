@@ -1,4 +1,4 @@
-//! The time of a storage: how long writes take, and how long its disk has been full.
+//! The clock that measures how long writes take, and how long a disk has been full.
 
 use std::time::Instant;
 

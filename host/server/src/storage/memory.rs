@@ -1,4 +1,4 @@
-//! Snapshots of members that store nothing: another thread writes them into memory.
+//! In-memory snapshots for members without a directory, written by another thread.
 
 use std::any::Any;
 use std::io;
@@ -11,9 +11,9 @@ use coracle_disk::Later;
 
 use super::area::Area;
 
-/// The snapshot that others catch up from, and one of a leader while its pieces come.
+/// The current snapshot, and a leader's while its chunks arrive.
 pub struct Snapshots {
-    /// How many bytes each of them may have.
+    /// The maximum size of each.
     most: usize,
     kept: Area,
     staged: Option<(SnapshotName, Area)>,
@@ -28,7 +28,7 @@ pub type Task = Box<dyn FnOnce() + Send>;
 type Written = (Area, Summary);
 
 impl Snapshots {
-    /// None yet. `wake` is called from another thread when there is news.
+    /// Starts without a snapshot. Another thread calls `wake` when one is complete.
     pub fn new(most: usize, wake: impl Fn() + Send + Sync + 'static) -> Self {
         let wake: Arc<dyn Fn() + Send + Sync> = Arc::new(wake);
         Self::with_spawner(most, move |task| {
@@ -50,10 +50,10 @@ impl Snapshots {
         Self { most, kept: Area::new(0), staged: None, next: None, spawn: Box::new(spawn) }
     }
 
-    /// What became of the snapshot that was written, if that is known since this was called last.
+    /// Returns the outcome of a snapshot that has completed since the last call.
     ///
     /// # Errors
-    /// The thread that wrote it has panicked.
+    /// If the writing thread has panicked.
     pub fn take_saved(&mut self) -> io::Result<Option<SaveOutcome>> {
         let Some(next) = &self.next else { return Ok(None) };
         let written = match next.try_recv() {
@@ -73,7 +73,7 @@ impl Snapshots {
         SaveOutcome::Kept(summary)
     }
 
-    /// Takes what has to be written now, and has another thread do the rest.
+    /// Writes the synchronous part of a snapshot, and leaves the rest to another thread.
     pub fn save(&mut self, contents: Contents<'_>) -> Saving {
         let mut draft = Draft { written: Area::new(self.most), rest: None };
         if contents(&mut draft).is_err() {
@@ -84,18 +84,18 @@ impl Snapshots {
         }
         let (tell, told) = channel();
         let spawned = (self.spawn)(Box::new(move || {
-            // Nobody wants it any more if the storage is gone.
+            // The storage may have been dropped.
             let _told = tell.send(draft.finish());
         }));
         if spawned.is_err() {
-            // The node tries again after a while.
+            // The node retries later.
             return Saving::Done(SaveOutcome::NoRoom);
         }
         self.next = Some(told);
         Saving::Submitted
     }
 
-    /// Reads bytes of one of them.
+    /// Reads from one of the snapshots.
     pub fn read(&self, place: Place, offset: u64, into: &mut [u8]) {
         let area = match place {
             Place::Kept => Some(&self.kept),
@@ -106,7 +106,7 @@ impl Snapshots {
         }
     }
 
-    /// Takes a piece of a leader's snapshot.
+    /// Stores a chunk of a leader's snapshot.
     pub fn stage(&mut self, name: SnapshotName, offset: u64, bytes: &[u8]) -> Staging {
         let is_other = self.staged.as_ref().is_none_or(|(staged, _)| *staged != name);
         if is_other {
@@ -128,7 +128,7 @@ impl Snapshots {
         self.staged = None;
     }
 
-    /// Keeps the leader's snapshot, whose pieces have all come.
+    /// Makes the leader's complete snapshot the current one.
     pub fn install(&mut self) {
         if let Some((_, area)) = self.staged.take() {
             self.kept = area;
@@ -136,14 +136,14 @@ impl Snapshots {
     }
 }
 
-/// What a state machine has written of its snapshot, and what writes the rest.
+/// The part of a snapshot that is already written, and the job that writes the rest.
 struct Draft {
     written: Area,
     rest: Option<Later>,
 }
 
 impl Draft {
-    /// The whole snapshot, unless there is no room for it.
+    /// Completes the snapshot. Returns `None` if it does not fit.
     fn finish(self) -> Option<Written> {
         let Self { mut written, rest } = self;
         rest.map_or(Ok(()), |rest| rest.write_to(&mut written)).ok()?;
@@ -156,7 +156,7 @@ impl Draft {
 
 impl Sink for Draft {
     fn write(&mut self, bytes: &[u8]) -> Result<(), Full> {
-        // All the rest was to come later.
+        // Nothing may follow the deferred part.
         if self.rest.is_some() { Err(Full) } else { self.written.write(bytes) }
     }
 
@@ -176,7 +176,7 @@ impl Drop for Woken {
     }
 }
 
-/// What is written and summed up within a millisecond is not worth a thread.
+/// A snapshot this small is written and checksummed within a millisecond, and needs no thread.
 const SHORT_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    /// Snapshots of so many bytes, and what is told when there is news.
+    /// Creates snapshots with this limit, and a receiver for their wake-ups.
     fn snapshots(most: usize) -> (Snapshots, Receiver<()>) {
         let (tell, told) = channel();
         let tell = move || tell.send(()).unwrap_or_default();

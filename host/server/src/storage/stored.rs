@@ -1,4 +1,4 @@
-//! What a directory says about its node: the members, the size of its log, and its state.
+//! Reads a directory's members, log size and state.
 
 use std::io;
 
@@ -8,8 +8,8 @@ use coracle_disk::{Recovered, walk};
 use super::HostStorage;
 use crate::platform::HostNode;
 
-/// The members that count, which need not be committed, and the entry that names them. None of them
-/// if that is not understood.
+/// The latest configuration, committed or not, and its entry. It has no members if it cannot be
+/// decoded.
 pub fn members(recovered: &Recovered) -> Option<(Index, Option<Vec<Member>>)> {
     let (index, bytes) = configurations(recovered).last()?;
     Some((index, Members::parse(bytes).map(|members| members.iter().collect())))
@@ -32,20 +32,21 @@ pub fn stated_log(recovered: &Recovered) -> Option<LogSize> {
     lists.filter_map(|members| members.iter().find(is_own)).last().map(|us| us.sizes.log)
 }
 
-/// The bytes and entries of a log with which the node certainly starts, where one of this size was too small.
+/// A log capacity, in bytes and entries, that is certain to suffice where this one was too small.
 pub fn log_needed(recovered: &Recovered, (bytes, entries): (usize, usize)) -> (usize, usize) {
     let stated = stated_log(recovered).unwrap_or_else(|| LogSize::new(0, 0));
     if bytes < stated.bytes() || entries < stated.slots() {
         return (stated.bytes(), stated.slots());
     }
-    // Twice what is stored: a ring's end may waste room, and commands leave some to other entries.
+    // Twice the stored size: the ring may waste space at its end, and reserves some for other
+    // entries.
     let count = recovered.last.index.since(recovered.base.index).saturating_mul(2);
     let count = usize::try_from(count).unwrap_or(usize::MAX / 4).next_power_of_two();
     (recovered.run.len().saturating_mul(2).max(bytes), count.max(entries))
 }
 
-/// Takes the state of the directory's snapshot, if there is one. Returns whether the state machine has read all
-/// of it.
+/// Restores the directory's snapshot, if there is one. Returns whether the state machine has read
+/// all of it.
 pub fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<bool> {
     let (HostStorage::Disk(timed), Some(kept)) = (node.storage(), &recovered.snapshot) else {
         return Ok(true);

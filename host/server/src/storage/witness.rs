@@ -1,4 +1,4 @@
-//! Where a witness keeps its vote: in a directory, or nowhere. It has no entries and no snapshots.
+//! The storage of a witness: its vote, with or without a directory. It has no entries or snapshots.
 
 use coracle::{Persisted, Receipt, Ticks, Write};
 use coracle_disk::{DiskError, News, WitnessDisk};
@@ -15,7 +15,7 @@ pub struct Ballots {
 }
 
 impl Ballots {
-    /// In this directory.
+    /// Stores the vote in this directory.
     pub fn on(disk: WitnessDisk) -> Self {
         Self { disk: Some(disk), ..Self::default() }
     }

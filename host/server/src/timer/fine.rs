@@ -1,4 +1,4 @@
-//! A timer of microseconds, of Linux.
+//! A Linux timer with microsecond resolution.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -12,17 +12,17 @@ use rustix::time::{
     timerfd_settime,
 };
 
-/// One deadline. Reaching it makes an event, which need not be acknowledged.
+/// A single deadline. Reaching it raises an event, which needs no acknowledgement.
 pub struct Timer {
     descriptor: OwnedFd,
     /// When it will fire or has fired; [`Ticks::NEVER`] before its first use.
     armed: Ticks,
-    /// How often the system was called, beyond what was told.
+    /// System calls since the last `take_calls`.
     calls: u64,
 }
 
 impl Timer {
-    /// A timer whose events carry `token`.
+    /// Creates a timer whose events carry `token`.
     pub fn new(registry: &Registry, token: Token) -> io::Result<Self> {
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         let descriptor = timerfd_create(TimerfdClockId::Monotonic, flags)?;
@@ -30,11 +30,12 @@ impl Timer {
         Ok(Self { descriptor, armed: Ticks::NEVER, calls: 0 })
     }
 
-    /// Makes an event at `deadline`, a little later or before it, so that the wait itself needs no limit.
+    /// Schedules an event for `deadline`, so that the wait needs no timeout. The event may come
+    /// early, or slightly late.
     ///
-    /// An earlier deadline that is still to come stays: one needless event costs less than a system
-    /// call for each command that moves the deadline back. So does one that is hardly later: round trips are
-    /// never measured twice as equally long.
+    /// An earlier pending deadline is kept: one spurious event costs less than a system call for
+    /// each command that postpones the deadline. A slightly later one is kept too, since measured
+    /// round trips always vary.
     pub fn arm(&mut self, deadline: Ticks, now: Ticks) -> io::Result<Option<Duration>> {
         let is_armed = self.armed > now && self.armed != Ticks::NEVER;
         let wait = deadline.since(now).0;
@@ -49,7 +50,7 @@ impl Timer {
         Ok(None)
     }
 
-    /// How often the system was called to arm it since this was asked last.
+    /// Returns and resets the count of system calls.
     pub const fn take_calls(&mut self) -> u64 {
         std::mem::replace(&mut self.calls, 0)
     }
@@ -62,9 +63,9 @@ fn timespec(micros: u64) -> Timespec {
     }
 }
 
-/// How late it may be, in microseconds.
+/// The tolerated delay, in microseconds.
 const LATEST: u64 = 250;
-/// A day: a longer wait may wake up in between.
+/// One day. A longer wait wakes up in between.
 const LONGEST: u64 = 24 * 3600 * 1_000_000;
 
 #[cfg(test)]

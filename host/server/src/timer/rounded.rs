@@ -1,4 +1,4 @@
-//! A timer without help from the system: the wait itself is as long as the deadline is away.
+//! A portable timer: the deadline becomes the timeout of the wait.
 
 use std::io;
 use std::time::Duration;
@@ -6,23 +6,24 @@ use std::time::Duration;
 use coracle::Ticks;
 use mio::{Registry, Token};
 
-/// One deadline.
+/// A single deadline.
 pub struct Timer;
 
 impl Timer {
-    /// A timer that makes no events.
+    /// Creates a timer that raises no events.
     #[allow(clippy::unnecessary_wraps, reason = "the finer timer can fail")]
     pub const fn new(_registry: &Registry, _token: Token) -> io::Result<Self> {
         Ok(Self)
     }
 
-    /// How long to wait at most. `mio` rounds it up, so that the deadline has passed then.
+    /// Returns the timeout for the wait. `mio` rounds it up, so the deadline has passed when it
+    /// expires.
     #[allow(clippy::unnecessary_wraps, reason = "the finer timer can fail")]
     pub const fn arm(&mut self, deadline: Ticks, now: Ticks) -> io::Result<Option<Duration>> {
         Ok(Some(Duration::from_micros(deadline.since(now).0)))
     }
 
-    /// The system is never called to arm it.
+    /// Always zero, since arming needs no system call.
     pub const fn take_calls(&mut self) -> u64 {
         0
     }

@@ -1,4 +1,4 @@
-//! Notices a second process that speaks under a member's id from another address, such as a clone.
+//! Detects a second process, such as a clone, that uses a member's id from another address.
 
 use coracle::Ticks;
 
@@ -12,7 +12,7 @@ pub struct Twin {
 }
 
 impl Twin {
-    /// Notes such a campaign. After a pause of twice `silence` it is a new matter.
+    /// Records such a campaign. After a pause of twice `silence` it counts as a new incident.
     pub fn note(&mut self, now: Ticks, silence: Ticks) {
         if self.last_seen == Ticks(0) || now.since(self.last_seen) > silence.times(2) {
             *self = Self { first_seen: now, ..Self::default() };
@@ -42,7 +42,7 @@ mod tests {
 
     const SILENCE: Ticks = Ticks(100);
 
-    /// How many challenges and reports follow from campaigns every 5 ticks.
+    /// Counts the challenges and reports caused by a campaign every 5 ticks.
     fn watch(heard: impl Fn(u64) -> u64) -> (usize, usize) {
         let (mut twin, mut counts) = (Twin::default(), (0, 0));
         for now in (1000..1400).step_by(5) {

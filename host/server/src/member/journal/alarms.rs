@@ -1,4 +1,4 @@
-//! Logs when another cluster, or a member that went back in time, appears and when it is gone.
+//! Logs the appearance and disappearance of another cluster, or of a rolled-back member.
 
 use coracle::{NodeId, StateMachine};
 use log::warn;

@@ -1,4 +1,4 @@
-//! Says how many servers hold new commands, where a witness stands in for those that are gone.
+//! Logs how many servers hold new commands while a witness stands in for missing ones.
 
 use std::cmp::Reverse;
 
@@ -8,14 +8,14 @@ use log::warn;
 use crate::platform::HostNode;
 use crate::roster::Roster;
 
-/// How many servers were gone when that was told last.
+/// The number of missing servers that was last logged.
 #[derive(Default)]
 pub struct Copies {
     gone: usize,
 }
 
 impl Copies {
-    /// Looks at the node, which knows it only as a leader with a witness.
+    /// Logs a change. Only a leader with a witness knows the number.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster) {
         let raft = node.raft();
         let Some(copies) = raft.copies() else {
@@ -48,7 +48,7 @@ impl Copies {
     }
 }
 
-/// The servers that are gone: those that hold least, and of these the ones that are silent longest.
+/// Names the missing servers: those with the shortest logs, and among them the longest silent.
 fn names<M: StateMachine>(node: &HostNode<M>, roster: &Roster, gone: usize) -> String {
     let configuration = node.raft().configuration();
     let is_server = |peer: &PeerStatus| {

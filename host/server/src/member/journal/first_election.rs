@@ -1,4 +1,4 @@
-//! Logs the forming of a cluster as the election of its first term.
+//! Logs the formation of a cluster as the election of its first term.
 //!
 //! A blank node has no term to campaign in. It asks the others to form a cluster instead, and leads
 //! term 1 if they accept its proposal.
@@ -19,7 +19,7 @@ pub struct FirstElection {
 }
 
 impl FirstElection {
-    /// For a node that has not run yet.
+    /// Creates the state for a node that has not run yet.
     pub fn new<M: StateMachine>(node: &HostNode<M>, timing: Timing) -> Self {
         let is_over = node.raft().role() != RoleName::Blank;
         Self { timeout: timing.election_min, since: None, is_over }

@@ -1,11 +1,11 @@
-//! Says how far a leader's followers are, at level debug.
+//! Logs the progress of a leader's followers, at level debug.
 
 use coracle::{Index, NodeId, RoleName, StateMachine, Ticks};
 use log::debug;
 
 use crate::platform::HostNode;
 
-/// What was told of the followers last.
+/// The progress that was last logged.
 #[derive(Default)]
 pub struct Followers {
     told: Vec<(NodeId, Index, Index)>,
@@ -13,7 +13,7 @@ pub struct Followers {
 }
 
 impl Followers {
-    /// Looks at the node, once a second: tells of the followers that have come further since, or fallen back.
+    /// Logs, once a second, the followers that have advanced or fallen back.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
         let raft = node.raft();
         if raft.role() != RoleName::Leader {

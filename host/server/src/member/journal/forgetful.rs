@@ -1,5 +1,5 @@
-//! Warns of nodes that were started without the storage that they had: what they have stored is still
-//! there, and no other message says so.
+//! Warns of nodes that were restarted without their storage. Their data still exists, which no
+//! other message mentions.
 
 use coracle::{MemberId, RoleName, StateMachine};
 use log::warn;
@@ -7,12 +7,12 @@ use log::warn;
 use crate::platform::HostNode;
 use crate::roster::Roster;
 
-/// The nodes that were told of, each in its latest incarnation.
+/// The latest incarnation of each node that was logged.
 #[derive(Default)]
 pub struct Forgetful(Vec<MemberId>);
 
 impl Forgetful {
-    /// Looks whether there is another one.
+    /// Warns of any new such node.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster) {
         let raft = node.raft();
         for member in raft.forgetful() {
@@ -32,14 +32,14 @@ impl Forgetful {
                     "node {name} came back without its storage, and no new cluster is formed with it: start \
                      it with its data directory again; to begin an empty cluster, stop all nodes first"
                 ),
-                // What these can do about it is told with their condition.
+                // The message about their condition has the remedy.
                 RoleName::Follower | RoleName::PreCandidate | RoleName::Candidate => {}
             }
         }
     }
 }
 
-/// The nodes that could come back with what they have stored, as people know them.
+/// Names the nodes that could return with their stored data.
 pub fn names<M: StateMachine>(node: &HostNode<M>, roster: &Roster) -> Option<String> {
     let names: Vec<String> = node.raft().forgetful().map(|it| roster.name(it.id)).collect();
     (!names.is_empty()).then(|| names.join(" "))

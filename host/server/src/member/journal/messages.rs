@@ -1,7 +1,7 @@
-//! Says what a member and the others send each other, at level debug.
+//! Logs the messages between members, at level debug.
 //!
-//! A message that repeats the one before it is told again only after a while, with how often it came. And of
-//! messages that follow each other quickly only the first ones of a second are told; the others are counted.
+//! A repeated message is logged again only after a while, with a count. Of a burst, only the first
+//! messages of each second are logged, and the rest are counted.
 
 use coracle::message::{Message, VoteRequest};
 use coracle::wire::decode;
@@ -14,16 +14,16 @@ use crate::platform::HostNode;
 use crate::seal::FastChecksum;
 use crate::words::{self, Kind};
 
-/// What was told of the messages so far.
+/// The messages logged so far.
 #[derive(Default)]
 pub struct Messages {
     topics: Vec<Topic>,
-    /// The last vote or pre-vote that each of the others has asked for.
+    /// The last vote or pre-vote request of each peer.
     asked: Vec<(NodeId, VoteRequest)>,
 }
 
 impl Messages {
-    /// Tells of a datagram that is for the node or from it, unless it is one of a client.
+    /// Logs a datagram to or from another member.
     pub fn tell<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -49,7 +49,7 @@ impl Messages {
         }
     }
 
-    /// Tells how many messages were left out, once their second is over.
+    /// Logs the number of omitted messages once their second is over.
     pub fn update(&mut self, own: NodeId, now: Ticks) {
         for topic in &mut self.topics {
             if let Some((count, span)) = topic.left_out(now) {
@@ -79,7 +79,7 @@ fn topic(topics: &mut Vec<Topic>, subject: Subject) -> &mut Topic {
     &mut topics[place]
 }
 
-/// Why the node refuses this vote, where the answer itself does not say so.
+/// The reason that the node refuses this vote, which the reply does not carry.
 fn refusal<M: StateMachine>(
     node: &HostNode<M>,
     request: &VoteRequest,
@@ -112,14 +112,14 @@ fn refusal<M: StateMachine>(
     })
 }
 
-/// Messages of one kind that go one way between two nodes.
+/// Messages of one kind, in one direction between two nodes.
 struct Topic {
     subject: Subject,
     repeated: Repeated,
     /// When the current second began, and how many lines it had.
     began: Ticks,
     lines: u32,
-    /// How many have come since that were not even put in words.
+    /// The number of messages skipped since then, without being formatted.
     skipped: u32,
 }
 
@@ -128,7 +128,7 @@ impl Topic {
         Self { subject, repeated: Repeated::default(), began: Ticks(0), lines: 0, skipped: 0 }
     }
 
-    /// What to tell of one more message, if anything.
+    /// The line to log for another message, if any.
     fn line(&mut self, now: Ticks, text: impl FnOnce() -> String) -> Option<String> {
         if now.since(self.began) >= SECOND && self.skipped == 0 {
             (self.began, self.lines) = (now, 0);
@@ -142,7 +142,7 @@ impl Topic {
         Some(line)
     }
 
-    /// How many were left out, and in how many seconds, once that is to be told.
+    /// The number of omitted messages and the seconds that they span, once that is due.
     fn left_out(&mut self, now: Ticks) -> Option<(u32, f64)> {
         let span = now.since(self.began);
         if self.skipped == 0 || span < SECOND {
@@ -155,7 +155,7 @@ impl Topic {
 }
 
 const SECOND: Ticks = Ticks(1_000_000);
-/// In a second, of one kind, to one node.
+/// The limit per second, kind and peer.
 const MOST_LINES: u32 = 10;
 
 #[cfg(test)]
@@ -166,7 +166,7 @@ mod tests {
     fn a_busy_node_tells_some_messages_and_counts_the_others() {
         let mut topic = Topic::new((Way::Out, NodeId(2), Kind::Append));
         let (mut told, mut left_out) = (0, 0);
-        // All differ, and one comes each millisecond.
+        // A different message arrives each millisecond.
         for at in 0..3000 {
             let now = Ticks(at * 1000);
             left_out += topic.left_out(now).map_or(0, |(count, _)| count);

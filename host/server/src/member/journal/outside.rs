@@ -1,4 +1,4 @@
-//! Says what a node waits for that is in no cluster.
+//! Logs what a node outside any cluster is waiting for.
 
 use coracle::{NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{info, warn};
@@ -11,20 +11,19 @@ use crate::roster::Roster;
 pub struct Outside {
     /// When to log next which nodes this one waits for, while it is blank or unknown to the others.
     remind_at: Option<Ticks>,
-    /// The others that have answered since then, while it is blank: it begins to ask them anew now and
-    /// then.
+    /// The peers that have answered since then. A blank node restarts its own list periodically.
     met: Vec<NodeId>,
-    /// Since when all of them answer, and its longest wait before it asks again.
+    /// Since when all peers answer, and the node's longest retry interval.
     met_since: Option<Ticks>,
     interval: Ticks,
-    /// How many nodes with other ids had answered when that was told.
+    /// The number of answers from unexpected ids that was last logged.
     other_ids: u32,
-    /// Whether a node that stores nothing has said how a majority can begin.
+    /// Whether a node without storage has logged how a majority can form a cluster.
     storing_told: bool,
 }
 
 impl Outside {
-    /// Looks at the node. Whether it is in no cluster.
+    /// Logs what has changed. Returns whether the node is outside any cluster.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) -> bool {
         let raft = node.raft();
         let waits = raft.role() == RoleName::Blank || raft.leader().is_none() && is_unnamed(node);
@@ -39,7 +38,7 @@ impl Outside {
         waits
     }
 
-    /// Says what it waits for, now and then.
+    /// Periodically logs what the node is waiting for.
     pub fn remind<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         if self.remind_at.is_some_and(|at| at <= now) {
             self.remind_at = Some(now.plus(REMIND_INTERVAL));
@@ -49,7 +48,7 @@ impl Outside {
         }
     }
 
-    /// When to look again though nothing happens.
+    /// When the next update is due.
     pub const fn deadline(&self) -> Option<Ticks> {
         self.remind_at
     }
@@ -62,7 +61,7 @@ impl Outside {
         }
     }
 
-    /// Says what a node that is in no cluster waits for.
+    /// Logs what a node outside any cluster is waiting for.
     fn tell<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         let raft = node.raft();
         if raft.is_witness() && raft.role() != RoleName::Blank {
@@ -78,7 +77,7 @@ impl Outside {
             );
         }
         if raft.next_timeout().is_none() {
-            // It asks no other node.
+            // It contacts no other node.
             let id = raft.member().id;
             return info!(
                 "Node {id} waits until a running cluster takes it in: see `coracle member add`"
@@ -129,13 +128,13 @@ impl Outside {
     }
 }
 
-/// Whether its log does not name this incarnation of the node: it has yet to be taken in, or was removed.
+/// Whether the log does not list this incarnation, because it is not added yet or was removed.
 fn is_unnamed<M: StateMachine>(node: &HostNode<M>) -> bool {
     let raft = node.raft();
     raft.configuration().find(raft.member()).is_none()
 }
 
-/// Says which nodes a blank one has not heard, and what happens when they are there.
+/// Logs the peers that a blank node has not heard, and what happens once they answer.
 fn tell_missing<M: StateMachine>(node: &HostNode<M>, missing: &str) {
     if node.raft().is_first_start() {
         warn!(
@@ -160,7 +159,7 @@ const OTHER_IDS: &str = "another node was started with a different list of nodes
 const STORING: &str = "nodes that store nothing form a cluster only when all are running, since none can know what \
     another one has forgotten; to begin with a majority, start each with --data-dir DIRECTORY and --first-start";
 const REMIND_INTERVAL: Ticks = Ticks(2_000_000);
-/// How long a running cluster may take to put a node in the place of its earlier incarnation: it must have missed
-/// that for an election timeout, and hear the node ask again.
+/// How long a running cluster may take to replace a node's earlier incarnation. It must miss that
+/// one for an election timeout, and then hear the new one again.
 const JOINING_INTERVALS: u64 = 30;
 const JOINING_LEAST: Ticks = Ticks(6_000_000);

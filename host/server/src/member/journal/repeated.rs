@@ -1,8 +1,8 @@
-//! Lines of the log that say the same as the one before.
+//! Suppresses repeated log lines.
 
 use coracle::Ticks;
 
-/// What was told last, when, and how often it came since.
+/// The last line, when it was logged, and how often it has repeated since.
 #[derive(Default)]
 pub struct Repeated {
     last: String,
@@ -11,7 +11,7 @@ pub struct Repeated {
 }
 
 impl Repeated {
-    /// What to tell now: new text at once, and the same again only after a while, with how often it came.
+    /// The line to log, if any: new text at once, and repeated text after a while, with a count.
     pub fn line(&mut self, text: String, now: Ticks) -> Option<String> {
         let span = now.since(self.told);
         let is_same = text == self.last;

@@ -1,4 +1,4 @@
-//! Warns when a member has had no leader for some elections, and says which others do not answer.
+//! Warns when several elections pass without a leader, and names the silent members.
 
 use coracle::{Condition, Configuration, Counters, NodeId, StateMachine, Term, Ticks};
 use log::warn;
@@ -12,22 +12,22 @@ use crate::roster::Roster;
 #[derive(Default)]
 pub struct Silence(Option<Search>);
 
-/// The time without a leader.
+/// A period without a leader.
 struct Search {
     since: Ticks,
-    /// That of the last leader.
+    /// The term of the last leader.
     term: Term,
-    /// How often the member had asked for votes when it began, and has by now.
+    /// The member's count of vote requests at the start of the period, and now.
     began: u32,
     round: u32,
-    /// The nodes that have answered since it asked last, and those that had answered the time before.
+    /// The nodes that answered the current round of requests, and the previous one.
     answering: Vec<NodeId>,
     answered: Vec<NodeId>,
     told: Option<Ticks>,
 }
 
 impl Silence {
-    /// Looks at a member, whose configuration names it.
+    /// Updates the state of a listed member.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, roster: &Roster, now: Ticks) {
         let raft = node.raft();
         let id = raft.member().id;
@@ -46,7 +46,7 @@ impl Silence {
         let Counters { pre_elections: round, .. } = *raft.counters();
         let search = self.0.get_or_insert_with(|| Search::new(now, round, raft.term()));
         search.note(round, raft.peers().filter(|it| it.has_answered).map(|it| it.member.id));
-        // Others are told what to do about these.
+        // These conditions have messages of their own.
         let is_lost = matches!(raft.condition(), Condition::Hopeless | Condition::Halted);
         if !is_lost && search.is_due(now) {
             search.told = Some(now);
@@ -63,7 +63,7 @@ impl Search {
         Self { since, term, began: round, round, answering: nodes(), answered: nodes(), told: None }
     }
 
-    /// Takes note of the nodes that have answered in this round of questions.
+    /// Records the nodes that have answered this round.
     fn note(&mut self, round: u32, answering: impl Iterator<Item = NodeId>) {
         if self.round != round {
             self.round = round;
@@ -80,7 +80,7 @@ impl Search {
     }
 }
 
-/// Why there is no leader, as far as this member can see.
+/// The reason that there is no leader, as far as this member can tell.
 fn reason<const N: usize>(
     own: NodeId,
     configuration: &Configuration<N>,
@@ -109,7 +109,7 @@ fn reason<const N: usize>(
     format!("it reaches no majority, since there is no answer from {names}")
 }
 
-/// How many questions for votes must have been in vain: others may be elected meanwhile.
+/// The number of failed rounds before the warning. Another member may win meanwhile.
 const ROUNDS: u32 = 4;
 const REPEAT_INTERVAL: Ticks = Ticks(60_000_000);
 

@@ -1,4 +1,4 @@
-//! Says what is appended to a member's log, and what a new leader's entries replace there.
+//! Logs the entries that are appended, and those that a new leader replaces.
 
 use coracle::{EntryId, Index, NodeId, RoleName, StateMachine, Term};
 use log::{Level, debug, info, log_enabled};
@@ -6,15 +6,15 @@ use log::{Level, debug, info, log_enabled};
 use crate::entries::{Describe, content};
 use crate::platform::HostNode;
 
-/// The end of the log, as it was seen last: that of its entries which were not committed.
+/// The uncommitted part of the log at the last update.
 pub struct Tail {
     last: EntryId,
     commit: Index,
-    /// From which index on entries are of which term. The last one is that of the last entry.
+    /// The first index of each term. The last pair has the term of the last entry.
     terms: Vec<(Index, Term)>,
 }
 
-/// Entries that are gone.
+/// Entries that were replaced.
 #[derive(Debug, PartialEq, Eq)]
 struct Replaced {
     first: EntryId,
@@ -22,7 +22,7 @@ struct Replaced {
 }
 
 impl Tail {
-    /// The log as it is now.
+    /// Captures the current log.
     pub fn of<M: StateMachine>(node: &HostNode<M>) -> Self {
         // A witness commits nothing, and its log starts at the last entry that it has seen.
         let (last, commit) =
@@ -33,7 +33,7 @@ impl Tail {
         tail
     }
 
-    /// Looks at the log again.
+    /// Logs the changes since the last update.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, describe: Describe) {
         let raft = node.raft();
         let (last, before) = (raft.last(), self.last);
@@ -54,7 +54,8 @@ impl Tail {
         self.commit = raft.commit();
     }
 
-    /// What stood there and is gone. The same term at an index means the same log up to there (section 5.3).
+    /// Finds the replaced entries. An equal term at an index implies equal logs up to there
+    /// (section 5.3).
     fn replaced(&self, last: EntryId, term_at: impl Fn(Index) -> Option<Term>) -> Option<Replaced> {
         let is_kept = self.last.index <= last.index
             && term_at(self.last.index).is_none_or(|term| term == self.last.term);
@@ -64,7 +65,7 @@ impl Tail {
         let mut index = self.commit.next();
         while index <= self.last.index {
             let (before, now) = (self.term_at(index)?, term_at(index));
-            // What a snapshot has in place of entries is not known.
+            // The terms of compacted entries are unknown.
             if now.is_some_and(|now| now != before) || index > last.index {
                 return Some(Replaced { first: EntryId { index, term: before }, last: self.last });
             }
@@ -77,17 +78,17 @@ impl Tail {
         self.terms.iter().rfind(|(first, _)| *first <= index).map(|(_, term)| *term)
     }
 
-    /// Forgets the entries from this one on.
+    /// Forgets the entries from this index on.
     fn cut(&mut self, from: Index) {
         self.terms.retain(|(first, _)| *first < from);
         let index = Index(from.0.saturating_sub(1));
         self.last = EntryId { index, term: self.term_at(index).unwrap_or_default() };
     }
 
-    /// Takes note of the entries from `first` to `last`.
+    /// Records the entries from `first` to `last`.
     fn extend(&mut self, (first, last): (Index, EntryId), term_at: impl Fn(Index) -> Option<Term>) {
         if self.terms.last().is_none_or(|(_, term)| *term != last.term) {
-            // Only the last one before the commit index can still be asked for.
+            // Of the terms before the commit index, only the last can still be looked up.
             let done = self.terms.iter().rposition(|(first, _)| *first <= self.commit);
             self.terms.drain(..done.unwrap_or(0));
             let mut index = first;
@@ -144,7 +145,7 @@ fn tell_appended<M: StateMachine>(
     }
 }
 
-/// For what has come at once.
+/// The limit for one batch of entries.
 const MOST_LINES: usize = 10;
 
 #[cfg(test)]

@@ -5,16 +5,16 @@ use log::warn;
 
 use super::HANDS_OVER;
 
-/// What was told of it.
+/// The state of the warning.
 #[derive(Default)]
 pub struct Unsaved {
     refused: u32,
-    /// How many snapshots had been saved when it was told that there is no room, until another one is.
+    /// The number of saved snapshots at the time of the warning, until another is saved.
     told: Option<u32>,
 }
 
 impl Unsaved {
-    /// Tells it once, since the node tries again all the time, and when there is room again.
+    /// Warns once, since the node retries constantly, and logs when there is space again.
     pub fn update(&mut self, id: NodeId, counters: &Counters, is_durable: bool) {
         let Counters { snapshots_saved: saved, snapshots_refused: refused, .. } = *counters;
         if self.told.take_if(|before| *before != saved).is_some() {
