@@ -353,7 +353,8 @@ impl<F: Files> Medium<F> {
     /// Whether enough of the next segment is allocated for now.
     #[must_use]
     pub fn is_prepared(&self) -> bool {
-        self.room() >= self.reserve.options.margin()
+        let options = &self.reserve.options;
+        self.room() >= options.margin().max(options.entry_bytes)
     }
 
     /// The bytes of commands that are guaranteed to fit in one batch. Some further space is

@@ -210,3 +210,16 @@ fn a_leaders_snapshot_that_has_come_whole_needs_no_more_room() {
     drop(disk);
     assert_eq!(open(&files.files).unwrap().1.last, new.applied);
 }
+
+/// The margin of a small segment is less than one entry.
+#[test]
+fn the_next_segment_is_allocated_before_the_largest_entry_finds_no_room() {
+    let mut medium = begin(&Fake::default());
+    for index in 1..=200 {
+        if !medium.is_prepared() {
+            medium.prepare().unwrap();
+        }
+        assert!(medium.room() >= OPTIONS.entry_bytes, "{index}: {} bytes", medium.room());
+        medium.write(&Batch { hard: None, runs: vec![(Index(index), command(1, 100))] }).unwrap();
+    }
+}
