@@ -140,8 +140,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let refused = campaign.answered.without(campaign.granted);
         if !self.quorums.has_quorum(self.quorums.peers().without(refused)) {
-            // We cannot win any more, so stop waiting for slow replies.
-            campaign.patience = Ticks(0);
+            // We cannot win as we are, so stop waiting for slow replies. After one that was late,
+            // the timer restarts, since the winner's first append or a loan is still to come.
+            let took = self.now.since(campaign.since);
+            campaign.patience =
+                if took < self.options.timing.election_min { Ticks(0) } else { took };
         } else if !campaign.is_handover {
             // The vote may be split, and the silent voters dead.
             campaign.patience = campaign.patience.min(self.broadcast.times(VOTE_PATIENCE));
@@ -191,12 +194,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Extends the election timer by the time that our vote took to become durable, since nothing
-    /// was sent before. A candidate expects the voters' disks to be as slow as its own.
+    /// was sent before. The other voters' disks are expected to be about as slow as ours.
     #[cold]
     pub(super) fn on_vote_durable(&mut self) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader.is_none() && self.hard.vote.is_some() => {
-                follower.since = self.now;
+                let took = self.now.since(follower.began);
+                follower.since = self.now.plus(took.min(self.options.timing.election_max));
             }
             Role::Candidate(campaign) => {
                 let took = self.now.since(campaign.since);

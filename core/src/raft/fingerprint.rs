@@ -113,6 +113,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::Leader(leader) => {
                 hash.add(5);
                 hash.add(leader.first.0);
+                hash.add(self.succession_time().0);
                 hash.add(u64::from(leader.gone.bits()));
                 hash.add(u64::from(leader.chunks_left));
                 hash.add(u64::from(leader.may_lease));

@@ -119,6 +119,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 }
 
 /// The number of maximal election timeouts that a coordinator gets to store its epoch.
-const AWAITED_TIMEOUTS: u64 = 6;
+const AWAITED_TIMEOUTS: u64 = 8;
 /// The number of heartbeats after its start during which a node that was left out hurries.
 const HURRIED_BEATS: u64 = 16;

@@ -528,6 +528,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ) {
         let (to, epoch) = (introduction.from.incarnation, introduction.epoch);
         let request = Granted { asked: request.term, granted: true };
+        // The sender falls silent again while it stores its vote.
+        self.await_coordinator(introduction.from.id);
         self.owe(peer, Owed::BlankPreVote { to, epoch, request });
     }
 

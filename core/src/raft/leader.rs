@@ -30,6 +30,8 @@ pub(crate) struct Leader<const N: usize> {
     pub(crate) heartbeat_at: Ticks,
     /// When to check that a quorum still responds.
     pub(crate) quorum_at: Ticks,
+    /// The broadcast time of our election. Unlike that of heartbeats, it includes a write.
+    pub(crate) election_took: Ticks,
     /// The read round in progress.
     pub(crate) round: Option<Round>,
     /// The snapshot chunks that may still be sent before the next heartbeat.
@@ -55,6 +57,7 @@ impl<const N: usize> Leader<N> {
             first,
             heartbeat_at: now.plus(timing.heartbeat),
             quorum_at: now.plus(timing.election_min),
+            election_took: Ticks(0),
             round: None,
             chunks_left: chunks,
             transfer: None,

@@ -36,6 +36,8 @@ pub(crate) struct Follower {
     pub(crate) leader: Option<usize>,
     /// When the election timer started: on hearing the leader, or on granting a vote.
     pub(crate) since: Ticks,
+    /// The first value of `since`, for measuring how long a vote takes to store.
+    pub(crate) began: Ticks,
     /// The log matches the leader's up to here. Never below the commit index.
     pub(crate) verified: Index,
     /// The datagram number of the leader's newest append.
@@ -49,7 +51,7 @@ pub(crate) struct Follower {
 impl Follower {
     /// A follower whose log matches the leader's up to `verified`.
     pub(crate) const fn new(leader: Option<usize>, since: Ticks, verified: Index) -> Self {
-        Self { leader, since, verified, newest: 0, told: Index::ZERO, promise: None }
+        Self { leader, since, began: since, verified, newest: 0, told: Index::ZERO, promise: None }
     }
 }
 
@@ -262,6 +264,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.role = Role::Leader(Leader::new(first, self.now, &self.options.timing, chunks));
         if let Role::Leader(leader) = &mut self.role {
             leader.track_followers(self.links.len(), next, self.now);
+            leader.election_took = self.broadcast;
             // Allow time for the first replies to arrive.
             leader.quorum_at = leader.quorum_at.max(self.now.plus(self.broadcast.times(2)));
         }

@@ -32,7 +32,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// id.
     ///
     /// The node refuses proposals until the successor leads or the transfer times out. The timeout
-    /// is the shortest election timeout or three broadcast times, whichever is longer.
+    /// is the shortest election timeout or three broadcast times, whichever is longer. It is extended
+    /// if our own election was slow, as it is on slow disks.
     ///
     /// # Errors
     /// [`TransferError`]: nothing has changed.
@@ -112,7 +113,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The deadline for a `TimeoutNow` sent now, the election, and the successor's first append.
     fn succession_deadline(&self) -> Ticks {
-        self.now.plus(self.options.timing.election_min.max(self.broadcast.times(3)))
+        self.now.plus(self.succession_time())
+    }
+
+    /// The successor is silent while it stores its vote, which may take as long as ours did.
+    pub(super) fn succession_time(&self) -> Ticks {
+        let timing = &self.options.timing;
+        let took = if let Role::Leader(it) = &self.role { it.election_took } else { Ticks(0) };
+        let slowest = self.broadcast.max(took.min(timing.election_max));
+        timing.election_min.max(slowest.times(3))
     }
 
     /// Whether this voter was heard recently and lacks only the entries in flight.

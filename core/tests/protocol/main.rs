@@ -10,6 +10,7 @@ mod narrow;
 mod node_entries;
 mod node_storage;
 mod node_waiting;
+mod nomination;
 mod proposals;
 mod raft_costs;
 mod raft_images;

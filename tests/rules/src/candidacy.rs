@@ -2,12 +2,12 @@
 
 use coracle::message::{Message, VoteReply};
 use coracle::wire::{Header, Introduction, Route};
-use coracle::{Incarnation, MemberId, Term, Ticks};
+use coracle::{Incarnation, MemberId, RoleName, Term, Ticks};
 
 use crate::harness::{
     Bench, ELECTION_MAX, ELECTION_MIN, FIVE, FOUR, HEARTBEAT, Network, ONE, Persisting, Sent,
-    THREE, TWO, at, entries, granted, heartbeat, member, mismatch, pre_granted, pre_granted_in,
-    pre_vote, refused,
+    THREE, TWO, at, entries, granted, handover_vote, heartbeat, member, mismatch, pre_granted,
+    pre_granted_in, pre_vote, refused,
 };
 
 /// Section 5.2: "when servers start up, they begin as followers".
@@ -380,3 +380,55 @@ const fn no(term: u64, asked: u64) -> VoteReply {
 fn leads_not(sent: &Sent) -> bool {
     sent.append_to(ONE).is_none() && sent.append_to(THREE).is_none()
 }
+
+/// On slow disks a refusal arrives when the election timeout is long over. A candidate that
+/// campaigned again at once would depose the winner of its term, or never wait for lent entries.
+pub fn a_late_refusal_restarts_the_timeout_of_a_candidate() {
+    let mut bench = slow_candidate();
+    bench.finish(0);
+    bench.pass_unseen(SLOW_WRITE);
+    let term = bench.raft.term().0;
+    bench.answers(ONE, refused(term));
+    bench.answers(THREE, refused(term));
+    bench.pass_unseen(Ticks(ELECTION_MIN.0 - 1));
+    assert_eq!(bench.raft.role(), RoleName::Candidate);
+    bench.campaign();
+}
+
+/// Section 5.6 assumes that writes are fast. A candidate allows its voters as much time for theirs
+/// as its own took.
+pub fn a_candidate_waits_for_its_own_disk_and_for_those_of_its_voters() {
+    let mut bench = slow_candidate();
+    assert_eq!(bench.raft.role(), RoleName::Candidate, "its request has not even been sent");
+    bench.finish(0);
+    assert!(bench.drive().vote_to(ONE).is_some());
+    bench.pass_unseen(SLOW_WRITE);
+    let term = bench.raft.term().0;
+    bench.answers(ONE, granted(term));
+    assert_eq!(bench.raft.role(), RoleName::Leader);
+}
+
+/// A voter's timer starts when its vote is sent, and allows for voters with slower disks.
+pub fn a_voter_with_a_slow_disk_waits_longer_for_the_winner() {
+    let mut bench = Bench::follower(&[1]);
+    bench.pass_unseen(Ticks(ELECTION_MIN.0 - 1));
+    bench.persisting = Persisting::Submitted;
+    bench.answers(ONE, handover_vote(2, at(1, 1)));
+    bench.pass_unseen(SLOW_WRITE);
+    bench.finish(0);
+    assert_eq!(bench.drive().verdict_to(ONE), Some(true));
+    bench.pass_unseen(Ticks(ELECTION_MAX.0 + ELECTION_MIN.0 - 1));
+    assert_eq!(bench.raft.role(), RoleName::Follower);
+    bench.campaign();
+}
+
+/// A candidate whose vote has been on its way to the disk for `SLOW_WRITE`.
+pub(crate) fn slow_candidate() -> Bench {
+    let mut bench = Bench::follower(&[1]);
+    bench.persisting = Persisting::Submitted;
+    bench.stand();
+    bench.pass_unseen(SLOW_WRITE);
+    bench
+}
+
+const SLOW_WRITE: Ticks = Ticks(2 * ELECTION_MAX.0);

@@ -244,7 +244,7 @@ pub fn who_has_accepted_waits_before_it_proposes() {
     bench.pass(Ticks(HALF_A_ROUND.0 - 1));
     bench.answers_outside(member(THREE), starting(nonce));
     assert_eq!(offer(&mut bench, [true, true, false]), Some(true));
-    let least = 6 * ELECTION_MAX.0;
+    let least = 8 * ELECTION_MAX.0;
     let proposed_after = (1..=least + 2 * HALF_A_ROUND.0).find(|_| {
         let sent = bench.pass(Ticks(1));
         if let Some(hello) = sent.hello_to(THREE) {
@@ -416,6 +416,34 @@ pub fn to_join_and_to_start_is_refused() {
     let raft: Result<coracle::Raft<_, _, _, 5>, _> =
         coracle::Raft::new(&both, &[], memory, random, coracle::Checksum);
     assert_eq!(raft.err(), Some(SetupError::FirstStart));
+}
+
+/// First start: a coordinator with a slow disk is silent while it stores its epoch, and again while
+/// it stores its first vote. A second cluster without it would leave it stranded.
+pub fn a_slow_coordinator_is_not_left_out_of_a_second_proposal() {
+    let mut bench = Bench::first_start(3, THREE);
+    bench.drive();
+    let without_one = |bench: &mut Bench| offer_from(bench, TWO, [false, true, true]);
+    assert_eq!(without_one(&mut bench.clone()), Some(true));
+    assert_eq!(offer(&mut bench, [true, false, true]), Some(true));
+    let almost = Ticks(8 * ELECTION_MAX.0 - 1);
+    bench.pass_unseen(almost);
+    assert_eq!(without_one(&mut bench), None);
+    assert!(bench.hears_from(member(ONE), Epoch(9), crate::harness::pre_vote(2, at(1, 1))));
+    bench.drive();
+    bench.pass_unseen(almost);
+    assert_eq!(without_one(&mut bench), None, "it is alive, and stores its vote");
+    bench.pass_unseen(Ticks(1));
+    assert_eq!(without_one(&mut bench), Some(true), "it is given up");
+}
+
+/// First start: the cluster tolerates one failure fewer until a node that was left out is added.
+pub fn a_node_that_was_left_out_asks_again_within_a_fraction_of_a_heartbeat() {
+    let mut bench = Bench::first_start(3, TWO);
+    let nonce = bench.drive().hello_to(ONE).expect("a hello").nonce;
+    let formed = Standing::In { epoch: Epoch(9), hopeless: false, leader: Some(ONE) };
+    bench.answers_outside(member(ONE), stands(nonce, formed));
+    assert!(bench.pass(Ticks(HEARTBEAT.0 / 4)).hello_to(ONE).is_some());
 }
 
 /// How long the absent have to answer.

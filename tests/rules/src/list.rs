@@ -35,6 +35,9 @@ macro_rules! for_each_rule {
             ];
             candidacy: [
                 a_node_starts_as_a_follower,
+                a_late_refusal_restarts_the_timeout_of_a_candidate,
+                a_candidate_waits_for_its_own_disk_and_for_those_of_its_voters,
+                a_voter_with_a_slow_disk_waits_longer_for_the_winner,
                 a_follower_campaigns_after_a_silent_election_timeout,
                 a_heartbeat_restarts_the_election_timeout,
                 a_deposed_leader_does_not_hold_off_an_election,
@@ -129,6 +132,8 @@ macro_rules! for_each_rule {
             ];
             first_start: [
                 a_majority_proposes_the_absent_without_a_life,
+                a_slow_coordinator_is_not_left_out_of_a_second_proposal,
+                a_node_that_was_left_out_asks_again_within_a_fraction_of_a_heartbeat,
                 without_the_word_of_an_operator_a_majority_proposes_nothing,
                 a_blank_answer_without_the_word_counts_as_absent,
                 a_node_in_an_epoch_or_of_other_ids_prevents_a_first_start,
@@ -578,6 +583,7 @@ macro_rules! for_each_rule {
             transfer: [
                 a_leader_whose_medium_hangs_hands_over,
                 a_leader_whose_medium_is_full_hands_over,
+                a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote,
                 a_target_is_checked_first,
                 a_target_has_the_whole_log_before_it_is_told,
                 proposals_are_refused_meanwhile_and_resume_on_time_out,
@@ -668,6 +674,7 @@ macro_rules! for_each_rule {
             witness: [
                 a_witness_is_told_nothing_while_the_servers_are_a_majority,
                 a_leader_goes_on_with_its_witness,
+                a_server_behind_its_witness_halts_once_it_is_told_so,
                 a_leader_may_be_told_to_need_two_copies,
                 a_leader_that_fails_is_replaced_by_the_other_server_and_the_witness,
                 a_server_that_lacks_what_its_witness_has_seen_is_not_elected,

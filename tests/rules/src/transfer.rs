@@ -1,7 +1,7 @@
 //! Leadership that is handed over (thesis 3.10; PITFALLS 13), and who leads rather.
 
 use coracle::message::{Admin, Want};
-use coracle::{ProposeError, RoleName, Term, Ticks, TransferError};
+use coracle::{NodeId, ProposeError, RoleName, Term, Ticks, TransferError};
 
 use crate::harness::cluster::{Cluster, Told};
 use crate::harness::{
@@ -281,4 +281,30 @@ pub fn a_transfer_that_is_asked_for_again_is_done_once() {
     cluster.pass(ELECTION_MAX);
     assert_eq!(cluster.leader(), Some(second));
     assert_eq!(cluster.nodes[second].raft().counters().transfers, 0);
+}
+
+/// The successor is silent while it stores its vote. A leader that took commands again meanwhile
+/// would make it lose.
+pub fn a_leader_with_a_slow_disk_gives_its_successor_time_to_store_its_vote() {
+    let mut bench = crate::candidacy::slow_candidate();
+    bench.finish(0);
+    bench.persisting = Persisting::AtOnce;
+    bench.drive();
+    let term = bench.raft.term().0;
+    let sent = bench.answers(ONE, granted(term));
+    let answer = |bench: &mut Bench, sent, peers: &[NodeId]| {
+        peers.iter().for_each(|peer| bench.accepts(&sent, *peer));
+        bench.drive();
+    };
+    answer(&mut bench, sent, &[ONE, THREE]);
+    for tick in 0..3 * ELECTION_MAX.0 {
+        // By now the broadcast time is that of heartbeats.
+        if tick == ELECTION_MAX.0 {
+            assert_eq!(bench.raft.transfer(Some(THREE)), Ok(THREE));
+        }
+        let sent = bench.pass(Ticks(1));
+        answer(&mut bench, sent, if tick < ELECTION_MAX.0 { &[ONE, THREE] } else { &[ONE] });
+    }
+    assert_eq!(bench.raft.role(), RoleName::Leader);
+    assert_eq!(bench.raft.counters().transfers_failed, 0);
 }

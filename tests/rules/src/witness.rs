@@ -248,3 +248,30 @@ pub fn a_small_witness_spares_its_storage() {
     }
     assert!(cluster.stores <= 11, "{} records for 40 commands", cluster.stores);
 }
+
+/// A witness's refusal gives no reason. A server that is told of the witness's later entry knows
+/// that it can never lead, and halts once the only newer log is lost.
+pub fn a_server_behind_its_witness_halts_once_it_is_told_so() {
+    for_both_kinds(|cluster| {
+        let session = cluster.open(1);
+        cluster.commands(1, session, 1, 4);
+        cluster.pass(HEARTBEAT);
+        let leader = cluster.leader().expect("somebody leads");
+        let stale = 1 - leader;
+        cluster.is_cut[stale] = true;
+        cluster.commands(1, session, 2, 5);
+        cluster.pass(ELECTION_MAX);
+        cluster.start_again(leader, 77);
+        cluster.is_cut[stale] = false;
+        let members = &cluster.nodes[stale].raft().configuration().members;
+        let witness = members.iter().find(|it| it.is_witness()).expect("a witness").member;
+        let (last, seen) = (cluster.nodes[stale].raft().last(), seen(cluster));
+        assert!(seen > last);
+        for (reported, halts) in [(last, false), (seen, true)] {
+            cluster.nodes[stale].report_witness(witness, reported);
+            cluster.pass(Ticks(10 * ELECTION_MAX.0));
+            let condition = cluster.nodes[stale].raft().condition();
+            assert_eq!(condition == coracle::Condition::Halted, halts, "{condition:?}");
+        }
+    });
+}

@@ -339,3 +339,23 @@ fn a_snapshot_is_read_by_programs_that_know_its_level() {
     });
     assert_eq!(is_read, [false, false, true, true]);
 }
+
+#[test]
+fn a_member_that_is_down_is_not_waited_for_if_its_incarnation_shows_the_level() {
+    for (level, is_taken) in [(2, true), (1, false)] {
+        let mut cluster = formed(3, [2, 2, level]);
+        cluster.stop(2);
+        assert_eq!(propose(&mut cluster, &Command::Light(50)).is_some(), is_taken, "{level}");
+    }
+}
+
+#[test]
+fn a_member_that_was_downgraded_is_waited_for_whatever_its_incarnation_shows() {
+    let mut cluster = formed(3, [2; 3]);
+    let member = cluster.member(2);
+    cluster.pass(HEARTBEAT);
+    super::LEVELS.set([2, 2, 1]);
+    cluster.start(2, true);
+    assert_eq!(cluster.member(2), member);
+    assert_eq!(propose(&mut cluster, &Command::Light(50)), None);
+}
