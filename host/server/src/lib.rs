@@ -85,6 +85,7 @@ mod event_loop;
 mod failure;
 mod filter;
 mod handle;
+mod inquiry;
 mod keyring;
 pub mod limits;
 mod member;

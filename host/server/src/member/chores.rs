@@ -5,7 +5,6 @@ use std::io;
 use coracle::{StateMachine, Ticks};
 
 use super::full_disk::FullDisk;
-use super::inquiry::Inquiries;
 use super::joining::Joining;
 use super::moving::Moving;
 use super::other_cluster::OtherCluster;
@@ -14,6 +13,7 @@ use super::witnesses::Witnesses;
 use super::{Member, log_dropped};
 use crate::environment::Outbox;
 use crate::handle::End;
+use crate::inquiry::Inquiries;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::roster::Roster;
 use crate::settings::Settings;

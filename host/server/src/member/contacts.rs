@@ -15,8 +15,8 @@ use coracle::wire::{Route, decode};
 use coracle::{Address, Configuration, Member, MemberId, NodeId, RoleName, StateMachine, Ticks};
 use log::{debug, info, warn};
 
-use super::inquiry::Inquiries;
 use crate::address::place;
+use crate::inquiry::Inquiries;
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 use crate::roster::{Peer, Roster};

@@ -8,7 +8,7 @@ use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, 
 use log::warn;
 
 use super::contacts::Contacts;
-use super::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{BRIEFLY, Inquiries, Task};
 use crate::platform::HostNode;
 use crate::report::Told;
 

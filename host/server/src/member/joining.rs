@@ -7,10 +7,10 @@ use coracle::{Change, ChangeError, Index, Member, RoleName, StateMachine, Storag
 use log::{info, warn};
 
 use super::contacts::Contacts;
-use super::inquiry::{Inquiries, Task, places};
 use super::moving::Moving;
 use crate::address::{encode, reached_from, server_names};
 use crate::environment::Network;
+use crate::inquiry::{Inquiries, Task, places};
 use crate::platform::HostNode;
 use crate::report::Told;
 use crate::session::{MemberList, change_error, check_knows_witnesses};

@@ -8,9 +8,9 @@ use coracle::{Address, Change, Member, NodeId, Part, RoleName, Sizes, StateMachi
 use log::{debug, info};
 
 use super::contacts::{Contacts, Names};
-use super::inquiry::{Inquiries, Task};
 use crate::address::{Own, encode, place};
 use crate::environment::Network;
+use crate::inquiry::{Inquiries, Task};
 use crate::platform::HostNode;
 use crate::roster::Roster;
 use crate::session::change_error;

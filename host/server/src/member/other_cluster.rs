@@ -12,11 +12,11 @@ use coracle::{
 };
 use log::{error, warn};
 
-use super::inquiry::{Inquiries, Task};
 use super::joining::may_follow_success;
 use super::moving::Moving;
 use crate::address::encode;
 use crate::environment::Network;
+use crate::inquiry::{Inquiries, Task};
 use crate::platform::HostNode;
 use crate::roster::Roster;
 use crate::seal::FastChecksum;

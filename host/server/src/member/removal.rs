@@ -7,8 +7,8 @@ use coracle::{Epoch, Index, Member, MemberId, NodeId, Part, RoleName, StateMachi
 use log::warn;
 
 use super::contacts::Contacts;
-use super::inquiry::{Inquiries, Task, places};
 use super::joining::resolve_servers;
+use crate::inquiry::{Inquiries, Task, places};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 use crate::report::Told;

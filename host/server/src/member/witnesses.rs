@@ -4,7 +4,7 @@ use coracle::{EntryId, StateMachine, Ticks, Timing};
 use log::warn;
 
 use super::contacts::Contacts;
-use super::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{BRIEFLY, Inquiries, Task};
 use crate::platform::HostNode;
 use crate::report::Told;
 

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use coracle::{NodeId, Ticks};
 
 use crate::address::address_among;
-use crate::member::inquiry::{Inquiries, Task, places};
+use crate::inquiry::{Inquiries, Task, places};
 use crate::member::joining::resolve_servers;
 
 /// A member's address, or why it was not found.
