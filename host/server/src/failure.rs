@@ -140,8 +140,13 @@ pub fn ended(outcome: &Outcome<'_>) -> Failure {
         | Outcome::Answered { .. }
         | Outcome::Status(_)
         | Outcome::Peers { .. }
-        | Outcome::Admin(_) => Failure::Unknown("the reply belongs to another request".to_owned()),
+        | Outcome::Admin(_) => unrelated(),
     }
+}
+
+/// The failure for a reply of the wrong kind.
+pub fn unrelated() -> Failure {
+    Failure::Unknown("the reply belongs to another request".to_owned())
 }
 
 /// The failure of an operation that was given up.

@@ -1,10 +1,12 @@
-//! Lets a member's chores ask other nodes and resolve names without blocking.
+//! Asks other nodes and resolves names without blocking, for a member's chores and for sessions.
 //!
-//! A chore is an `async` function that the member polls as a [`Task`]. Its requests are state machines
-//! in [`Inquiries`], which the member feeds with time, replies and resolved names. No executor or
-//! thread is involved.
+//! The questions are `async` functions, which their owner polls as a [`Task`]. Their requests are
+//! state machines in [`Inquiries`], which it feeds with time, replies and resolved names. No
+//! executor or thread is involved.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -15,17 +17,32 @@ use std::time::Duration;
 
 use coracle::message::{Admin, AdminAnswer};
 use coracle::{
-    Change, ChangeError, ClientEvent, ClientId, Index, Members, NodeId, Outcome, Status, Ticks,
+    Change, ChangeError, ClientEvent, ClientId, Epoch, Index, NodeId, Outcome, Status, Ticks,
 };
 use log::debug;
 use rand_chacha::ChaCha8Rng;
 
-use crate::address::{numeric, place, server};
-use crate::failure::{ended, not_started};
+use crate::address::{numeric, server};
+use crate::failure::{Failure, ended, not_started, unrelated};
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostClient, forked_client};
-use crate::report::Told;
-use crate::session::MemberList;
+use crate::session::{MemberList, Timeout, member_list};
+
+/// The statuses of the members that answered.
+pub type Statuses = BTreeMap<NodeId, Status>;
+
+/// A member list, and the node and epoch that it came from.
+pub struct Listed {
+    pub source: NodeId,
+    pub epoch: Epoch,
+    pub list: MemberList,
+}
+
+/// Why a request has no answer.
+pub enum NoAnswer {
+    Timeout(Timeout),
+    Failed(Failure),
+}
 
 /// A chore in progress, if any. Dropping it cancels its requests.
 pub struct Task<T>(Option<Pin<Box<dyn Future<Output = T>>>>);
@@ -73,17 +90,19 @@ struct Wait {
 
 enum Subject {
     Time,
-    Request(Box<HostClient>),
+    /// A request, and whether to repeat it if it yields an empty member list.
+    Request(Box<HostClient>, bool),
     Name(String),
 }
 
 enum Answer {
     Status(Box<Status>),
-    Members(NodeId, MemberList),
+    Members(Listed),
     Changed(Result<Index, ChangeError>),
     Addresses(io::Result<Vec<SocketAddr>>),
-    /// A request was not answered, for this reason.
-    None(String),
+    None(NoAnswer),
+    /// The deadline of a sleep or a lookup has passed.
+    Elapsed,
 }
 
 impl Inquiries {
@@ -111,7 +130,7 @@ impl Inquiries {
             results.push(match lookup {
                 Ok(result) => result,
                 Err(wait) => match wait.await {
-                    Some(Answer::Addresses(result)) => result,
+                    Answer::Addresses(result) => result,
                     _ => Err(io::Error::new(
                         ErrorKind::AddrNotAvailable,
                         format!("{name}: the name server has not answered yet"),
@@ -124,48 +143,68 @@ impl Inquiries {
 
     /// Asks these nodes for their status concurrently, and returns the answers.
     pub async fn statuses(&self, nodes: &[SocketAddr], limit: Ticks) -> Vec<(SocketAddr, Status)> {
-        let ask = |node: &SocketAddr| (*node, self.request(&[*node], None, limit));
-        let mut statuses = Vec::new();
-        for (node, request) in nodes.iter().map(ask).collect::<Vec<_>>() {
-            if let Answer::Status(status) = request.await {
-                statuses.push((node, *status));
+        let (mut requests, mut statuses) = (Vec::new(), Vec::new());
+        for node in nodes {
+            if requests.iter().all(|(other, _)| other != node) {
+                requests.push((*node, self.status_at(*node, limit)));
             }
+        }
+        for (node, request) in requests {
+            statuses.extend(request.await.map(|status| (node, status)));
         }
         statuses
     }
 
+    /// Asks one node for its status.
+    pub fn status_at(
+        &self,
+        node: SocketAddr,
+        limit: Ticks,
+    ) -> impl Future<Output = Option<Status>> + use<> {
+        let request = self.request(&[node], None, false, limit);
+        async move { if let Answer::Status(status) = request.await { Some(*status) } else { None } }
+    }
+
     /// Like [`statuses`](Self::statuses), but ignores another node that answers at a member's address.
-    pub async fn statuses_of(&self, members: &[(NodeId, SocketAddr)], limit: Ticks) -> Told {
+    pub async fn statuses_of(&self, members: &[(NodeId, SocketAddr)], limit: Ticks) -> Statuses {
         let nodes: Vec<SocketAddr> = members.iter().map(|(_, address)| *address).collect();
         let told = self.statuses(&nodes, limit).await.into_iter();
         let told = told.filter(|(address, status)| members.contains(&(status.member.id, *address)));
         told.map(|(_, status)| (status.member.id, status)).collect()
     }
 
-    /// Returns the member list of any of these servers, and who answered. An empty list, as a blank
-    /// node has, counts only if no other server knows more.
+    /// Returns the member list of any of these servers. An empty list, as a blank node has, counts
+    /// only if no other server knows more.
     ///
     /// # Errors
     /// Why there is no answer.
-    pub async fn members(
-        &self,
-        servers: &[SocketAddr],
-        limit: Ticks,
-    ) -> Result<(NodeId, MemberList), String> {
-        let first = match self.request(servers, Some(Admin::Members), limit).await {
-            Answer::Members(id, list) => (id, list),
+    pub async fn members(&self, servers: &[SocketAddr], limit: Ticks) -> Result<Listed, NoAnswer> {
+        let first = match self.request(servers, Some(Admin::Members), false, limit).await {
+            Answer::Members(listed) => listed,
             other => return Err(other.into_reason()),
         };
-        if first.1.members.is_empty() {
-            let ask = |node: &SocketAddr| self.request(&[*node], Some(Admin::Members), BRIEFLY);
-            for request in servers.iter().map(ask).collect::<Vec<_>>() {
-                match request.await {
-                    Answer::Members(id, list) if !list.members.is_empty() => return Ok((id, list)),
-                    _ => {}
+        if first.list.members.is_empty() {
+            for request in servers.iter().map(|it| self.list_at(*it, BRIEFLY)).collect::<Vec<_>>() {
+                if let Some(listed) = request.await {
+                    return Ok(listed);
                 }
             }
         }
         Ok(first)
+    }
+
+    /// Asks one node for its member list, and returns it unless it is empty. A witness knows no
+    /// members, but passes a repeated request on to the leader.
+    pub fn list_at(
+        &self,
+        node: SocketAddr,
+        limit: Ticks,
+    ) -> impl Future<Output = Option<Listed>> + use<> {
+        let request = self.request(&[node], Some(Admin::Members), true, limit);
+        async move {
+            let Answer::Members(listed) = request.await else { return None };
+            Some(listed).filter(|it| !it.list.members.is_empty())
+        }
     }
 
     /// Asks the leader among these servers for a membership change. A refusal may be the effect of an
@@ -178,8 +217,8 @@ impl Inquiries {
         servers: &[SocketAddr],
         change: Change,
         limit: Ticks,
-    ) -> Result<Result<Index, ChangeError>, String> {
-        match self.request(servers, Some(Admin::Change(change)), limit).await {
+    ) -> Result<Result<Index, ChangeError>, NoAnswer> {
+        match self.request(servers, Some(Admin::Change(change)), false, limit).await {
             Answer::Changed(result) => Ok(result),
             other => Err(other.into_reason()),
         }
@@ -190,32 +229,30 @@ impl Inquiries {
         &self,
         servers: &[SocketAddr],
         admin: Option<Admin>,
+        may_repeat: bool,
         limit: Ticks,
     ) -> impl Future<Output = Answer> + use<> {
         let servers: Vec<_> = servers.iter().copied().map(server).collect();
         let client = forked_client(&servers, &mut self.0.borrow_mut().random);
-        let started = client.map_err(|error| error.to_string()).and_then(|mut client| {
+        let client = client.map_err(|error| Failure::Refused(error.to_string()));
+        let started = client.and_then(|mut client| {
             let started = match admin {
                 Some(admin) => client.admin(None, admin),
                 None => client.status(None),
             };
-            started.map_err(|error| not_started(error).why())?;
-            Ok(self.start(Subject::Request(client), limit))
+            started.map_err(not_started)?;
+            Ok(self.start(Subject::Request(client, may_repeat), limit))
         });
         async move {
             match started {
-                Ok(wait) => wait.await.unwrap_or_else(|| Answer::None(silence(&servers, limit))),
-                Err(why) => Answer::None(why),
+                Ok(wait) => wait.await,
+                Err(failure) => Answer::None(NoAnswer::Failed(failure)),
             }
         }
     }
 
-    /// Registers a wait now, so that several can run at once. Its future yields `None` at the deadline.
-    fn start(
-        &self,
-        subject: Subject,
-        limit: Ticks,
-    ) -> impl Future<Output = Option<Answer>> + use<> {
+    /// Registers a wait now, so that several can run at once.
+    fn start(&self, subject: Subject, limit: Ticks) -> impl Future<Output = Answer> + use<> {
         let (inquiries, mut state) = (self.clone(), self.0.borrow_mut());
         if let Subject::Name(name) = &subject
             && !state.lookups.contains(name)
@@ -226,14 +263,16 @@ impl Inquiries {
         let wait = Rc::new(RefCell::new(Wait { until, subject, answer: None }));
         state.waits.push(Rc::downgrade(&wait));
         poll_fn(move |_| {
-            let Wait { subject, answer, .. } = &mut *wait.borrow_mut();
-            match (answer.take(), subject) {
-                (None, _) if inquiries.now() < until => Poll::Pending,
-                (None, Subject::Request(client)) if client.counters().redirects > 0 => {
-                    Poll::Ready(Some(Answer::None(no_leader(limit))))
+            let Wait { until, subject, answer } = &mut *wait.borrow_mut();
+            Poll::Ready(match (answer.take(), subject) {
+                (Some(answer), _) => answer,
+                (None, _) if inquiries.now() < *until => return Poll::Pending,
+                (None, Subject::Request(client, _)) => {
+                    let timeout = Timeout::of(client, Duration::from_micros(limit.0));
+                    Answer::None(NoAnswer::Timeout(timeout))
                 }
-                (answer, _) => Poll::Ready(answer),
-            }
+                (None, Subject::Time | Subject::Name(_)) => Answer::Elapsed,
+            })
         })
     }
 
@@ -248,15 +287,27 @@ impl Inquiries {
     pub fn receive(&self, id: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
         let mut is_ours = false;
         self.0.borrow().each(|wait| match &mut wait.subject {
-            Subject::Request(client) if client.id() == id => {
+            Subject::Request(client, _) if client.id() == id => {
                 is_ours = true;
                 if let Err(error) = client.receive(from, datagram) {
                     debug!("a reply from {from} is dropped: {error:?}");
                 }
             }
-            Subject::Request(_) | Subject::Time | Subject::Name(_) => {}
+            Subject::Request(..) | Subject::Time | Subject::Name(_) => {}
         });
         is_ours
+    }
+
+    /// Ends the requests to an address where nothing listens.
+    pub fn give_up(&self, address: SocketAddr) {
+        let state = self.0.borrow();
+        state.each(|wait| {
+            if let Subject::Request(client, _) = &wait.subject
+                && client.servers().iter().all(|server| server.address == address)
+            {
+                wait.until = state.now;
+            }
+        });
     }
 
     /// Takes the result of a lookup.
@@ -295,7 +346,7 @@ impl Inquiries {
         let (state, mut next) = (self.0.borrow(), None::<Ticks>);
         state.each(|wait| {
             let retry = match &wait.subject {
-                Subject::Request(client) => client.next_timeout(),
+                Subject::Request(client, _) => client.next_timeout(),
                 Subject::Time | Subject::Name(_) => None,
             };
             let due = retry.map_or(wait.until, |retry| state.now.plus(retry).min(wait.until));
@@ -312,14 +363,20 @@ impl State {
         self.waits.retain(|wait| wait.strong_count() > 0);
         let mut outgoing = std::mem::take(&mut self.outgoing);
         self.each(|wait| {
-            let Subject::Request(client) = &mut wait.subject else { return };
+            let Subject::Request(client, may_repeat) = &mut wait.subject else { return };
             client.tick(elapsed);
             match client.poll(&mut [0; DATAGRAM_BYTES as usize]) {
                 Some(ClientEvent::Send { to, datagram }) if self.now < wait.until => {
                     outgoing.push((to, datagram.to_vec()));
                 }
-                Some(ClientEvent::Finished { from, outcome, .. }) => {
-                    wait.answer = Some(Answer::of(from, outcome));
+                Some(ClientEvent::Finished { from, epoch, outcome }) => {
+                    let answer = Answer::of(from, epoch, &outcome);
+                    let is_empty =
+                        matches!(&answer, Answer::Members(it) if it.list.members.is_empty());
+                    let is_repeated = is_empty
+                        && std::mem::take(may_repeat)
+                        && client.admin(None, Admin::Members).is_ok();
+                    wait.answer = (!is_repeated).then_some(answer);
                 }
                 Some(ClientEvent::Send { .. }) | None => {}
             }
@@ -339,49 +396,28 @@ impl State {
 }
 
 impl Answer {
-    fn of(from: NodeId, outcome: Outcome<'_>) -> Self {
-        match outcome {
-            Outcome::Status(status) => Self::Status(Box::new(status)),
-            Outcome::Admin(AdminAnswer::Changed(version)) => Self::Changed(Ok(version)),
-            Outcome::Admin(AdminAnswer::NotChanged(error)) => Self::Changed(Err(error)),
-            Outcome::Admin(AdminAnswer::Members { version, is_committed, members }) => {
-                // The client has checked the list. Only an empty one does not parse.
-                let members = Members::parse(members).into_iter().flat_map(Members::iter);
-                Self::Members(
-                    from,
-                    MemberList { version, is_committed, members: members.collect() },
-                )
-            }
-            other => Self::None(ended(&other).why()),
+    fn of(source: NodeId, epoch: Epoch, outcome: &Outcome<'_>) -> Self {
+        match (outcome, member_list(outcome)) {
+            (_, Some(list)) => Self::Members(Listed { source, epoch, list }),
+            (Outcome::Status(status), _) => Self::Status(Box::new(*status)),
+            (Outcome::Admin(AdminAnswer::Changed(version)), _) => Self::Changed(Ok(*version)),
+            (Outcome::Admin(AdminAnswer::NotChanged(error)), _) => Self::Changed(Err(*error)),
+            (other, None) => Self::None(NoAnswer::Failed(ended(other))),
         }
     }
 
-    fn into_reason(self) -> String {
+    fn into_reason(self) -> NoAnswer {
+        if let Self::None(why) = self { why } else { NoAnswer::Failed(unrelated()) }
+    }
+}
+
+impl fmt::Display for NoAnswer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::None(why) => why,
-            Self::Status(_) | Self::Members(..) | Self::Changed(_) | Self::Addresses(_) => {
-                "the reply belongs to another request".to_owned()
-            }
+            Self::Timeout(timeout) => timeout.fmt(f),
+            Self::Failed(Failure::Refused(why) | Failure::Unknown(why)) => f.write_str(why),
         }
     }
-}
-
-/// The members of a list that have an address.
-pub fn places(list: &MemberList) -> Vec<(NodeId, SocketAddr)> {
-    list.members.iter().filter_map(|it| Some((it.member.id, place(&it.address)?))).collect()
-}
-
-fn silence(servers: &[coracle::Server<SocketAddr>], limit: Ticks) -> String {
-    let servers: Vec<String> = servers.iter().map(|it| it.address.to_string()).collect();
-    format!("no server answered within {} s ({})", seconds(limit), servers.join(", "))
-}
-
-fn no_leader(limit: Ticks) -> String {
-    format!("no answer within {} s: nodes can be reached, but none of them leads", seconds(limit))
-}
-
-fn seconds(duration: Ticks) -> f32 {
-    Duration::from_micros(duration.0).as_secs_f32()
 }
 
 /// The time for an answer from a node that may be down.

@@ -2,7 +2,6 @@
 
 mod copies;
 mod members;
-mod storing;
 mod text;
 pub(crate) mod warnings;
 
@@ -14,12 +13,11 @@ use coracle::{
 };
 use serde::{Serialize, Serializer};
 
-use crate::address::place;
 use crate::failure::Failure;
+use crate::inquiry::Statuses;
 use crate::session::Session;
 use copies::Copies;
 pub use members::Listing;
-pub(crate) use storing::{Told, ask as ask_members};
 pub use warnings::Warning;
 
 /// The output of `coracle status`: [`Display`](fmt::Display) gives the text, and serde the JSON,
@@ -65,10 +63,10 @@ impl Session {
     pub fn statuses(&mut self, limit: Duration) -> Result<Vec<Status>, Failure> {
         let list = self.members()?;
         // The addresses that members use among themselves may be unreachable from here.
-        let members = list.members.iter().filter_map(|member| place(&member.address));
+        let members = list.places().into_iter().map(|(_, address)| address);
         let servers = self.servers().iter().map(|server| server.address);
         let told = self.statuses_at(members.chain(servers), limit).into_iter();
-        let told: Told = told.map(|(_, status)| (status.member.id, status)).collect();
+        let told: Statuses = told.map(|(_, status)| (status.member.id, status)).collect();
         Ok(told.into_values().collect())
     }
 

@@ -27,16 +27,14 @@ use crate::failure::{Failure, applied, ended, is_not_understood, not_started};
 use crate::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES};
 use crate::platform::HostClient;
-use cause::Timeout;
 use following::Following;
 use inquiry::Inquiry;
 use link::{Link, PACE};
 use udp::Udp;
 
-pub use admin::{MemberList, change_error, found_error};
-pub use cause::Cause;
+pub use admin::{MemberList, change_error, found_error, may_follow_success, member_list};
+pub use cause::{Cause, Timeout};
 pub use epochs::InEpoch;
-pub(crate) use survey::Question;
 pub use token::decode as decode_token;
 pub use transport::Transport;
 pub use udp::system_clock;

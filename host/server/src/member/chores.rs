@@ -8,7 +8,7 @@ use super::full_disk::FullDisk;
 use super::joining::Joining;
 use super::moving::Moving;
 use super::other_cluster::OtherCluster;
-use super::removal::Removal;
+use super::removal::{Finding, Removal};
 use super::witnesses::Witnesses;
 use super::{Member, log_dropped};
 use crate::environment::Outbox;
@@ -77,8 +77,10 @@ impl<M: ThreadMachine> Member<M> {
         chores.full_disk.update(node, contacts, now);
         chores.witnesses.update(node, contacts, now);
         let is_asking = chores.joining.is_asking();
-        if chores.removal.update(node, contacts, is_asking, now) {
-            self.end = Some(End::Removed);
+        match chores.removal.update(node, contacts, is_asking, now) {
+            Some(Finding::Removed) => self.end = Some(End::Removed),
+            Some(Finding::NotRemoved(listing)) => chores.moving.on_listing(node, &listing, network),
+            None => {}
         }
         if !is_asking {
             chores.other_cluster.rejoin(node, roster, &mut chores.moving, network, now);

@@ -157,20 +157,21 @@ impl Contacts {
             (known.heard, known.own) = (now, from.local);
             return false;
         }
-        self.hear_elsewhere(id, from, datagram, node.raft().configuration(), now).is_some()
+        self.update_address(id, from, datagram, raft.configuration(), now)
     }
 
-    /// Handles a datagram from a new address, or one that may be from a new incarnation.
+    /// Handles a datagram from a new address, or one that may be from a new incarnation. Returns
+    /// whether to challenge its sender.
     #[cold]
-    fn hear_elsewhere(
+    fn update_address(
         &mut self,
         id: NodeId,
         from: Endpoint,
         datagram: &[u8],
         members: &Configuration<MAX_NODES>,
         now: Ticks,
-    ) -> Option<NodeId> {
-        let (header, message) = decode(datagram, &FastChecksum).ok()?;
+    ) -> bool {
+        let Ok((header, message)) = decode(datagram, &FastChecksum) else { return false };
         let is_unnamed = |member: &MemberId| members.find(*member).is_none();
         let newcomer = match header.route {
             Route::Full(introduction) => Some(introduction.from).filter(is_unnamed),
@@ -179,7 +180,7 @@ impl Contacts {
         let Some(known) = self.all.iter_mut().find(|known| known.id == id) else {
             let own = from.local;
             self.add(Contact { own, heard: now, newcomer, ..Contact::new(id, Some(from.remote)) });
-            return None;
+            return false;
         };
         // A stray process must not divert a member's datagrams.
         let has_precedence = newcomer.is_none() && known.newcomer.as_ref().is_some_and(is_unnamed);
@@ -188,7 +189,7 @@ impl Contacts {
             Some(before) if !known.is_silent(now, self.silence) && !has_precedence => {
                 debug!("node {id} is at {before}, and heard from {} too", from.remote);
                 if !matches!(message, Message::PreVote(_) | Message::Vote(_) | Message::Hello(_)) {
-                    return None;
+                    return false;
                 }
                 known.twin.note(now, self.silence);
                 if known.twin.take_report(known.heard, self.silence) {
@@ -198,15 +199,14 @@ impl Contacts {
                         from.remote
                     );
                 }
-                let is_due = newcomer.is_none() && known.twin.take_challenge(now, self.silence);
-                return is_due.then_some(id);
+                return newcomer.is_none() && known.twin.take_challenge(now, self.silence);
             }
             Some(before) => info!("Node {id} was at {before}, and is at {} now", from.remote),
             None => {}
         }
         (known.address, known.own) = (Some(from.remote), from.local);
         (known.heard, known.is_lost, known.newcomer) = (now, false, newcomer);
-        None
+        false
     }
 
     fn add(&mut self, contact: Contact) {

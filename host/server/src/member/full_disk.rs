@@ -8,9 +8,8 @@ use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, 
 use log::warn;
 
 use super::contacts::Contacts;
-use crate::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
 use crate::platform::HostNode;
-use crate::report::Told;
 
 /// A leader's search for a successor.
 pub struct FullDisk {
@@ -20,7 +19,7 @@ pub struct FullDisk {
     /// Since when it leads without having committed an entry.
     new_since: Option<Ticks>,
     ask_at: Ticks,
-    statuses: Task<Told>,
+    statuses: Task<Statuses>,
     /// The last successor tried. The next id is tried after it, since it may never lead.
     tried: Option<NodeId>,
 }

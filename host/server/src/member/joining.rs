@@ -10,10 +10,9 @@ use super::contacts::Contacts;
 use super::moving::Moving;
 use crate::address::{encode, reached_from, server_names};
 use crate::environment::Network;
-use crate::inquiry::{Inquiries, Task, places};
+use crate::inquiry::{Inquiries, Listed, NoAnswer, Statuses, Task};
 use crate::platform::HostNode;
-use crate::report::Told;
-use crate::session::{MemberList, change_error, check_knows_witnesses};
+use crate::session::{MemberList, change_error, check_knows_witnesses, may_follow_success};
 use crate::settings::{self, Settings};
 
 /// A blank member's request to join. It first surveys the cluster, and takes no part in the protocol until
@@ -23,16 +22,15 @@ pub struct Joining {
     names: String,
     is_voter: bool,
     survey: Task<io::Result<Survey>>,
-    /// Fails with the reason of a refusal.
-    request: Task<Result<(), String>>,
+    request: Task<Result<(), ChangeError>>,
 }
 
 struct Survey {
     servers: Vec<SocketAddr>,
     /// The members, or why nobody answered.
-    list: Result<MemberList, String>,
+    list: Result<MemberList, NoAnswer>,
     /// Their statuses, if this member is the first witness.
-    told: Told,
+    told: Statuses,
 }
 
 impl Joining {
@@ -93,14 +91,14 @@ impl Joining {
                 ErrorKind::AddrNotAvailable => failed(ErrorKind::TimedOut, &error.to_string()),
                 _ => error,
             })?;
-            let members = list.as_ref().map(places).unwrap_or_default();
+            let members = list.as_ref().map(MemberList::places).unwrap_or_default();
             // A server on this machine may have peers elsewhere.
             let others = members.iter().filter(|(other, _)| *other != id).map(|(_, at)| *at);
             let own = moving.toward(servers.iter().copied().chain(others), network);
             let list = match list {
                 // Without a route yet, the address is not to blame.
                 Err(why) if own.is_some() || !moving.is_on_loopback() => {
-                    return Err(failed(ErrorKind::TimedOut, &why));
+                    return Err(failed(ErrorKind::TimedOut, &why.to_string()));
                 }
                 list => list.ok(),
             };
@@ -133,7 +131,7 @@ impl Joining {
         match self.request.poll() {
             // A member was only refused what it has already.
             Some(Err(why)) if raft.configuration().find(member).is_none() => {
-                Err(failed(ErrorKind::Other, &why))
+                Err(failed(ErrorKind::Other, &change_error(why)))
             }
             Some(_) | None => Ok(()),
         }
@@ -149,17 +147,16 @@ async fn take_survey(
     let servers = resolve_servers(&inquiries, &names, listen).await;
     let servers = servers
         .map_err(|error| io::Error::new(error.kind(), format!("the members to join: {error}")))?;
-    let list = inquiries.members(&servers, ATTEMPT).await.map(|(_, list)| list);
+    let list = inquiries.members(&servers, ATTEMPT).await.map(|it| it.list);
     let told = match &list {
         Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
             // A lone server that listens on all interfaces has no address in the list.
-            let listed = places(list).into_iter().map(|(_, address)| address);
-            let nodes: Vec<_> =
-                listed.filter(|it| !servers.contains(it)).chain(servers.clone()).collect();
+            let listed = list.places().into_iter().map(|(_, address)| address);
+            let nodes: Vec<_> = listed.chain(servers.clone()).collect();
             let statuses = inquiries.statuses(&nodes, STATUS_LIMIT).await.into_iter();
             statuses.map(|(_, status)| (status.member.id, status)).collect()
         }
-        Ok(_) | Err(_) => Told::new(),
+        Ok(_) | Err(_) => Statuses::new(),
     };
     Ok(Survey { servers, list, told })
 }
@@ -212,16 +209,16 @@ async fn ask_to_join(
     inquiries: &Inquiries,
     servers: &[SocketAddr],
     change: Change,
-) -> Result<Index, String> {
+) -> Result<Index, ChangeError> {
     let started = inquiries.now();
     let (mut has_warned, mut was_unknown, mut refused_since) = (false, false, None);
     loop {
-        let (why, is_refusal) = match inquiries.change(servers, change, ATTEMPT).await {
+        let refusal = match inquiries.change(servers, change, ATTEMPT).await {
             Ok(Ok(version)) => return Ok(version),
-            Ok(Err(error)) => (change_error(error), !may_follow_success(error)),
-            Err(why) => (why, false),
+            Ok(Err(error)) => Ok(error),
+            Err(why) => Err(why),
         };
-        if let (Change::Add { member, .. }, Ok((_, list))) =
+        if let (Change::Add { member, .. }, Ok(Listed { list, .. })) =
             (change, inquiries.members(servers, STATUS_LIMIT).await)
             && list.is_committed
             && list.find(member).is_some()
@@ -229,23 +226,21 @@ async fn ask_to_join(
             return Ok(list.version);
         }
         let now = inquiries.now();
-        if is_refusal {
+        if let Ok(error) = refusal
+            && !may_follow_success(error)
+        {
             if !was_unknown || now.since(*refused_since.get_or_insert(now)) >= REFUSAL_LIMIT {
-                return Err(why);
+                return Err(error);
             }
         } else {
             (was_unknown, refused_since) = (true, None);
             if now.since(started) >= ATTEMPT && !std::mem::replace(&mut has_warned, true) {
+                let why = refusal.map_or_else(|why| why.to_string(), change_error);
                 warn!("this node has not joined yet: {why}; it goes on asking");
             }
         }
         inquiries.sleep(RETRY_INTERVAL).await;
     }
-}
-
-/// Whether an earlier copy of the request may have caused this refusal, or it may pass by itself.
-pub const fn may_follow_success(error: ChangeError) -> bool {
-    matches!(error, ChangeError::InProgress | ChangeError::AlreadyMember | ChangeError::NothingToDo)
 }
 
 const UNREACHABLE: &str = "other machines cannot reach the address that it listens on; listen on \

@@ -322,6 +322,14 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
         Condition::Blank => {}
         Condition::CatchingUp => info!("Node {id} is catching up"),
         Condition::Ready => info!("Node {id} is ready"),
+        Condition::Hopeless
+            if node.raft().configuration().members.iter().any(coracle::Member::is_witness) =>
+        {
+            warn!(
+                "Node {id} cannot find a majority: too many voters have lost their data, or are \
+                 witnesses ahead of it"
+            );
+        }
         Condition::Hopeless => warn!(
             "Node {id} cannot find a majority: too many other nodes have restarted without their data"
         ),

@@ -12,6 +12,7 @@ use crate::address::{Own, encode, place};
 use crate::environment::Network;
 use crate::inquiry::{Inquiries, Task};
 use crate::platform::HostNode;
+use crate::report::Listing;
 use crate::roster::Roster;
 use crate::session::change_error;
 use crate::settings::{Joining, Settings};
@@ -107,6 +108,29 @@ impl Moving {
         self.report.poll();
     }
 
+    /// Reports the new address of a witness that hears no leader. One that has joined sends nothing
+    /// unasked, so no leader would hear where it is.
+    pub fn on_listing<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        listing: &Listing,
+        network: &dyn Network,
+    ) {
+        let mut others = listing.list.places();
+        others.retain(|(id, _)| *id != self.id);
+        if let Some(named) = listing.list.find(node.raft().member())
+            && named.is_witness()
+            && !self.is_placed
+            && let Some((_, leader, _)) = listing.leader()
+            && let Some((_, at)) = others.iter().find(|(id, _)| *id == leader)
+            && let Some(own) = self.toward(others.iter().map(|(_, at)| *at), network)
+            && encode(own) != named.address
+            && !self.report.is_running()
+        {
+            self.report(*at, *named, own);
+        }
+    }
+
     /// A member whose address in the configuration is wrong or missing, and the right one.
     fn outdated<M: StateMachine>(
         &mut self,
@@ -188,16 +212,17 @@ impl Moving {
                 return;
             }
             let answer = inquiries.change(&[leader], change, ANSWER_LIMIT).await;
-            match answer.and_then(|answer| answer.map_err(change_error)) {
-                Ok(version) if whose == id => {
+            match answer {
+                Ok(Ok(version)) if whose == id => {
                     info!(
                         "Node {id} has moved: the member list has its new address (version {version})"
                     );
                 }
-                Ok(version) => {
+                Ok(Ok(version)) => {
                     info!("The member list has the address of node {whose} (version {version})");
                 }
                 // A leader of an earlier version refuses it. The request is repeated.
+                Ok(Err(why)) => debug!("node {whose} is at {address}: {}", change_error(why)),
                 Err(why) => debug!("node {whose} is at {address}: {why}"),
             }
         });

@@ -12,15 +12,14 @@ use coracle::{
 };
 use log::{error, warn};
 
-use super::joining::may_follow_success;
 use super::moving::Moving;
 use crate::address::encode;
 use crate::environment::Network;
-use crate::inquiry::{Inquiries, Task};
+use crate::inquiry::{Inquiries, NoAnswer, Task};
 use crate::platform::HostNode;
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
-use crate::session::change_error;
+use crate::session::{change_error, may_follow_success};
 use crate::settings::{Joining, Settings};
 
 pub struct OtherCluster {
@@ -150,7 +149,8 @@ async fn ask_back(
     sizes: Sizes,
     own: Option<SocketAddr>,
 ) -> Result<(), String> {
-    let (_, list) = inquiries.members(&[leader], ANSWER_LIMIT).await?;
+    let text = |why: NoAnswer| why.to_string();
+    let list = inquiries.members(&[leader], ANSWER_LIMIT).await.map_err(text)?.list;
     let earlier = || list.members.iter().filter(|it| it.member.id == member.id);
     if earlier().next().is_none() {
         return Err("it was removed; let it join to make it a member again".to_owned());
@@ -166,7 +166,7 @@ async fn ask_back(
     let is_voter = earlier().any(|it| it.part != Part::Learner);
     let address = own.map_or(Address::EMPTY, encode);
     let change = Change::Add { member, sizes, address, is_voter };
-    match inquiries.change(&[leader], change, ANSWER_LIMIT).await? {
+    match inquiries.change(&[leader], change, ANSWER_LIMIT).await.map_err(text)? {
         Err(error) if !may_follow_success(error) => Err(change_error(error)),
         // A node that stays blank asks again.
         Ok(_) | Err(_) => Ok(()),

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coracle::{Epoch, Index, Member, MemberId, NodeId, Part, RoleName, StateMachine, Term, Ticks};
+use coracle::{Epoch, Index, Member, MemberId, Part, RoleName, StateMachine, Ticks};
 use log::warn;
 
 use super::contacts::Contacts;
 use super::joining::resolve_servers;
-use crate::inquiry::{Inquiries, Task, places};
+use crate::inquiry::{Inquiries, Listed, Task};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
-use crate::report::Told;
-use crate::session::MemberList;
+use crate::report::Listing;
 use crate::settings::Settings;
 
 /// Asks the others for their members while this one hears no leader.
@@ -24,8 +23,13 @@ pub struct Removal {
     /// How long it waits for a leader, and then between two checks.
     interval: Ticks,
     ask_at: Option<Ticks>,
-    /// Yields whether it was removed.
-    check: Task<bool>,
+    check: Task<Option<Finding>>,
+}
+
+/// What the other members say of this one.
+pub enum Finding {
+    Removed,
+    NotRemoved(Listing),
 }
 
 /// A member, and the last configuration that it knows to be committed.
@@ -38,46 +42,31 @@ struct Known {
     was_member: bool,
 }
 
-/// One node's member list, and the statuses of those members.
-struct Listing {
-    source: NodeId,
-    list: MemberList,
-    told: Told,
-}
-
 impl Removal {
     pub fn new(settings: &Settings, listen: SocketAddr, inquiries: Inquiries) -> Self {
         let (joined, interval) = (settings.joined(), settings.timing.election_max.times(TIMEOUTS));
         Self { inquiries, listen, joined, interval, ask_at: None, check: Task::NONE }
     }
 
-    /// Returns whether the member was removed. One that `is_asking` to join may still be added.
+    /// Returns the result of a check. A member that `is_asking` to join may still be added.
     pub fn update<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         contacts: &Contacts,
         is_asking: bool,
         now: Ticks,
-    ) -> bool {
+    ) -> Option<Finding> {
         let raft = node.raft();
         if raft.leader().is_some() || raft.role() == RoleName::Blank || is_asking {
             (self.ask_at, self.check) = (None, Task::NONE);
-            return false;
+            return None;
         }
         let ask_at = *self.ask_at.get_or_insert_with(|| now.plus(self.interval));
         if now >= ask_at && !self.check.is_running() {
             self.ask_at = Some(now.plus(self.interval));
             self.start(node, contacts);
         }
-        let is_removed = self.check.poll() == Some(true);
-        if is_removed {
-            warn!(
-                "Node {} was removed from its cluster while it heard no leader; to let it join again, start it \
-                 with an empty directory",
-                raft.member().id
-            );
-        }
-        is_removed
+        self.check.poll().flatten()
     }
 
     fn start<M: StateMachine>(&mut self, node: &HostNode<M>, contacts: &Contacts) {
@@ -94,8 +83,18 @@ impl Removal {
             if let Some(names) = joined.filter(|_| others.is_empty()) {
                 others = resolve_servers(&inquiries, &names, listen).await.unwrap_or(others);
             }
-            let current = leaders_list(&inquiries, &others).await;
-            current.is_some_and(|listing| known.is_removed_by(&listing))
+            let Listed { source, list, .. } =
+                inquiries.members(&others, ANSWER_LIMIT).await.ok()?;
+            let listing = Listing::new(list).follow(Some(source), &inquiries, ANSWER_LIMIT).await;
+            if !known.is_removed_by(&listing) {
+                return Some(Finding::NotRemoved(listing));
+            }
+            warn!(
+                "Node {} was removed from its cluster while it heard no leader; to let it join again, start it \
+                 with an empty directory",
+                member.id
+            );
+            Some(Finding::Removed)
         });
     }
 }
@@ -103,8 +102,9 @@ impl Removal {
 impl Known {
     /// Whether the leader has committed a list without this member, and a majority of that list's voters
     /// follows the leader, so that no other one can have added the member again.
-    fn is_removed_by(self, Listing { source, list, told }: &Listing) -> bool {
-        let Some((term, leader, _)) = latest_leader(told) else { return false };
+    fn is_removed_by(self, listing: &Listing) -> bool {
+        let Listing { list, told, is_current, .. } = listing;
+        let Some((term, leader, _)) = listing.leader() else { return false };
         let voters = || list.members.iter().filter(|member| member.part == Part::Voter);
         let follows = |voter: &&Member| {
             told.get(&voter.member.id).is_some_and(|status| {
@@ -113,7 +113,7 @@ impl Known {
             })
         };
         // It may be the very list that the member applied last.
-        let is_latest = *source == leader && list.is_settled() && list.version >= self.version;
+        let is_latest = *is_current && list.is_settled() && list.version >= self.version;
         // A node that never was a member may be about to replace its earlier incarnation.
         let is_named = if self.was_member {
             list.find(self.member).is_some()
@@ -122,29 +122,6 @@ impl Known {
         };
         is_latest && !is_named && 2 * voters().filter(follows).count() > voters().count()
     }
-}
-
-/// Follows member lists to the leader's own.
-async fn leaders_list(inquiries: &Inquiries, servers: &[SocketAddr]) -> Option<Listing> {
-    let (mut source, mut list) = inquiries.members(servers, ANSWER_LIMIT).await.ok()?;
-    for _ in 0..MOST_LISTS {
-        let members = places(&list);
-        let told = inquiries.statuses_of(&members, ANSWER_LIMIT).await;
-        let (_, leader, follower) = latest_leader(&told)?;
-        if source == leader {
-            return Some(Listing { source, list, told });
-        }
-        // A leader that is not on this list is on its follower's.
-        let address = |id| members.iter().find(|(other, _)| *other == id).map(|(_, at)| *at);
-        let next = address(leader).or_else(|| address(follower))?;
-        (source, list) = inquiries.members(&[next], ANSWER_LIMIT).await.ok()?;
-    }
-    None
-}
-
-/// The leader of the highest term that these nodes report, and a node that follows it.
-fn latest_leader(told: &Told) -> Option<(Term, NodeId, NodeId)> {
-    told.values().filter_map(|status| Some((status.term, status.leader?, status.member.id))).max()
 }
 
 /// The addresses of the nodes that it has heard or was told of, and of the members in its log.
@@ -157,15 +134,14 @@ fn others<M: StateMachine>(node: &HostNode<M>, contacts: &Contacts) -> Vec<Socke
 /// The number of maximal election timeouts without a leader before the others are asked.
 const TIMEOUTS: u64 = 10;
 const ANSWER_LIMIT: Ticks = Ticks(2_000_000);
-/// The third list is the leader's, unless the members change meanwhile.
-const MOST_LISTS: usize = 4;
 
 #[cfg(test)]
 mod tests {
-    use coracle::{Address, Incarnation, LogSize, Sizes, Status};
+    use coracle::{Address, Incarnation, LogSize, NodeId, Sizes, Status, Term};
 
     use super::*;
     use crate::report::tests::status;
+    use crate::session::MemberList;
 
     fn id(id: u32) -> MemberId {
         MemberId { id: NodeId(id), incarnation: Incarnation(u64::from(id)) }
@@ -181,7 +157,9 @@ mod tests {
         let (epoch, term, leader) = (Epoch(7), Term(4), Some(NodeId(1)));
         let told = [1, 2, 3]
             .map(|it| (NodeId(it), Status { member: id(it), epoch, term, leader, ..status() }));
-        Listing { source: NodeId(1), list, told: told.into() }
+        let mut listing = Listing::new(list);
+        (listing.is_current, listing.told) = (true, told.into());
+        listing
     }
 
     fn has_removed(change: impl FnOnce(&mut Listing, &mut Known)) -> bool {
@@ -204,7 +182,7 @@ mod tests {
             |_, known| known.member = id(3),
             |_, known| known.epoch = Epoch(8),
             |_, known| known.version = Index(10),
-            |listing, _| listing.source = NodeId(2),
+            |listing, _| listing.is_current = false,
             |listing, _| listing.list.is_committed = false,
             |listing, _| listing.list.members[2].part = Part::Outgoing,
             |listing, _| listing.told.retain(|id, _| *id == NodeId(1)),

@@ -4,16 +4,15 @@ use coracle::{EntryId, StateMachine, Ticks, Timing};
 use log::warn;
 
 use super::contacts::Contacts;
-use crate::inquiry::{BRIEFLY, Inquiries, Task};
+use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
 use crate::platform::HostNode;
-use crate::report::Told;
 
 /// Asks the witnesses for their last entry while there is no leader.
 pub struct Witnesses {
     inquiries: Inquiries,
     interval: Ticks,
     ask_at: Option<Ticks>,
-    statuses: Task<Told>,
+    statuses: Task<Statuses>,
     /// The last entry that a warning named.
     reported: EntryId,
 }
@@ -44,7 +43,7 @@ impl Witnesses {
                 Task::new(async move { inquiries.statuses_of(&witnesses, BRIEFLY).await });
         }
         let (id, epoch, last) = (raft.member().id, raft.hard_state().epoch, raft.last());
-        let told = self.statuses.poll().into_iter().flat_map(Told::into_values);
+        let told = self.statuses.poll().into_iter().flat_map(Statuses::into_values);
         for witness in told.filter(|status| status.epoch == epoch && status.last > last) {
             node.report_witness(witness.member, witness.last);
             if witness.last > self.reported {

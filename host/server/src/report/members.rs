@@ -3,12 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use coracle::{Health, Member, NodeId, Term};
+use coracle::{Health, Member, NodeId, Term, Ticks};
 use serde::{Serialize, Serializer};
 
-use super::storing::{self, Told};
 use crate::address::place;
 use crate::failure::Failure;
+use crate::inquiry::{Inquiries, Statuses};
 use crate::session::{MemberList, Session};
 
 /// The output of `coracle member list`: [`Display`](fmt::Display) gives the text, and serde the
@@ -22,7 +22,7 @@ pub struct Listing {
     /// does not know of its removal.
     pub is_current: bool,
     /// The members' statuses.
-    told: Told,
+    pub(crate) told: Statuses,
     /// Whether they were asked.
     is_asked: bool,
 }
@@ -31,7 +31,35 @@ impl Listing {
     /// Creates a listing without the members' statuses.
     #[must_use]
     pub const fn new(list: MemberList) -> Self {
-        Self { list, is_current: false, told: Told::new(), is_asked: false }
+        Self { list, is_current: false, told: Statuses::new(), is_asked: false }
+    }
+
+    /// Follows the list of node `from` to the leader's own, and asks its members for their status.
+    pub(crate) async fn follow(
+        mut self,
+        mut from: Option<NodeId>,
+        inquiries: &Inquiries,
+        limit: Ticks,
+    ) -> Self {
+        for _ in 0..MOST_LISTS {
+            let places = self.list.places();
+            (self.told, self.is_asked) = (inquiries.statuses_of(&places, limit).await, true);
+            let Some((_, leader, follower)) = self.leader() else { break };
+            // A leader that is not on the list is on that of its follower.
+            let knows = if self.names(leader) { leader } else { follower };
+            if from != Some(knows) {
+                let Some((_, at)) = places.iter().find(|(id, _)| *id == knows) else { break };
+                let listed = inquiries.list_at(*at, limit).await;
+                let Some(listed) = listed.filter(|it| it.source == knows) else { break };
+                from = Some(knows);
+                if std::mem::replace(&mut self.list, listed.list) != self.list {
+                    continue;
+                }
+            }
+            self.is_current = knows == leader;
+            break;
+        }
+        self
     }
 }
 
@@ -47,25 +75,10 @@ impl Session {
 
     /// Like [`listing`](Self::listing), but waits for all of `limit`.
     pub(crate) fn latest_listing(&mut self, limit: Duration) -> Result<Listing, Failure> {
-        let mut listing = Listing::new(self.members()?);
-        let mut from = self.answered_by();
-        for _ in 0..MOST_LISTS {
-            (listing.told, listing.is_asked) = (storing::ask(self, &listing.list, limit), true);
-            let Some((_, leader, follower)) = listing.leader() else { break };
-            // A leader that is not on the list is on that of its follower.
-            let knows = if listing.names(leader) { leader } else { follower };
-            if from != Some(knows) {
-                let Some(list) = storing::list_of(knows, self, &listing.list, limit) else { break };
-                let is_new = std::mem::replace(&mut listing.list, list) != listing.list;
-                from = Some(knows);
-                if is_new {
-                    continue;
-                }
-            }
-            listing.is_current = knows == leader;
-            break;
-        }
-        Ok(listing)
+        let (first, from) = (Listing::new(self.members()?), self.answered_by());
+        let latest = self
+            .inquire_aside(limit, async |it, limit| first.clone().follow(from, it, limit).await);
+        Ok(latest.unwrap_or(first))
     }
 }
 
@@ -101,11 +114,8 @@ struct MemberForm {
 
 impl Listing {
     /// The latest term with a known leader, that leader, and a member that follows it.
-    fn leader(&self) -> Option<(Term, NodeId, NodeId)> {
-        let known =
-            self.told.values().filter_map(|status| Some((status.term, status.leader?, status)));
-        let latest = known.max_by_key(|(term, ..)| *term);
-        latest.map(|(term, leader, status)| (term, leader, status.member.id))
+    pub(crate) fn leader(&self) -> Option<(Term, NodeId, NodeId)> {
+        self.told.values().filter_map(|it| Some((it.term, it.leader?, it.member.id))).max()
     }
 
     fn names(&self, id: NodeId) -> bool {

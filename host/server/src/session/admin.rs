@@ -32,15 +32,19 @@ impl MemberList {
         self.members.iter().find(|named| named.member == member)
     }
 
+    /// The members that have an address.
+    pub(crate) fn places(&self) -> Vec<(NodeId, SocketAddr)> {
+        self.members.iter().filter_map(|it| Some((it.member.id, place(&it.address)?))).collect()
+    }
+
     /// Checks that this id is not a member at another address, where other nodes would keep looking
     /// for it.
     ///
     /// # Errors
     /// A message with the remedy.
     pub fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), String> {
-        let of_id = self.members.iter().filter(|member| member.member.id == id);
-        let mut others = of_id.filter_map(|member| place(&member.address));
-        others.find(|other| *other != address).map_or(Ok(()), |other| {
+        let mut places = self.places().into_iter();
+        places.find(|other| other.0 == id && other.1 != address).map_or(Ok(()), |(_, other)| {
             Err(format!(
                 "node {id} is a member at {other}: start it there, or give this one another id"
             ))
@@ -343,7 +347,10 @@ impl Refused {
     fn failure(&self, repeated: Option<Admin>) -> Failure {
         let is_removal = matches!(repeated, Some(Admin::Change(Change::Remove(_))));
         let (why, may_be_own_doing) = match self {
-            Self::Change(error) => (change_error(*error), follows_a_change(*error, is_removal)),
+            Self::Change(error) => {
+                let is_gone = is_removal && *error == ChangeError::UnknownMember;
+                (change_error(*error), is_gone || may_follow_success(*error))
+            }
             Self::Transfer(error) => (transfer_error(*error), follows_a_transfer(*error)),
             Self::Founding(error) => (found_error(*error), false),
         };
@@ -384,12 +391,9 @@ fn beside_the_point() -> Failure {
     Failure::Unknown("the answer is not understood".to_owned())
 }
 
-const fn follows_a_change(error: ChangeError, is_removal: bool) -> bool {
-    match error {
-        ChangeError::InProgress | ChangeError::AlreadyMember | ChangeError::NothingToDo => true,
-        ChangeError::UnknownMember => is_removal,
-        _ => false,
-    }
+/// Whether an earlier copy of the request may have caused this refusal.
+pub const fn may_follow_success(error: ChangeError) -> bool {
+    matches!(error, ChangeError::InProgress | ChangeError::AlreadyMember | ChangeError::NothingToDo)
 }
 
 /// No copy hands leadership to a node that cannot lead.

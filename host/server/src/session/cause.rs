@@ -7,6 +7,7 @@ use std::time::Duration;
 use coracle::{Condition, Member, NodeId, Part, RoleName, Status};
 
 use crate::address::place;
+use crate::platform::HostClient;
 use crate::report::warnings;
 
 /// The reason that an operation timed out, judged from the nodes' statuses during the wait.
@@ -26,6 +27,8 @@ pub enum Cause {
         /// The number of all voters.
         voters: usize,
     },
+    /// Only witnesses answer this client. They hold no data, and do not know the members.
+    OnlyWitnesses,
     /// A witness has seen newer entries than any server that answers holds.
     OutOfDate {
         /// The silent servers, one of which holds them.
@@ -69,6 +72,10 @@ impl Cause {
         if members.is_empty() && statuses.iter().all(|it| is(it, &[Condition::Blank])) {
             return Some(Self::NotFormed);
         }
+        let is_witness = |status: &Status| status.witness.is_some_and(|it| it.is_witness);
+        if members.is_empty() && statuses.iter().all(is_witness) {
+            return Some(Self::OnlyWitnesses);
+        }
         // A member without an address could not be asked, and may be running.
         let is_silent = |member: &&Member| {
             (place(&member.address).is_some() || !member.member.has_incarnation())
@@ -82,9 +89,8 @@ impl Cause {
                 return Some(Self::NoMajority { silent, voters });
             }
         }
-        let newest = |is_witness| {
-            let is_meant = |it: &&Status| it.witness.is_some_and(|it| it.is_witness) == is_witness;
-            statuses.iter().filter(is_meant).map(|status| status.last).max()
+        let newest = |of_witnesses| {
+            statuses.iter().filter(|it| is_witness(it) == of_witnesses).map(|it| it.last).max()
         };
         let servers = members.iter().filter(|member| !member.is_witness());
         let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
@@ -122,6 +128,7 @@ impl fmt::Display for Cause {
             Self::NoMajority { silent, voters } => {
                 write!(f, "no majority, with {} of {voters} voters missing", silent.len())
             }
+            Self::OnlyWitnesses => f.write_str("only witnesses answer, and they are no majority"),
             Self::OutOfDate { waits_for } => {
                 let ids: Vec<_> = waits_for.iter().map(ToString::to_string).collect();
                 write!(
@@ -159,6 +166,21 @@ pub struct Timeout {
 }
 
 impl Timeout {
+    /// The timeout of a client's only request, judged without a survey.
+    pub fn of(client: &HostClient, limit: Duration) -> Self {
+        let is_leaderless = client.counters().redirects > 0;
+        Self {
+            cause: if is_leaderless { Cause::NoLeader } else { Cause::Unreachable },
+            limit,
+            sent: client.counters().sent,
+            busy: 0,
+            is_leaderless,
+            servers: client.servers().iter().map(|server| server.address).collect(),
+            is_ignored: false,
+            has_key: false,
+        }
+    }
+
     /// Whether every request was answered as busy.
     pub const fn is_turned_away(&self) -> bool {
         self.busy > 0 && self.busy >= self.sent

@@ -11,9 +11,9 @@ use std::time::Duration;
 use coracle::{Epoch, Index, RoleName, Server, Status};
 use log::{debug, warn};
 
-use super::survey::{Answers, MEMBERS, Survey};
 use super::{Failure, MemberList, STATUS_LIMIT, Session, not_started, status_in};
 use crate::address::{place, server};
+use crate::inquiry::Listed;
 use crate::limits::MAX_NODES;
 
 #[derive(Clone)]
@@ -62,10 +62,8 @@ impl Following {
         }
     }
 
-    pub fn learn_from<'a>(&self, all: impl Iterator<Item = &'a Answers>) {
-        for answers in all {
-            answers.list.iter().for_each(|list| self.learn(answers.address, answers.epoch, list));
-        }
+    pub fn learn_from(&self, from: SocketAddr, listed: &Listed) {
+        self.learn(from, listed.epoch, &listed.list);
     }
 }
 
@@ -119,9 +117,11 @@ impl Session {
     /// Asks the server that answered last, and returns whether it gave a committed list.
     fn ask_for_members(&mut self, deadline: Duration) -> bool {
         let limit = deadline.saturating_sub(self.now()).min(STATUS_LIMIT);
-        let all = Survey::new(&mut self.link, self.answered_at, MEMBERS).run(&mut self.link, limit);
-        self.following.learn_from(all.iter());
-        all.iter().flat_map(|answers| &answers.list).any(|list| list.is_committed)
+        let Some(server) = self.answered_at else { return false };
+        let listed = self.link.inquire(limit, async |it, limit| it.list_at(server, limit).await);
+        listed
+            .inspect(|it| self.following.learn_from(server, it))
+            .is_some_and(|it| it.list.is_committed)
     }
 
     /// Adds the members to the servers if one of those has left or is a witness, and turns to one

@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle::Status;
 
 use super::Session;
-use super::survey::{BOTH, Survey};
+use super::survey::Survey;
 
 pub struct Inquiry {
     /// The start of the next round, and of the last one before the deadline.
@@ -15,8 +15,7 @@ pub struct Inquiry {
     last_due: Duration,
     /// The start of the next round if the request is refused or redirected.
     due_if_refused: Duration,
-    /// The end of the current round, and the time at which the session acts on it.
-    ends: Duration,
+    /// When the session acts on the current round.
     settles: Duration,
     pub survey: Survey,
     /// The statuses of the previous round.
@@ -38,7 +37,6 @@ impl Inquiry {
             due: NEVER,
             last_due: NEVER,
             due_if_refused: NEVER,
-            ends: Duration::ZERO,
             settles: NEVER,
             survey: Survey::default(),
             earlier: Vec::new(),
@@ -48,7 +46,7 @@ impl Inquiry {
     /// The time until the next call of [`Session::inquire`].
     pub fn next_timeout(&self, now: Duration) -> Duration {
         let round = self.due.min(self.settles).saturating_sub(now);
-        self.survey.next_timeout().filter(|_| now < self.ends).map_or(round, |it| it.min(round))
+        self.survey.next_timeout().map_or(round, |it| it.min(round))
     }
 }
 
@@ -61,19 +59,12 @@ impl Session {
         if now >= inquiry.due {
             let last_due = if now < inquiry.last_due { inquiry.last_due } else { NEVER };
             (inquiry.due, inquiry.due_if_refused) = ((now + PERIOD).min(last_due), NEVER);
-            (inquiry.ends, inquiry.settles) = (now + ROUND, inquiry.settles.min(now + STALL));
+            inquiry.settles = inquiry.settles.min(now + STALL);
             inquiry.earlier = inquiry.survey.statuses();
             let servers = self.client.servers().iter().map(|server| server.address);
-            inquiry.survey = Survey::new(&mut self.link, servers, BOTH);
+            inquiry.survey = Survey::new(&mut self.link, servers);
         }
-        if now < inquiry.ends {
-            inquiry.survey.poll(&mut self.link);
-            self.following.learn_from(inquiry.survey.answers());
-            if let Some(known) = self.following.known() {
-                let members = known.addresses.iter().map(|(address, _)| *address);
-                inquiry.survey.add(&mut self.link, members, BOTH);
-            }
-        }
+        inquiry.survey.poll(&mut self.link, &self.following);
         if now >= inquiry.settles {
             self.settle(inquiry);
         }
@@ -89,7 +80,6 @@ impl Session {
 
 /// An operation that takes longer counts as stalled. Nodes get as long to answer a round.
 const STALL: Duration = Duration::from_millis(250);
-/// The duration of a round, and the time from one to the next.
-const ROUND: Duration = Duration::from_secs(1);
+/// The time from one round to the next.
 const PERIOD: Duration = Duration::from_secs(3);
 const NEVER: Duration = Duration::MAX;

@@ -1,49 +1,28 @@
-//! Asks many nodes at once, from one socket.
+//! Runs [`Inquiries`] over a session's link: to their end, or beside a stalled operation.
 
 use std::net::SocketAddr;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use coracle::message::Admin;
-use coracle::{ClientEvent, Epoch, NodeId, Outcome, Status};
+use coracle::wire::{Header, Route, decode};
+use coracle::{Status, Ticks};
 use log::warn;
+use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
 
-use super::admin::member_list;
-use super::link::{Link, PACE, Received};
-use super::{MemberList, Session};
-use crate::address::server;
-use crate::limits::DATAGRAM_BYTES;
-use crate::platform::HostClient;
+use super::Session;
+use super::following::Following;
+use super::link::{Link, Received, ticks};
+use crate::inquiry::{Inquiries, Task};
+use crate::seal::FastChecksum;
 
-#[derive(Clone, Copy, Debug)]
-pub enum Question {
-    Status,
-    Members,
-}
-
-/// A witness knows no members, but passes a repeated request on to the leader.
-pub const MEMBERS: &[Question] = &[Question::Members, Question::Members];
-pub const BOTH: &[Question] = &[Question::Status, Question::Members, Question::Members];
-
-/// The answers from one address.
-#[derive(Clone, Debug)]
-pub struct Answers {
-    pub address: SocketAddr,
-    /// The sender of the last answer, and its epoch.
-    pub id: Option<NodeId>,
-    pub epoch: Epoch,
-    pub status: Option<Status>,
-    pub list: Option<MemberList>,
-}
-
-/// A round of questions in progress. Its owner polls it and passes it datagrams.
+/// A round in which each node is asked for its status, and then for its member list.
 #[derive(Default)]
-pub struct Survey(Vec<Probe>);
-
-struct Probe {
-    client: Box<HostClient>,
-    /// The questions that are not answered yet.
-    open: &'static [Question],
-    answers: Answers,
+pub struct Survey {
+    inquiries: Option<Inquiries>,
+    probes: Vec<(SocketAddr, Task<Option<Status>>)>,
+    statuses: Vec<(SocketAddr, Status)>,
 }
 
 impl Session {
@@ -54,131 +33,129 @@ impl Session {
         addresses: impl IntoIterator<Item = SocketAddr>,
         limit: Duration,
     ) -> Vec<(SocketAddr, Status)> {
-        let all = self.survey(addresses, &[Question::Status], limit).into_iter();
-        all.filter_map(|answers| Some((answers.address, answers.status?))).collect()
+        let nodes: Vec<_> = addresses.into_iter().collect();
+        self.inquire_aside(limit, async |it, limit| it.statuses(&nodes, limit).await)
+            .unwrap_or_default()
     }
 
-    /// Runs a survey until all have answered or refused, or for `limit`.
-    pub(crate) fn survey(
+    /// Like [`Link::inquire`], but from a new socket. Warns and returns `None` if there is none.
+    pub(crate) fn inquire_aside<T>(
         &self,
-        addresses: impl IntoIterator<Item = SocketAddr>,
-        questions: &'static [Question],
         limit: Duration,
-    ) -> Vec<Answers> {
+        ask: impl AsyncFnOnce(&Inquiries, Ticks) -> T,
+    ) -> Option<T> {
         let link = self.link.another().inspect_err(|error| warn!("cannot ask the nodes: {error}"));
-        let Ok(mut link) = link else { return Vec::new() };
-        Survey::new(&mut link, addresses, questions).run(&mut link, limit)
+        Some(link.ok()?.inquire(limit, ask))
+    }
+}
+
+impl Link {
+    /// Blocks until `ask` is complete. It gets `limit` as the timeout of its requests.
+    pub fn inquire<T>(
+        &mut self,
+        limit: Duration,
+        ask: impl AsyncFnOnce(&Inquiries, Ticks) -> T,
+    ) -> T {
+        let inquiries = self.inquiries();
+        let mut task = pin!(ask(&inquiries, ticks(limit)));
+        loop {
+            inquiries.tick(self.ticks());
+            while let Some(address) = self.transport.next_refusal() {
+                inquiries.give_up(address);
+            }
+            if let Poll::Ready(result) = task.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+            {
+                return result;
+            }
+            self.send_requests(&inquiries);
+            let wait = next_timeout(&inquiries).unwrap_or_default();
+            if let Received::Datagram(from, datagram) = self.receive(wait) {
+                receive(&inquiries, from, datagram);
+            }
+        }
+    }
+
+    fn inquiries(&mut self) -> Inquiries {
+        let inquiries = Inquiries::new(ChaCha8Rng::from_rng(&mut self.random));
+        inquiries.tick(self.ticks());
+        inquiries
+    }
+
+    fn send_requests(&mut self, inquiries: &Inquiries) {
+        for (to, datagram) in inquiries.poll_requests() {
+            self.send(to, &datagram);
+        }
     }
 }
 
 impl Survey {
-    pub fn new(
-        link: &mut Link,
-        addresses: impl IntoIterator<Item = SocketAddr>,
-        questions: &'static [Question],
-    ) -> Self {
-        let mut survey = Self::default();
-        survey.add(link, addresses, questions);
+    /// Starts a round with these addresses.
+    pub fn new(link: &mut Link, addresses: impl Iterator<Item = SocketAddr>) -> Self {
+        let mut survey = Self { inquiries: Some(link.inquiries()), ..Self::default() };
+        survey.add(addresses);
         survey
     }
 
     /// Starts to ask at those addresses that are new.
-    pub fn add(
-        &mut self,
-        link: &mut Link,
-        addresses: impl IntoIterator<Item = SocketAddr>,
-        open: &'static [Question],
-    ) {
+    fn add(&mut self, addresses: impl Iterator<Item = SocketAddr>) {
+        let Some(inquiries) = &self.inquiries else { return };
         for address in addresses {
-            // One server and the usual pace are always valid.
-            if self.0.iter().all(|probe| probe.answers.address != address)
-                && let Ok(client) = link.client(&[server(address)], PACE)
-            {
-                let answers =
-                    Answers { address, id: None, epoch: Epoch(0), status: None, list: None };
-                let mut probe = Probe { client, open, answers };
-                probe.poll(link);
-                self.0.push(probe);
+            if self.probes.iter().all(|(other, _)| *other != address) {
+                let status = inquiries.status_at(address, ROUND);
+                self.probes.push((address, Task::new(status)));
             }
         }
     }
 
-    /// Blocks until all have answered or refused, or for `limit`.
-    pub fn run(mut self, link: &mut Link, limit: Duration) -> Vec<Answers> {
-        let deadline = link.transport.now().saturating_add(limit);
-        loop {
-            while let Some(address) = link.transport.next_refusal() {
-                self.give_up(address);
-            }
-            let left = deadline.saturating_sub(link.transport.now());
-            let Some(wait) = self.next_timeout().filter(|_| !left.is_zero()) else {
-                return self.answers().cloned().collect();
-            };
-            if let Received::Datagram(from, datagram) = link.receive(wait.min(left)) {
-                self.receive(from, datagram);
-            }
-            self.poll(link);
+    /// Records the answers, extends the round to the members that they name, and sends what is due.
+    pub fn poll(&mut self, link: &mut Link, following: &Following) {
+        let Some(inquiries) = self.inquiries.clone() else { return };
+        inquiries.tick(link.ticks());
+        for (address, probe) in &mut self.probes {
+            let Some(status) = probe.poll().flatten() else { continue };
+            let (address, following) = (*address, following.clone());
+            self.statuses.push((address, status));
+            let request = inquiries.list_at(address, ROUND);
+            *probe = Task::new(async move {
+                following.learn_from(address, &request.await?);
+                None
+            });
         }
+        if let Some(known) = following.known() {
+            self.add(known.addresses.iter().map(|(address, _)| *address));
+        }
+        link.send_requests(&inquiries);
     }
 
-    /// Sends the requests that are due, and records the answers received.
-    pub fn poll(&mut self, link: &mut Link) {
-        self.0.iter_mut().for_each(|probe| probe.poll(link));
-    }
-
-    /// The time until the next poll, or `None` if the survey is complete.
+    /// The time until the next poll, or `None` if the round is complete.
     pub fn next_timeout(&self) -> Option<Duration> {
-        let timeouts = self.0.iter().filter_map(|probe| probe.client.next_timeout());
-        timeouts.min().map(|ticks| Duration::from_micros(ticks.0))
+        self.inquiries.as_ref().and_then(next_timeout)
     }
 
-    /// Returns whether the datagram belongs to this survey.
-    pub fn receive(&mut self, from: SocketAddr, datagram: &[u8]) -> bool {
-        self.0.iter_mut().any(|probe| probe.client.receive(from, datagram).is_ok())
+    /// Returns whether the datagram belongs to this round.
+    pub fn receive(&self, from: SocketAddr, datagram: &[u8]) -> bool {
+        self.inquiries.as_ref().is_some_and(|inquiries| receive(inquiries, from, datagram))
     }
 
     /// Stops asking at an address where nothing listens.
-    pub fn give_up(&mut self, address: SocketAddr) {
-        for probe in self.0.iter_mut().filter(|probe| probe.answers.address == address) {
-            probe.open = &[];
-            probe.client.cancel();
-        }
+    pub fn give_up(&self, address: SocketAddr) {
+        self.inquiries.iter().for_each(|inquiries| inquiries.give_up(address));
     }
 
     pub fn statuses(&self) -> Vec<(SocketAddr, Status)> {
-        self.answers().filter_map(|answers| Some((answers.address, answers.status?))).collect()
-    }
-
-    /// The answers so far, from the addresses that have given any.
-    pub fn answers(&self) -> impl Iterator<Item = &Answers> {
-        self.0.iter().map(|probe| &probe.answers).filter(|answers| answers.id.is_some())
+        self.statuses.clone()
     }
 }
 
-impl Probe {
-    fn poll(&mut self, link: &mut Link) {
-        let mut buffer = [0; DATAGRAM_BYTES as usize];
-        self.client.tell_time(link.ticks());
-        while let [question, rest @ ..] = self.open {
-            let started = match question {
-                _ if !self.client.is_idle() => Ok(()),
-                Question::Status => self.client.status(Some(0)),
-                Question::Members => self.client.admin(Some(0), Admin::Members),
-            };
-            match started.ok().and_then(|()| self.client.poll(&mut buffer)) {
-                Some(ClientEvent::Send { to, datagram }) => link.send(to, datagram),
-                Some(ClientEvent::Finished { from, epoch, outcome }) => {
-                    (self.open, self.answers.id, self.answers.epoch) = (rest, Some(from), epoch);
-                    match outcome {
-                        Outcome::Status(status) => self.answers.status = Some(status),
-                        other => self.answers.list = member_list(&other),
-                    }
-                    if self.answers.list.as_ref().is_some_and(|list| !list.members.is_empty()) {
-                        self.open = &[];
-                    }
-                }
-                None => return,
-            }
-        }
-    }
+fn next_timeout(inquiries: &Inquiries) -> Option<Duration> {
+    Some(Duration::from_micros(inquiries.deadline()?.since(inquiries.now()).0))
 }
+
+fn receive(inquiries: &Inquiries, from: SocketAddr, datagram: &[u8]) -> bool {
+    let decoded = decode(datagram, &FastChecksum);
+    let Ok((Header { route: Route::Client(route), .. }, _)) = decoded else { return false };
+    inquiries.receive(route.client, from, datagram)
+}
+
+/// How long a node has to answer.
+const ROUND: Ticks = Ticks(1_000_000);

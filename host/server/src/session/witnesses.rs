@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Failure, MemberList, Session};
-use crate::report::{Told, ask_members};
+use crate::inquiry::Statuses;
 
 impl Session {
     /// Checks that all these members support witnesses, unless one is a witness already.
@@ -14,13 +14,15 @@ impl Session {
         if list.members.iter().any(coracle::Member::is_witness) {
             return Ok(());
         }
-        let told = ask_members(self, list, self.limits.status.min(PATIENCE));
-        check_knows_witnesses(list, &told).map_err(Failure::Refused)
+        let limit = self.limits.status.min(PATIENCE);
+        let told = self
+            .inquire_aside(limit, async |it, limit| it.statuses_of(&list.places(), limit).await);
+        check_knows_witnesses(list, &told.unwrap_or_default()).map_err(Failure::Refused)
     }
 }
 
 /// Like [`Session::check_knows_witnesses`], given the members' statuses.
-pub fn check_knows_witnesses(list: &MemberList, told: &Told) -> Result<(), String> {
+pub fn check_knows_witnesses(list: &MemberList, told: &Statuses) -> Result<(), String> {
     if list.members.iter().any(coracle::Member::is_witness) {
         return Ok(());
     }

@@ -132,7 +132,7 @@ impl Observed {
         let remedy = match cause {
             Cause::NotFormed => "start all nodes, or a majority with --first-start",
             Cause::Halted => "start a new cluster from the best survivor with `coracle recover`",
-            Cause::NoMajority { .. } | Cause::OutOfDate { .. } => {
+            Cause::NoMajority { .. } | Cause::OnlyWitnesses | Cause::OutOfDate { .. } => {
                 "start the members that are down; if they are lost for good, see `coracle recover`"
             }
             Cause::Disk { .. } => "free space on that disk, or replace it",

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use coracle::{NodeId, Ticks};
 
 use crate::address::address_among;
-use crate::inquiry::{Inquiries, Task, places};
+use crate::inquiry::{Inquiries, Task};
 use crate::member::joining::resolve_servers;
 
 /// A member's address, or why it was not found.
@@ -63,8 +63,8 @@ async fn identify(inquiries: Inquiries, list: String, listen: SocketAddr) -> Vec
     let mut found: Vec<_> = statuses.iter().map(|(at, status)| (status.member.id, *at)).collect();
     let answering: Vec<SocketAddr> = found.iter().map(|(_, address)| *address).collect();
     // A leader that has moved too knows only this member's old address, and sends it nothing.
-    if let Ok((_, list)) = inquiries.members(&answering, ANSWER_LIMIT).await {
-        for (id, address) in places(&list) {
+    if let Ok(listed) = inquiries.members(&answering, ANSWER_LIMIT).await {
+        for (id, address) in listed.list.places() {
             if found.iter().all(|(other, _)| *other != id) {
                 found.push((id, address));
             }
