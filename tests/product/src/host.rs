@@ -140,5 +140,5 @@ impl Environment for Host {
 pub(crate) const PORT: u16 = 7000;
 /// The date at which a simulation starts, since 1970.
 pub(crate) const FIRST_DATE: Duration = Duration::from_secs(1_800_000_000);
-/// Small, so that seeds stay cheap. A 64th of it must hold an entry, or the next one is allocated too late.
+/// Small, so that seeds stay cheap.
 const SEGMENT_BYTES: u64 = 96 << 10;

@@ -37,9 +37,6 @@ struct Arguments {
     /// Give no run these dimensions.
     #[arg(long, value_name = "DIMENSION", value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Dimension>,
-    /// Also draw the dimensions that find a known fault.
-    #[arg(long)]
-    all: bool,
     /// Play failovers of `coracle hold` instead, and print how long they take.
     #[arg(long, conflicts_with_all = ["with", "without"])]
     locks: bool,
@@ -49,11 +46,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let (first, count) =
         arguments.seed.map_or((arguments.start, arguments.seeds), |seed| (seed, 1));
-    let choice = Choice {
-        with: arguments.with.clone(),
-        without: arguments.without.clone(),
-        is_complete: arguments.all,
-    };
+    let choice = Choice { with: arguments.with.clone(), without: arguments.without.clone() };
     let trace = if arguments.trace { Trace::On } else { Trace::Off };
     let (began, events) = (Instant::now(), AtomicU64::new(0));
     let failovers = Mutex::new(locks::run::Report::default());
@@ -85,8 +78,7 @@ impl Arguments {
             if names.is_empty() { String::new() } else { format!(" {option} {}", names.join(",")) }
         };
         let locks = if self.locks { " --locks" } else { "" };
-        let all = if self.all { " --all" } else { "" };
-        format!("{locks}{all}{}{}", list("--with", &self.with), list("--without", &self.without))
+        format!("{locks}{}{}", list("--with", &self.with), list("--without", &self.without))
     }
 }
 

@@ -40,7 +40,7 @@ pub enum Dimension {
     Upgrades,
     /// Clients know only some of the members.
     FewServers,
-    /// Without disks, the store may outgrow the limit of snapshots.
+    /// The store fills up to many times the size of the log, and a member restarts.
     LargeStores,
     /// Keys and leases expire.
     Expiry,
@@ -77,8 +77,6 @@ pub enum Dimension {
 pub struct Choice {
     pub with: Vec<Dimension>,
     pub without: Vec<Dimension>,
-    /// Whether seeds also draw the dimensions that find a known fault.
-    pub is_complete: bool,
 }
 
 /// The cluster of a run.
@@ -100,22 +98,13 @@ impl Dimension {
             Self::FewServers | Self::Restarts | Self::FullDisks | Self::Majorities => 400,
             Self::Rotations | Self::Restores | Self::Moves | Self::SpareWitnesses => 400,
             Self::NoDisks | Self::Witnesses | Self::Names | Self::FirstStart => 300,
-            Self::LateLevel | Self::EarlyFailure | Self::LargeStores | Self::OwnNames => 300,
+            Self::LateLevel | Self::EarlyFailure | Self::OwnNames => 300,
             Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
+            Self::LargeStores => 50,
         }
     }
 }
-
-/// Dimensions with which some seeds still fail. Only `--with` and `--all` turn them on.
-const OPEN: &[Dimension] = &[
-    Dimension::MixedLosses,
-    Dimension::SlowDisks,
-    Dimension::LargeStores,
-    Dimension::Majorities,
-    Dimension::FullDisks,
-    Dimension::Moves,
-];
 
 impl Plan {
     pub fn draw(seed: u64, choice: &Choice) -> Self {
@@ -123,8 +112,7 @@ impl Plan {
         let mut dimensions = Dimension::value_variants().to_vec();
         // Each one is drawn, so that leaving one out changes no other.
         dimensions.retain(|it| {
-            let is_drawn =
-                chance.permille(it.share()) && (choice.is_complete || !OPEN.contains(it));
+            let is_drawn = chance.permille(it.share());
             (is_drawn || choice.with.contains(it)) && !choice.without.contains(it)
         });
         let has = |dimension| dimensions.contains(&dimension);
@@ -150,11 +138,10 @@ impl Plan {
                 (false, _, false) => Naming::Wildcard,
             },
             log: chance.pick(&[(16 << 10, 64), (32 << 10, 128), (64 << 10, 512)]),
-            capacity: Capacity { keys: 256, bytes: 48 << 10 },
-            snapshot_bytes: if has(Dimension::LargeStores) {
-                32 << 10
+            capacity: if has(Dimension::LargeStores) {
+                Capacity { keys: 1024, bytes: 256 << 10 }
             } else {
-                usual.snapshot_bytes
+                Capacity { keys: 256, bytes: 48 << 10 }
             },
             resets: chance.coin() && !has_disk,
             ..usual

@@ -59,6 +59,7 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::FullDisks, outages::full_disks),
     (Dimension::HungDisks, outages::hung_disks),
     (Dimension::FullStores, operator::fill_store),
+    (Dimension::LargeStores, operator::fill_store),
     (Dimension::Restarts, operator::restart_all),
     (Dimension::Upgrades, operator::restart_all),
     (Dimension::Changes, operator::change_members),

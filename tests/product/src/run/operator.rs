@@ -40,7 +40,10 @@ pub(super) fn restart_all(run: &Rc<Run>) {
             let mut session = run.operator();
             run.persist("a transfer", || match run.sim.leader() {
                 Some(leader) if leader == id => Ok(()),
-                Some(_) | None => session.transfer(Some(NodeId(id))).map(drop),
+                Some(_) | None => {
+                    run.expect_failover();
+                    session.transfer(Some(NodeId(id))).map(drop)
+                }
             });
         }
     }
@@ -201,7 +204,7 @@ pub(super) fn fill_store(run: &Rc<Run>) {
         })
     };
     let count =
-        (0..100).find(&mut is_full).unwrap_or_else(|| run.sim.fail("the store has no limit"));
+        (0..600).find(&mut is_full).unwrap_or_else(|| run.sim.fail("the store has no limit"));
     if run.voters().len() > 2 {
         let id = run.pick(&run.members());
         run.expect_failover();
@@ -225,7 +228,9 @@ impl Run {
     pub(super) fn wipe(&self, id: u32) {
         self.sim.wipe(id);
         let (mut via, entry) = (self.members(), self.sim.spec(id).entry);
-        if !matches!(&entry, Entry::Forms { peers, .. } if *peers == via) {
+        // Without disks the voters are the founders, and each start is one without data.
+        let is_founder = matches!(&entry, Entry::Forms { peers, .. } if *peers == via);
+        if self.plan.spec.has_disk && !is_founder {
             via.retain(|other| *other != id);
             self.sim.configure(id, |spec| {
                 spec.entry = Entry::Joins { via, is_voter: entry.is_voter() }
