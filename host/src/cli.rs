@@ -111,6 +111,7 @@ pub enum Action {
     ///
     ///   set KEY VALUE              set a key, optionally with a condition, TTL or lease; or put
     ///   get KEY, del KEY           read or delete a key
+    ///   del --prefix PREFIX        delete all keys with a prefix
     ///   list [PREFIX]              list the matching keys, as a consistent snapshot
     ///   watch [PREFIX]             print each change to the matching keys, until interrupted
     ///   txn                        apply several changes atomically; see below
@@ -128,7 +129,7 @@ pub enum Action {
     /// txn reads conditions and then operations from standard input, one per line:
     ///
     ///   if-absent KEY, if-present KEY, if-version KEY VERSION, if-value KEY VALUE
-    ///   set [--ttl TIME | --lease ID] KEY VALUE, del KEY
+    ///   set [--ttl TIME | --lease ID] KEY VALUE, del KEY, del-prefix PREFIX
     ///
     /// Exit status:
     ///   0  done

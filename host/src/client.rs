@@ -104,6 +104,9 @@ impl Task {
                 None => decode_token(token).map(Self::Retry),
             };
         }
+        if arguments.prefix && arguments.words == ["del", ""] {
+            return Err(EMPTY_PREFIX.to_owned());
+        }
         let request =
             Request::parse(&arguments.words, has_source).map_err(|error| match error {
                 LineError::Unknown(_) => format!("{error}; use {FORMS}"),
@@ -120,6 +123,9 @@ impl Task {
                 let key = key.into_bytes();
                 let condition = how.condition_of(&key);
                 Self::Change(Transaction::one(condition, Do::Set { key, value, life: how.life() }))
+            }
+            Request::Delete { key } if arguments.prefix => {
+                Self::Change(Transaction::one(None, Do::DeletePrefix { prefix: key.into_bytes() }))
             }
             Request::Delete { key } => {
                 let key = key.into_bytes();
@@ -212,5 +218,7 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, String> {
 
 const SOURCE_USAGE: &str =
     "--stdin and --file have the form set --stdin KEY and set --file FILE KEY";
+const EMPTY_PREFIX: &str =
+    "an empty prefix would delete every key; if you mean that, pass txn the line del-prefix ''";
 const FORMS: &str = "add N, sub N, mul N, get, set KEY VALUE, get KEY, del KEY, list, watch, txn, lease, \
                      or two integers to add up";

@@ -9,6 +9,7 @@
 //! if a key is deleted and set again.
 
 mod backup;
+mod blob;
 mod list;
 mod room;
 mod small;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::{bytes, integer::Integer, machine::Refusal};
 
 pub use backup::{BACKUP_CHUNK_BYTES, BackupReply, BackupStep};
+pub use blob::Blob;
 pub use list::List;
 pub use room::{LOCK_MARKER, is_lock_key};
 pub use small::SmallStore;
@@ -32,10 +34,11 @@ pub const MAX_KEY_BYTES: usize = 512;
 /// The maximum length of a value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 
-/// The maximum number of conditions, and of operations, in one command.
+/// The maximum number of conditions, and of operations, in a [`Command::Change`]. A
+/// [`Command::Transaction`] may have more.
 pub const MAX_OPERATIONS: usize = 64;
 
-/// The maximum number of items in one answer.
+/// The maximum number of items in an answer that fits a datagram.
 pub const MAX_ITEMS: usize = 32;
 
 /// The maximum length of a value shown in a list. Fetch longer ones with [`Query::Read`].
@@ -46,6 +49,9 @@ pub const MAX_PIECE_BYTES: usize = 960;
 
 /// The minimum duration of a lease, in milliseconds.
 pub const MIN_LEASE: u64 = 3000;
+
+/// The minimum duration of a [lock's lease](Command::LockLease), in milliseconds.
+pub const MIN_LOCK_LEASE: u64 = 1000;
 
 /// The maximum number of leases. The capacity in keys also limits them.
 pub const MAX_LEASES: usize = 65_536;
@@ -109,8 +115,8 @@ pub enum Command<'a> {
         /// The conditions, which are checked first.
         #[serde(borrow)]
         conditions: List<'a, Condition<'a>>,
-        /// The operations.
-        #[serde(borrow)]
+        /// The operations, none of which may be [`Operation::DeletePrefix`].
+        #[serde(borrow, deserialize_with = "List::of_level_2")]
         operations: List<'a, Operation<'a>>,
     },
     /// Grants a lease, whose id is the index of this entry; answered by `Done`. It expires with its
@@ -124,7 +130,7 @@ pub enum Command<'a> {
     Release(LeaseId),
     /// Uploads a piece of a value that is too long for one datagram; answered by `Done`. It has no
     /// effect until [`Value::Pieces`] uses the upload, which is dropped a minute after its last
-    /// piece.
+    /// piece. Clients need this only while the cluster cannot take long commands.
     Piece {
         /// Identifies the upload. The client chooses it at random.
         upload: u64,
@@ -145,7 +151,7 @@ pub enum Command<'a> {
     /// Like `Lease`, but may use the [reserve for locks](Capacity::lock_reserve). Level 3 starts
     /// with this command.
     LockLease {
-        /// The duration, in milliseconds.
+        /// The duration in milliseconds, at least [`MIN_LOCK_LEASE`].
         span: u64,
     },
     /// Gives every lease that has none a [limit](lease_limit) that later leaders do not extend. A
@@ -156,6 +162,16 @@ pub enum Command<'a> {
         /// The leases.
         #[serde(borrow)]
         leases: List<'a, LeaseId>,
+    },
+    /// Like `Change`, but with any number of conditions and operations, and with deletions by
+    /// prefix. It can also be answered by `DeletedKeys` or `UnmetLate`. Level 3.
+    Transaction {
+        /// The conditions, which are checked first.
+        #[serde(borrow, deserialize_with = "List::unbounded")]
+        conditions: List<'a, Condition<'a>>,
+        /// The operations.
+        #[serde(borrow, deserialize_with = "List::unbounded")]
+        operations: List<'a, Operation<'a>>,
     },
 }
 
@@ -174,7 +190,7 @@ impl Command<'_> {
             Self::Change { .. } | Self::Lease { .. } | Self::Release(_) | Self::Piece { .. } => {
                 Some(2)
             }
-            Self::LockLease { .. } => Some(3),
+            Self::LockLease { .. } | Self::Transaction { .. } => Some(3),
             Self::End { .. } | Self::Limit(_) | Self::Doubt | Self::Confirm { .. } => None,
         }
     }
@@ -195,10 +211,9 @@ impl Command<'_> {
             | Self::Release(_)
             | Self::Piece { .. } => true,
             Self::Delete { key } => !is_lock_key(key),
-            Self::Change { operations, .. } => operations.iter().any(|operation| {
-                let (Operation::Set { key, .. } | Operation::Delete { key }) = operation;
-                !is_lock_key(key)
-            }),
+            Self::Change { operations, .. } | Self::Transaction { operations, .. } => {
+                !operations.iter().all(|operation| operation.key().is_some_and(is_lock_key))
+            }
             Self::Lease { .. }
             | Self::LockLease { .. }
             | Self::End { .. }
@@ -210,15 +225,21 @@ impl Command<'_> {
 
     /// The leases under which this command creates places in line for locks.
     pub fn lock_leases(&self) -> impl Iterator<Item = LeaseId> {
-        let operations =
-            if let Self::Change { operations, .. } = self { Some(operations) } else { None };
+        let operations = match self {
+            Self::Change { operations, .. } | Self::Transaction { operations, .. } => {
+                Some(operations)
+            }
+            _ => None,
+        };
         operations.into_iter().flat_map(List::iter).filter_map(|operation| match operation {
             Operation::Set { key, life: Life::Lease(lease), .. }
                 if key.starts_with(LOCK_PREFIX) =>
             {
                 Some(lease)
             }
-            Operation::Set { .. } | Operation::Delete { .. } => None,
+            Operation::Set { .. } | Operation::Delete { .. } | Operation::DeletePrefix { .. } => {
+                None
+            }
         })
     }
 }
@@ -282,6 +303,24 @@ pub enum Operation<'a> {
         #[serde(serialize_with = "bytes::serialize")]
         key: &'a [u8],
     },
+    /// Deletes the [visible](is_listed) keys with a prefix. Only a [`Command::Transaction`] may
+    /// have it.
+    DeletePrefix {
+        /// The prefix.
+        #[serde(serialize_with = "bytes::serialize")]
+        prefix: &'a [u8],
+    },
+}
+
+impl<'a> Operation<'a> {
+    /// The key that it changes; `None` for a deletion by prefix.
+    #[must_use]
+    pub const fn key(&self) -> Option<&'a [u8]> {
+        match *self {
+            Self::Set { key, .. } | Self::Delete { key } => Some(key),
+            Self::DeletePrefix { .. } => None,
+        }
+    }
 }
 
 /// The value to set.
@@ -350,6 +389,26 @@ pub enum Response {
         /// The version of its key, or zero if that is not set.
         version: u64,
     },
+    /// Like `Unmet`, for a condition whose position does not fit a byte.
+    UnmetLate {
+        /// The position of the first failed condition, from zero.
+        condition: u32,
+        /// The version of its key, or zero if that is not set.
+        version: u64,
+    },
+    /// A transaction has taken effect, and its deletions by prefix removed this many keys.
+    DeletedKeys(u64),
+}
+
+impl Response {
+    /// The response to a transaction whose condition at this position failed.
+    #[must_use]
+    pub fn unmet(condition: u32, version: u64) -> Self {
+        match u8::try_from(condition) {
+            Ok(condition) => Self::Unmet { condition, version },
+            Err(_) => Self::UnmetLate { condition, version },
+        }
+    }
 }
 
 /// A query. `K` holds a key; a query whose key does not fit is refused.
@@ -399,6 +458,34 @@ pub enum Query<K = crate::Key> {
         id: u64,
         /// The step.
         step: BackupStep,
+    },
+    /// Like `Read` at offset zero, but a host's `Piece` has the whole value. Nodes that know only
+    /// level 2 refuse this query and those below.
+    LongRead {
+        /// The key.
+        key: K,
+        /// The version to read, if it is still in the history; zero for the current value.
+        version: u64,
+    },
+    /// Like `List`, but a host answers with `LongKeys`.
+    LongList {
+        /// The prefix.
+        prefix: K,
+        /// The last key of the previous page, or `None` for the first page.
+        after: Option<K>,
+        /// The most keys that are needed.
+        most: u32,
+        /// Whether to include values that are longer than [`MAX_SHOWN_BYTES`].
+        has_long_values: bool,
+    },
+    /// Like `Changes`, but a host answers with `LongChanges`, and never waits for a change.
+    LongChanges {
+        /// The key or prefix to watch.
+        key: K,
+        /// Whether `key` is a prefix.
+        is_prefix: bool,
+        /// The position of the first change to return.
+        from: Cursor,
     },
 }
 
@@ -463,6 +550,26 @@ pub enum Answer<'a> {
     },
     /// The answer to one step of a backup.
     Backup(BackupReply),
+    /// Like `Keys`, with as many as fit a long answer.
+    LongKeys {
+        /// The index of the last applied entry.
+        at: u64,
+        /// Whether this is the last page.
+        is_last: bool,
+        /// The keys, as [items](Blob::items) of type [`Listed`].
+        #[serde(borrow)]
+        keys: Blob<'a>,
+    },
+    /// Like `Changes`, with as many as fit a long answer.
+    LongChanges {
+        /// The cursor for the next query.
+        next: Cursor,
+        /// Whether more changes are already available.
+        has_more: bool,
+        /// The changes in order, as [items](Blob::items) of type [`Changed`].
+        #[serde(borrow)]
+        changes: Blob<'a>,
+    },
 }
 
 /// A position in the history of changes.
@@ -511,7 +618,7 @@ pub struct Listed<'a> {
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
 pub enum Shown<'a> {
-    /// The whole value, of at most [`MAX_SHOWN_BYTES`].
+    /// The whole value: at most [`MAX_SHOWN_BYTES`], unless the query asked for long values.
     Whole(#[serde(serialize_with = "bytes::serialize")] &'a [u8]),
     /// The length of a value that is too long to show.
     Long(u32),

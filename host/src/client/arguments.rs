@@ -39,6 +39,9 @@ pub struct ClientArguments {
     /// Print only the value, byte for byte; exit with 2 if the key is not set
     #[arg(long, conflicts_with_all = ["json", "retry", "stdin", "file"], help_heading = GET)]
     pub raw: bool,
+    /// Delete all keys that start with KEY, and print their number
+    #[arg(long, conflicts_with_all = ["if_version", "if_value"], help_heading = DEL)]
+    pub prefix: bool,
     /// Options of `set` and `del`.
     #[command(flatten)]
     pub change: ChangeArguments,
@@ -134,8 +137,9 @@ impl ClientArguments {
             &self.change;
         let ListArguments { keys, limit, after } = &self.list;
         let WatchArguments { exact, from, exec } = &self.watch;
-        let options: [(bool, &str, &[&str]); 14] = [
+        let options: [(bool, &str, &[&str]); 15] = [
             (self.raw, "raw", &["get"]),
+            (self.prefix, "prefix", &["del"]),
             (*stdin, "stdin", &["set"]),
             (file.is_some(), "file", &["set"]),
             (*if_absent, "if-absent", &["set"]),
@@ -198,6 +202,7 @@ pub fn span(life: Duration) -> Life {
 }
 
 const GET: &str = "Option of get";
+const DEL: &str = "Option of del";
 
 #[cfg(test)]
 mod tests {
@@ -227,7 +232,7 @@ mod tests {
         for argument in client.get_arguments().filter(|it| it.get_long().is_some()) {
             let name = format!("--{}", argument.get_long().unwrap());
             let heading = argument.get_help_heading().unwrap_or_default();
-            let is_other = heading.ends_with("list") || heading.ends_with("watch");
+            let is_other = ["list", "watch", "del"].iter().any(|verb| heading.ends_with(verb));
             let lists =
                 [ANYWHERE.contains(&name.as_str()), OF_SET.contains(&name.as_str()), is_other];
             assert_eq!(lists.iter().filter(|it| **it).count(), 1, "{name}");

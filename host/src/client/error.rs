@@ -76,7 +76,8 @@ impl fmt::Display for ClientError {
 /// Describes the key's state when a condition failed.
 fn instead(Unmet { line, key, version, value, .. }: &Unmet) -> String {
     let line = line.map(|line| format!("line {line}: ")).unwrap_or_default();
-    let key = printable(key);
+    // The retry token of a long change does not have its keys.
+    let key = if key.is_empty() { "a key".to_owned() } else { printable(key) };
     match value {
         _ if *version == 0 => format!("{line}{key} is not set"),
         Some(value) => format!("{line}{key} = {} (version {version})", printable(value)),

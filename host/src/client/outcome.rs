@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use coracle::{EntryId, Epoch, NodeId};
 use coracle_machines::store::{Command, Life, Response};
 use coracle_server::Session;
-use coracle_store::json::{Unmet, applied, found, tagged};
-use coracle_store::{Client, StoreError};
+use coracle_store::json::{Unmet, applied, change, found, tagged};
+use coracle_store::{Applied, Client, StoreError, direct};
 use num_bigint::BigInt;
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ pub enum Outcome {
     /// An integer command or a retried command took effect.
     Applied { command: Vec<u8>, entry: EntryId, response: Response },
     /// A change took effect.
-    Changed { what: String, entry: EntryId, was_set: Option<bool> },
+    Changed { what: String, applied: Applied },
 }
 
 impl Outcome {
@@ -37,18 +37,27 @@ impl Outcome {
         (entry, response): (EntryId, Response),
         session: &mut Session,
     ) -> Result<Self, ClientError> {
-        match (response, decode(command)) {
-            (Response::Refused(why), _) => Err(StoreError::Refused(why).into()),
-            (Response::Unmet { condition, version }, Some(Command::Change { conditions, .. })) => {
-                let unmet = conditions.iter().nth(condition.into());
+        let lists = match decode(command) {
+            Some(
+                Command::Change { conditions, operations }
+                | Command::Transaction { conditions, operations },
+            ) => Some((conditions, operations)),
+            _ => None,
+        };
+        let applied = direct::applied(entry, response).map_err(|error| match error {
+            StoreError::Unmet { condition, version } => {
+                let unmet = lists.and_then(|(conditions, _)| conditions.iter().nth(condition));
                 let key = unmet.map_or(&[][..], |condition| condition.key);
-                Err(ClientError::Unmet(Unmet::new(None, key, version, session)))
+                ClientError::Unmet(Unmet::new(None, key, version, session))
             }
-            (Response::Done, Some(Command::Change { operations: done, .. })) => {
-                Ok(Self::Changed { what: operations(done), entry, was_set: None })
-            }
-            _ => Ok(Self::Applied { command: command.to_vec(), entry, response }),
-        }
+            error => error.into(),
+        })?;
+        let what = match lists {
+            Some(_) if direct::is_substitute(command) => "a long change".to_owned(),
+            Some((_, done)) => operations(done),
+            None => return Ok(Self::Applied { command: command.to_vec(), entry, response }),
+        };
+        Ok(Self::Changed { what, applied })
     }
 
     /// Reads a key. `has_details` adds its version and lifetime, if the cluster has them.
@@ -93,7 +102,14 @@ impl Outcome {
             Self::Value { key, value: None, .. } => {
                 return format!("{} is not set", printable(key.as_bytes()));
             }
-            Self::Changed { what, entry, was_set } => return committed(what, *entry, *was_set),
+            Self::Changed { what, applied } => {
+                let text = committed(what, applied.entry, applied.was_set);
+                return match applied.deleted {
+                    None => text,
+                    Some(1) => format!("{text}; 1 key deleted"),
+                    Some(count) => format!("{text}; {count} keys deleted"),
+                };
+            }
             Self::Applied { command, entry, response } => (command, *entry, *response),
         };
         let command: Option<Command<'_>> = decode(command);
@@ -117,7 +133,7 @@ impl Outcome {
             Self::Value { key, value, details } => {
                 tagged(found(key.as_bytes(), value.as_deref(), *details), epoch)
             }
-            Self::Changed { entry, was_set, .. } => tagged(applied(*entry, *was_set), epoch),
+            Self::Changed { applied, .. } => tagged(change(applied), epoch),
             Self::Applied { command, entry, response } => match response {
                 Response::Sum(sum) => {
                     let mut applied = applied(*entry, None);

@@ -128,7 +128,11 @@ pub fn checked_key(key: &str, form: &'static str) -> Result<String, LineError> {
     if key.is_empty() { Err(LineError::Usage(form)) } else { checked_prefix(key) }
 }
 
-fn checked_prefix(prefix: &str) -> Result<String, LineError> {
+/// Validates a prefix, which may be empty.
+///
+/// # Errors
+/// If it is too long.
+pub fn checked_prefix(prefix: &str) -> Result<String, LineError> {
     if prefix.len() > MAX_KEY_BYTES {
         return Err(LineError::KeyTooLong { most: MAX_KEY_BYTES });
     }

@@ -4,13 +4,13 @@ use std::io::BufRead;
 
 use coracle_machines::store::{LeaseId, Life, MAX_OPERATIONS, MAX_PIECE_BYTES};
 use coracle_store::json::Unmet;
-use coracle_store::{Applied, Change, Client, Do, Is, StoreError, Version};
+use coracle_store::{Change, Client, Do, Is, StoreError, Version};
 
 use super::arguments::{parse_life, span};
 use super::error::ClientError;
 use super::outcome::Outcome;
 use super::progress;
-use super::request::{check_value, checked_key};
+use super::request::{check_value, checked_key, checked_prefix};
 use crate::commands::{
     LineError, only_word, printable, set_option, split_pair, split_set, split_verb, split_word,
 };
@@ -38,7 +38,7 @@ impl Transaction {
         let bar = progress::show(client);
         let applied = client.change(&self.change);
         bar.finish_and_clear();
-        let Applied { entry, was_set, .. } = applied.map_err(|error| match error {
+        let applied = applied.map_err(|error| match error {
             StoreError::Unmet { condition, version } => {
                 let line = self.lines.get(condition).copied();
                 let key = self.change.conditions.get(condition).map_or(&[][..], |(key, _)| key);
@@ -46,8 +46,11 @@ impl Transaction {
             }
             error => error.into(),
         })?;
-        let done: Vec<String> = self.change.operations.iter().map(describe_operation).collect();
-        Ok(Outcome::Changed { what: done.join("; "), entry, was_set })
+        let what = match self.change.operations.as_slice() {
+            many if many.len() > MAX_OPERATIONS => format!("{} operations", many.len()),
+            few => few.iter().map(describe_operation).collect::<Vec<_>>().join("; "),
+        };
+        Ok(Outcome::Changed { what, applied })
     }
 
     /// Parses the input, skipping blank lines and `#` comments.
@@ -58,6 +61,7 @@ impl Transaction {
         let failed = |error| format!("standard input: {error}");
         let mut input = in_utf8(input).map_err(failed)?;
         let mut read = Self { change: Change::default(), lines: Vec::new() };
+        let mut bytes = 0;
         for number in 1.. {
             let line = match read_bounded_line(&mut input).map_err(failed)? {
                 Some(Line::Text(line)) => line,
@@ -70,6 +74,10 @@ impl Transaction {
                     ));
                 }
             };
+            bytes += line.len() + LINE_OVERHEAD;
+            if bytes > MAX_INPUT_BYTES {
+                return Err(format!("line {number}: the transaction is too long; split it"));
+            }
             read.take(&line, number).map_err(|why| format!("line {number}: {why}"))?;
         }
         if read.change.operations.is_empty() && read.lines.is_empty() {
@@ -95,15 +103,12 @@ impl Transaction {
             self.lines.push(number);
         } else {
             let operation = operation(verb, rest)?;
-            if let Do::Set { key, .. } | Do::Delete { key } = &operation {
+            if let Do::Set { key, .. } | Do::Delete { key } | Do::DeletePrefix { prefix: key } =
+                &operation
+            {
                 check_owner(key)?;
             }
             self.change.operations.push(operation);
-        }
-        if self.lines.len().max(self.change.operations.len()) > MAX_OPERATIONS {
-            return Err(format!(
-                "at most {MAX_OPERATIONS} conditions and {MAX_OPERATIONS} operations are allowed"
-            ));
         }
         Ok(())
     }
@@ -154,9 +159,18 @@ fn operation(verb: &str, rest: &str) -> Result<Do, String> {
             let key = checked_key(&key, "del KEY").map_err(said)?.into_bytes();
             Ok(Do::Delete { key })
         }
+        "del-prefix" => {
+            // Only a pair of quotes means the empty prefix, which deletes every key.
+            let prefix = match rest.trim() {
+                "''" | "\"\"" => String::new(),
+                _ => only_word(rest, "del-prefix PREFIX").map_err(said)?,
+            };
+            let prefix = checked_prefix(&prefix).map_err(said)?;
+            Ok(Do::DeletePrefix { prefix: prefix.into_bytes() })
+        }
         _ => Err(format!(
             "{}; use if-absent KEY, if-present KEY, if-version KEY VERSION, if-value KEY VALUE, \
-             set KEY VALUE or del KEY",
+             set KEY VALUE, del KEY or del-prefix PREFIX",
             LineError::Unknown(verb.to_owned())
         )),
     }
@@ -199,9 +213,15 @@ fn describe_operation(operation: &Do) -> String {
         }
         Do::Set { key, value, .. } => format!("set {} {}", printable(key), printable(value)),
         Do::Delete { key } => format!("del {}", printable(key)),
+        Do::DeletePrefix { prefix } => format!("del-prefix {}", printable(prefix)),
         _ => "an unknown operation".to_owned(),
     }
 }
+
+/// Bounds the memory that an endless input takes. The cluster has its own, lower limit.
+const MAX_INPUT_BYTES: usize = 64 << 20;
+/// About the memory of an operation, beside its key and value.
+const LINE_OVERHEAD: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -250,6 +270,13 @@ mod tests {
     }
 
     #[test]
+    fn a_transaction_may_have_many_lines_and_delete_prefixes() {
+        assert_eq!(read(&"set a 1\n".repeat(1000)).unwrap().change.operations.len(), 1000);
+        let expected = Change::new().delete_prefix("a b/").delete_prefix("");
+        assert_eq!(read("del-prefix 'a b/'\ndel-prefix ''").unwrap().change, expected);
+    }
+
+    #[test]
     fn a_wrong_line_is_named() {
         for (text, why) in [
             ("set a 1\n\nfrob", "line 3: unknown command \"frob\"; use "),
@@ -266,11 +293,13 @@ mod tests {
             ("set --ttl soon a b", "line 1: \"soon\" is not a duration"),
             ("set a 1\ndel \0lock", "line 2: keys that begin with a zero byte are reserved"),
             ("if-absent '\0lock'\nset a 1", "line 1: keys that begin with a zero byte"),
-            ("set a 1\n".repeat(65).as_str(), "line 65: at most 64 conditions"),
+            ("del-prefix", "line 1: the command has the form del-prefix PREFIX"),
+            ("del-prefix \0", "line 1: keys that begin with a zero byte"),
+            (&format!("#{}\n", " ".repeat(60_000)).repeat(1200), "line 1118: the transaction is"),
             ("\n# nothing\n", "standard input has no lines"),
         ] {
             let said = read(text).unwrap_err();
-            assert!(said.starts_with(why), "{text}: {said}");
+            assert!(said.starts_with(why), "{why}: {said}");
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Formats commands for the log and for answers.
 
 use coracle_machines::store::{
-    Command, Condition, Expected, LeaseId, Life, List, Operation, Value,
+    Command, Condition, Expected, LeaseId, Life, List, MAX_OPERATIONS, MAX_PIECE_BYTES, Operation,
+    Value,
 };
 use coracle_store::integer::to_big;
 use log::{Level, log_enabled};
@@ -22,8 +23,14 @@ pub fn describe_bytes(bytes: &[u8]) -> Option<String> {
 
 /// Formats the operations of a change, without its conditions.
 pub fn operations(operations: List<'_, Operation<'_>>) -> String {
-    let render: Vec<String> = operations.iter().map(|it| operation(it, true)).collect();
-    render.join("; ")
+    join(operations.iter().map(|it| operation(it, true)))
+}
+
+/// Joins the parts of a transaction, leaving out the end of a very long one.
+fn join(mut parts: impl Iterator<Item = String>) -> String {
+    let mut shown: Vec<String> = parts.by_ref().take(2 * MAX_OPERATIONS).collect();
+    shown.extend(parts.next().map(|_| "and more".to_owned()));
+    shown.join("; ")
 }
 
 /// Escapes control characters, so that untrusted text stays on one line.
@@ -50,11 +57,12 @@ fn render(command: &Command<'_>, has_values: bool) -> String {
             has_values,
         ),
         Command::Delete { key } => operation(Operation::Delete { key }, has_values),
-        Command::Change { conditions, operations } => {
+        Command::Change { conditions, operations }
+        | Command::Transaction { conditions, operations } => {
             let conditions = conditions.iter().map(|it| condition(&it, has_values));
             let operations = operations.iter().map(|it| operation(it, has_values));
-            let parts: Vec<String> = conditions.chain(operations).collect();
-            if parts.is_empty() { "change nothing".to_owned() } else { parts.join("; ") }
+            let parts = join(conditions.chain(operations));
+            if parts.is_empty() { "change nothing".to_owned() } else { parts }
         }
         Command::Lease { span } => format!("lease grant {}", in_words(span)),
         Command::Release(LeaseId(id)) => format!("lease revoke {id}"),
@@ -89,7 +97,7 @@ fn condition(Condition { key, is }: &Condition<'_>, has_values: bool) -> String 
         Expected::Absent => format!("if-absent {key}"),
         Expected::Present => format!("if-present {key}"),
         Expected::Version(version) => format!("if-version {key} {version}"),
-        Expected::Value(value) if has_values => format!("if-value {key} {}", printable(value)),
+        Expected::Value(value) if has_values => format!("if-value {key} {}", brief(value)),
         Expected::Value(_) => format!("if-value {key}"),
         _ => format!("a condition of a later version on {key}"),
     }
@@ -100,13 +108,23 @@ fn operation(operation: Operation<'_>, has_values: bool) -> String {
         Operation::Set { key, value, .. } => {
             let key = printable(key);
             match value {
-                Value::Whole(value) if has_values => format!("set {key} {}", printable(value)),
+                Value::Whole(value) if has_values => format!("set {key} {}", brief(value)),
                 Value::Pieces { length, .. } if has_values => format!("set {key} ({length} bytes)"),
                 _ => format!("set {key}"),
             }
         }
         Operation::Delete { key } => format!("del {}", printable(key)),
+        Operation::DeletePrefix { prefix } => format!("del-prefix {}", printable(prefix)),
         _ => "an operation of a later version".to_owned(),
+    }
+}
+
+/// Formats a value, or only the length of a long one.
+fn brief(value: &[u8]) -> String {
+    if value.len() > MAX_PIECE_BYTES {
+        format!("({} bytes)", value.len())
+    } else {
+        printable(value)
     }
 }
 

@@ -6,6 +6,8 @@ pub(crate) mod clock;
 mod error;
 mod lease;
 mod list;
+mod progress;
+mod uploads;
 mod usage;
 mod value;
 pub(crate) mod watch;
@@ -13,13 +15,14 @@ pub(crate) mod watch;
 use std::fmt;
 
 use coracle::{EntryId, Epoch};
-use coracle_machines::Refusal;
-use coracle_machines::store::{Answer, Command, Cursor, List, Query, Response};
+use coracle_machines::store::{Answer, Command, Cursor, Query, Response};
 use coracle_server::{Failure, InEpoch, Session};
 use serde::Serialize;
 
+use crate::direct;
 use crate::numbers::has_offset;
-use change::{Prepared, Upload};
+use progress::Progress;
+use uploads::{SHORT_COMMAND_BYTES, Split};
 
 pub(crate) use change::milliseconds;
 pub use change::{Change, Do, Is};
@@ -61,7 +64,8 @@ pub use watch::{Event, Watch, What};
 /// [`value`](Client::value), and an unconditional [`change`](Client::change) of one key, work with
 /// members of every version and leave the cluster's level alone. Everything else needs level 2. The
 /// first such operation raises the cluster to it, permanently. Until all members support it, they
-/// fail with [`StoreError::OldMember`].
+/// fail with [`StoreError::OldMember`]. In the same way, a deletion by prefix needs level 3, and so
+/// does a change with more than 64 conditions or operations.
 ///
 /// # Epochs
 ///
@@ -80,8 +84,6 @@ pub struct Client {
     progress: Progress,
 }
 
-type Progress = Box<dyn FnMut(usize, usize) + Send>;
-
 /// A change that has taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -90,6 +92,8 @@ pub struct Applied {
     pub entry: EntryId,
     /// Whether the key existed. Known only for a change that just deletes one key.
     pub was_set: Option<bool>,
+    /// How many keys its deletions by prefix removed, if it has any.
+    pub deleted: Option<u64>,
 }
 
 impl Applied {
@@ -108,7 +112,7 @@ impl Client {
             session,
             has_versions: None,
             is_callers_command: false,
-            progress: Box::new(|_, _| {}),
+            progress: Progress::default(),
         }
     }
 
@@ -126,7 +130,7 @@ impl Client {
 
     /// Sets a callback that gets the bytes of a long value transferred so far, and its total.
     pub fn on_progress(&mut self, told: impl FnMut(usize, usize) + Send + 'static) {
-        self.progress = Box::new(told);
+        self.progress = Progress::new(told);
     }
 
     /// Applies all operations of a change in order if all its conditions hold, and otherwise none.
@@ -138,25 +142,16 @@ impl Client {
     /// [`StoreError::Unmet`] names the failed condition. Only with [`StoreError::is_unknown`] may
     /// the change have taken effect; call [`retry`](Self::retry) to find out.
     pub fn change(&mut self, change: &Change) -> Result<Applied, StoreError> {
-        let named = change.epoch()?;
-        let epoch = match named {
-            Some(epoch) => Some(epoch),
-            None if change.leases().any(has_offset) => Some(self.working_epoch()?),
-            None => self.known_epoch().filter(|_| change.has_indexes()),
-        };
-        let mut attempts = 1;
-        loop {
-            let prepared = change.prepare(epoch, || self.session.random())?;
-            match self.send(&prepared, epoch) {
-                Err(StoreError::FormedAnew) if named.is_some_and(|it| Some(it) != self.epoch()) => {
-                    return Err(StoreError::OtherEpoch);
-                }
-                // Other clients' uploads have evicted ours.
-                Err(StoreError::Refused(Refusal::MissingPieces)) if attempts < MOST_ATTEMPTS => {
-                    attempts += 1;
-                }
-                result => return result,
+        let named = direct::named_epoch(change)?;
+        if named.is_none() && change.leases().any(has_offset) {
+            self.working_epoch()?;
+        }
+        let epoch = direct::bound_epoch(change, self.known_epoch())?;
+        match self.send(change, epoch) {
+            Err(StoreError::FormedAnew) if named.is_some_and(|it| Some(it) != self.epoch()) => {
+                Err(StoreError::OtherEpoch)
             }
+            result => result,
         }
     }
 
@@ -164,7 +159,7 @@ impl Client {
     /// the original result without applying it again.
     ///
     /// After more than a minute, a change with a long value can be refused with
-    /// [`Refusal::MissingPieces`]. It then has not taken effect and never will; call
+    /// [`MissingPieces`](crate::Refusal::MissingPieces). It then has not taken effect and never will; call
     /// [`change`](Self::change) again.
     ///
     /// # Errors
@@ -195,8 +190,7 @@ impl Client {
             return Ok(());
         }
         if !self.probe()? {
-            let nothing = Command::Change { conditions: List::EMPTY, operations: List::EMPTY };
-            self.run_preparatory(&encode(&nothing))?;
+            self.run_preparatory(&direct::encode_raise())?;
         }
         self.has_versions = self.epoch();
         Ok(())
@@ -226,37 +220,19 @@ impl Client {
         self.known_epoch().ok_or_else(no_epoch)
     }
 
-    /// Uploads the long values of a change, and then commits it.
-    fn send(
-        &mut self,
-        prepared: &Prepared<'_>,
-        epoch: Option<Epoch>,
-    ) -> Result<Applied, StoreError> {
-        let all = prepared.uploads.iter().map(|upload| upload.value.len()).sum();
-        let mut done = 0;
-        for upload in &prepared.uploads {
-            self.upload(upload, &mut done, all)?;
+    /// Commits a change in one command if the cluster takes that, and otherwise with uploads.
+    fn send(&mut self, change: &Change, epoch: Option<Epoch>) -> Result<Applied, StoreError> {
+        let command = direct::encode_change(change, epoch)?;
+        if command.len() <= SHORT_COMMAND_BYTES {
+            if postcard::from_bytes(&command).is_ok_and(|it: Command<'_>| it.level() == Some(1)) {
+                self.is_callers_command = true;
+                return applied(self.session.change(&command)?);
+            }
+            return self.command(&command, epoch);
         }
-        self.is_callers_command = true;
-        if !prepared.is_new {
-            return applied(self.session.change(&prepared.command)?);
-        }
-        self.command(&prepared.command, epoch)
-    }
-
-    fn upload(
-        &mut self,
-        upload: &Upload<'_>,
-        done: &mut usize,
-        all: usize,
-    ) -> Result<(), StoreError> {
-        for piece in upload.pieces() {
-            self.run_preparatory(&encode(&piece))?;
-            let Command::Piece { bytes, .. } = piece else { continue };
-            *done += bytes.len();
-            (self.progress)(*done, all);
-        }
-        Ok(())
+        let too_long = |limit| StoreError::too_long(change, command.len(), limit);
+        let split = Split::new(change, epoch, || self.session.random());
+        self.commit_split(&split.ok_or_else(|| too_long(SHORT_COMMAND_BYTES))?, epoch)
     }
 
     /// Runs a preparatory command. It has no visible effect, so an unknown outcome counts as a
@@ -341,23 +317,12 @@ fn another(
     session.with_servers(servers).map_err(failure).map_err(StoreError::from)
 }
 
-/// Converts a command's response into a result.
 fn applied((entry, response): (EntryId, Response)) -> Result<Applied, StoreError> {
-    match response {
-        Response::Deleted(was_set) => Ok(Applied { entry, was_set: Some(was_set) }),
-        Response::Refused(refusal) => Err(StoreError::Refused(refusal)),
-        Response::Unmet { condition, version } => {
-            Err(StoreError::Unmet { condition: condition.into(), version })
-        }
-        _ => Ok(Applied { entry, was_set: None }),
-    }
+    direct::applied(entry, response)
 }
 
-/// Encodes a command.
-pub(crate) fn encode(command: &Command<'_>) -> Vec<u8> {
+/// Encodes a command or a query.
+pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
     // Writing to a vector cannot fail.
-    postcard::to_stdvec(command).unwrap_or_default()
+    postcard::to_stdvec(message).unwrap_or_default()
 }
-
-/// How many times a value is uploaded before its change fails.
-const MOST_ATTEMPTS: u32 = 3;

@@ -4,12 +4,13 @@
 //! name.
 
 use coracle::{EntryId, Epoch};
-use coracle_machines::store::{Answer, LeaseId, Life, Query};
+use coracle_machines::store::{Answer, LeaseId, Life, MAX_PIECE_BYTES, Query};
 use coracle_server::Session;
 use serde_json::{Map, Value, json};
 
 use crate::client::ask;
-use crate::{Content, Event, Item, Version, What};
+use crate::direct::Stored;
+use crate::{Applied, Content, Event, Item, Version, What};
 
 /// Inserts bytes as text under `name`, or in hexadecimal under `name_hex` if they are not UTF-8.
 pub fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
@@ -41,6 +42,16 @@ pub fn applied(EntryId { term, index }: EntryId, was_set: Option<bool>) -> Value
         applied["was_set"] = json!(was_set);
     }
     applied
+}
+
+/// Like [`applied`], with the number of keys that were deleted by prefix.
+#[must_use]
+pub fn change(change: &Applied) -> Value {
+    let mut object = applied(change.entry, change.was_set);
+    if let Some(deleted) = change.deleted {
+        object["deleted"] = json!(deleted);
+    }
+    object
 }
 
 /// Renders a key with its value, if any, and from level 2 on its version and lifetime.
@@ -127,6 +138,19 @@ impl Unmet {
         let value = if version == 0 { None } else { ask(session, &query, take).ok().flatten() };
         let value = value.filter(|_| epoch.is_none() || session.epoch() == epoch);
         Self { line, key: key.to_vec(), version, value, epoch }
+    }
+
+    /// Like [`new`](Self::new), given what the store has for that key and version.
+    #[must_use]
+    pub fn with_value(
+        line: Option<usize>,
+        key: &[u8],
+        version: u64,
+        stored: Option<&Stored>,
+        epoch: Option<Epoch>,
+    ) -> Self {
+        let short = stored.filter(|it| version > 0 && it.value.len() <= MAX_PIECE_BYTES);
+        Self { line, key: key.to_vec(), version, value: short.map(|it| it.value.to_vec()), epoch }
     }
 
     /// Renders it as JSON.

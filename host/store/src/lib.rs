@@ -7,6 +7,7 @@
 
 mod backup;
 mod client;
+pub mod direct;
 pub mod health;
 pub mod integer;
 pub mod json;

@@ -7,6 +7,7 @@ mod history;
 mod key;
 mod limits;
 pub(crate) mod map;
+mod reading;
 mod records;
 mod renewals;
 mod snapshot;
@@ -18,7 +19,7 @@ use coracle_machines::{
     Affine, LIMIT_BYTES, Number, Refusal, TooLarge,
     store::{
         Answer, Capacity, Command, LOCK_PREFIX, LeaseId, List, MAX_LEASE_KEYS, MAX_OPERATIONS,
-        Query, Response,
+        MAX_PIECE_BYTES, MAX_VALUE_BYTES, MIN_LEASE, MIN_LOCK_LEASE, Query, Response,
     },
     sum,
 };
@@ -26,6 +27,7 @@ use coracle_machines::{
 use coracle_disk::Later;
 
 pub use key::Key;
+pub use reading::{Changes, Recorded, Stored};
 
 use exports::Exports;
 use history::History;
@@ -124,8 +126,15 @@ impl Store {
         &self.history
     }
 
-    const fn has_versions(&self) -> bool {
+    /// Whether the cluster is at level 2 or higher, where keys have versions.
+    #[must_use]
+    pub const fn has_versions(&self) -> bool {
         self.origin > 0
+    }
+
+    /// Whether a microcontroller may be a member. It has no memory for uploads, and would stop.
+    const fn may_have_small_member(&self) -> bool {
+        self.wanted.keys < MAX_LEASE_KEYS as u64 && self.wanted.bytes < MAX_VALUE_BYTES as u64
     }
 
     /// The last applied entry and its time. Right after a restore, only the era knows them.
@@ -161,12 +170,18 @@ impl StateMachine for Store {
             Command::Sum(left, right) => return Response::Sum(sum(left, right)),
             Command::Set { key, value } => self.set(key, value),
             Command::Delete { key } => return Response::Deleted(self.delete(key)),
-            Command::Change { conditions, operations } => {
+            Command::Change { conditions, operations }
+            | Command::Transaction { conditions, operations } => {
                 if let Some((condition, version)) = self.unmet(conditions) {
-                    return Response::Unmet { condition, version };
+                    return Response::unmet(condition, version);
                 }
-                self.change(operations)
+                match self.change(operations) {
+                    Ok(Some(count)) => return Response::DeletedKeys(count),
+                    result => result.map(drop),
+                }
             }
+            Command::Lease { span: ..MIN_LEASE }
+            | Command::LockLease { span: ..MIN_LOCK_LEASE } => Err(Refusal::SpanTooShort),
             Command::Lease { span } => self.begin_lease(span, 0),
             Command::LockLease { span } => {
                 self.begin_lease(span, self.capacity.lock_reserve().keys)
@@ -209,7 +224,17 @@ impl StateMachine for Store {
                 Answer::Value(record.map(|record| &*record.value))
             }
             Query::Read { key, offset, version } => {
-                Answer::Piece(self.read(key.as_ref(), *offset, *version))
+                Answer::Piece(self.read(key.as_ref(), *version, *offset, MAX_PIECE_BYTES))
+            }
+            Query::LongRead { key, version } => {
+                Answer::Piece(self.read(key.as_ref(), *version, 0, MAX_VALUE_BYTES))
+            }
+            Query::LongList { prefix, after, most, has_long_values } => {
+                let after = after.as_ref().map(AsRef::as_ref);
+                self.long_list(prefix.as_ref(), after, *most, *has_long_values)
+            }
+            Query::LongChanges { key, is_prefix, from } => {
+                self.long_changes(key.as_ref(), *is_prefix, *from)
             }
             Query::List { prefix, after } => {
                 self.list(prefix.as_ref(), after.as_ref().map(AsRef::as_ref))
@@ -268,6 +293,9 @@ impl StateMachine for Store {
     }
 
     fn admits(&mut self, command: &Command<'_>) -> bool {
+        if matches!(command, Command::Piece { .. }) {
+            return !self.may_have_small_member();
+        }
         command.lock_leases().for_each(|lease| self.renewals.protect(lease));
         let Command::Release(id) = command else { return true };
         let mut keys = self.records.leases().get(id).into_iter().flat_map(|lease| &lease.keys);

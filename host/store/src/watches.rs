@@ -97,7 +97,10 @@ impl Questions<Store> for Watches {
                     let watch = &self.waiting[*question];
                     watch.kept <= number && watch.version <= change.version
                 };
+                let before = ready.len();
                 ready.extend(found.filter(is_new));
+                // Otherwise each of an entry's many changes would find the same queries again.
+                ready[before..].iter().for_each(|question| self.forget(*question));
             }
             // If a query's start left the history, its client would be told that it missed changes.
             // So answer it in time, and the client asks again from a later cursor.

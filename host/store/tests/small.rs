@@ -6,7 +6,7 @@ use coracle_machines::{
     Command as Plain, LIMIT_BYTES, Machine, Number, Query as PlainQuery, Slot,
     store::{
         Answer, Capacity, Command, Condition, Cursor, Expected, LeaseId, Life, List, Listed,
-        Operation, Query, SmallStore, Value,
+        Operation, Query, Response, SmallStore, Value,
     },
 };
 use coracle_store::{Key, STANDARD_CAPACITY, Store};
@@ -27,6 +27,8 @@ enum Step {
     Set(Name, usize),
     Delete(Name),
     Change(Vec<(Name, Is)>, Vec<(Name, Option<(usize, Lives)>)>),
+    /// Raises the level to 3. An operation without a value deletes a prefix of its key.
+    Transaction(Vec<(Name, Result<usize, Pick>)>),
     Lease(u64),
     /// Raises the level to 3.
     LockLease(u64),
@@ -126,7 +128,9 @@ fn step() -> impl Strategy<Value = Step> {
     let operation = (name(), proptest::option::weighted(0.8, (length(), lives())));
     let conditions = proptest::collection::vec((name(), is()), 0..3);
     let change = (conditions, proptest::collection::vec(operation, 0..6));
+    let set_or_prefix = proptest::result::maybe_ok_weighted(0.7, length(), any::<Pick>());
     prop_oneof![
+        4 => proptest::collection::vec((name(), set_or_prefix), 0..9).prop_map(Step::Transaction),
         6 => plain(),
         8 => change.prop_map(|(conditions, operations)| Step::Change(conditions, operations)),
         2 => span().prop_map(Step::Lease),
@@ -173,6 +177,7 @@ impl Both {
             }
             Step::Delete(name) => self.apply(Command::Delete { key: &name.bytes() }),
             Step::Change(conditions, operations) => self.change(conditions, operations),
+            Step::Transaction(operations) => self.transact(operations),
             Step::Lease(span) => {
                 self.apply(Command::Lease { span: *span });
                 self.leases.insert(0, LeaseId(self.moment.index.0));
@@ -248,6 +253,21 @@ impl Both {
         let conditions = List::write(conditions, &mut first).unwrap();
         let operations = List::write(operations, &mut second).unwrap();
         self.apply(Command::Change { conditions, operations });
+    }
+
+    fn transact(&mut self, operations: &[(Name, Result<usize, Pick>)]) {
+        let operations: Vec<_> = operations.iter().map(|(name, how)| (name.bytes(), how)).collect();
+        let (longest, mut space) = (value(1100), vec![0; 20_000]);
+        let operations = operations.iter().map(|(key, how)| match how {
+            Ok(length) => Operation::Set {
+                key,
+                value: Value::Whole(&longest[..*length]),
+                life: Life::Forever,
+            },
+            Err(pick) => Operation::DeletePrefix { prefix: &key[..pick.index(key.len() + 1)] },
+        });
+        let operations = List::write_unbounded(operations, &mut space).unwrap();
+        self.apply(Command::Transaction { conditions: List::EMPTY, operations });
     }
 
     fn version(&self, name: &Name) -> u64 {
@@ -432,7 +452,7 @@ proptest! {
     #[test]
     fn both_stores_agree_on_the_reserve_for_locks(
         steps in proptest::collection::vec(
-            (proptest::collection::vec((0..16_u8, proptest::option::weighted(0.75, 0..200_usize)), 1..4), any::<bool>()),
+            (proptest::collection::vec((0..16_u8, proptest::option::weighted(0.75, 0..200_usize)), 1..7), any::<bool>()),
             0..80,
         ),
     ) {
@@ -443,7 +463,7 @@ proptest! {
         host.advance(moment);
         host.apply(Command::Limit(capacity));
         small.advance(moment);
-        let (bytes, mut space) = (value(200), [0; 1000]);
+        let (bytes, mut space) = (value(200), [0; 2000]);
         let key = |number| if number < 12 { [b"\0lock\0", &[number][..]].concat() } else { vec![number % 2, number] };
         for (operations, is_restored) in steps {
             moment.index = moment.index.next();
@@ -452,10 +472,11 @@ proptest! {
             let operations: Vec<_> = operations.into_iter().map(|(number, length)| (key(number), length)).collect();
             let operations = operations.iter().map(|(key, length)| match length {
                 Some(length) => Operation::Set { key, value: Value::Whole(&bytes[..*length]), life: Life::Forever },
+                None if key[key.len() - 1] % 5 == 0 => Operation::DeletePrefix { prefix: &key[..1] },
                 None => Operation::Delete { key },
             });
             let operations = List::write(operations, &mut space).unwrap();
-            let change = Command::Change { conditions: List::EMPTY, operations };
+            let change = Command::Transaction { conditions: List::EMPTY, operations };
             assert_eq!(small.apply(change), host.apply(change));
             assert_eq!(snapshot(&small), snapshot(&host));
             if is_restored {
@@ -501,6 +522,26 @@ proptest! {
         store.restore(&mut &*bytes).unwrap();
         assert_eq!(snapshot(&store), snapshot(&restored));
     }
+}
+
+#[test]
+fn both_name_a_failed_condition_beyond_the_256th() {
+    let mut both = Both::new();
+    let condition = |is| Condition { key: b"", is };
+    let conditions = [condition(Expected::Absent); 300].into_iter();
+    let mut space = [0; 1000];
+    let conditions = conditions.chain([condition(Expected::Present)]);
+    let conditions = List::write_unbounded(conditions, &mut space).unwrap();
+    let transaction = Command::Transaction { conditions, operations: List::EMPTY };
+    both.apply(transaction);
+    assert_eq!(both.small.apply(transaction), Response::UnmetLate { condition: 300, version: 0 });
+}
+
+#[test]
+fn a_host_with_the_capacity_of_a_small_store_admits_no_uploads() {
+    let piece = Command::Piece { upload: 1, offset: 0, bytes: b"a" };
+    assert!(!Both::new().host.admits(&piece));
+    assert!(Store::new(Number::ZERO, STANDARD_CAPACITY).admits(&piece));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use core::marker::PhantomData;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-use super::MAX_OPERATIONS;
+use super::{MAX_OPERATIONS, Operation};
 
 /// A list of values that stays encoded, so that commands need no buffer for them.
 pub struct List<'a, T> {
@@ -19,16 +19,33 @@ impl<'a, T: Serialize + Deserialize<'a>> List<'a, T> {
     /// Encodes values at the start of `space`. Returns `None` if they do not fit, or number more
     /// than [`MAX_OPERATIONS`].
     pub fn write(values: impl IntoIterator<Item = T>, space: &'a mut [u8]) -> Option<Self> {
+        Self::write_at_most(MAX_OPERATIONS, values, space)
+    }
+
+    /// Like [`write`](Self::write), for the lists of a
+    /// [`Transaction`](super::Command::Transaction), which may have any number of values.
+    pub fn write_unbounded(
+        values: impl IntoIterator<Item = T>,
+        space: &'a mut [u8],
+    ) -> Option<Self> {
+        Self::write_at_most(usize::MAX, values, space)
+    }
+
+    fn write_at_most(
+        most: usize,
+        values: impl IntoIterator<Item = T>,
+        space: &'a mut [u8],
+    ) -> Option<Self> {
         let mut length = 0_usize;
         for (count, value) in values.into_iter().enumerate() {
-            let room = space.get_mut(length..).filter(|_| count < MAX_OPERATIONS)?;
+            let room = space.get_mut(length..).filter(|_| count < most)?;
             length = length.checked_add(postcard::to_slice(&value, room).ok()?.len())?;
         }
         Some(Self { encoded: space.get(..length)?, values: PhantomData })
     }
 
     /// Decodes the values in order.
-    pub fn iter(&self) -> impl Iterator<Item = T> + 'a {
+    pub fn iter(&self) -> impl Iterator<Item = T> + Clone + 'a {
         let mut rest = self.encoded;
         core::iter::from_fn(move || {
             let (value, behind) = postcard::take_from_bytes(rest).ok()?;
@@ -41,6 +58,45 @@ impl<'a, T: Serialize + Deserialize<'a>> List<'a, T> {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.encoded.is_empty()
+    }
+
+    /// Decodes a list of any length.
+    pub(super) fn unbounded<'de: 'a, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Self, D::Error> {
+        Self::read(deserializer, usize::MAX, |_| true)
+    }
+
+    /// Accepts at most `most` values, all complete and allowed.
+    fn read<'de: 'a, D: Deserializer<'de>>(
+        deserializer: D,
+        most: usize,
+        is_allowed: fn(&T) -> bool,
+    ) -> Result<Self, D::Error> {
+        let encoded = <&'a [u8]>::deserialize(deserializer)?;
+        let mut rest = encoded;
+        for _ in 0..most.min(encoded.len()) {
+            if rest.is_empty() {
+                break;
+            }
+            let taken = postcard::take_from_bytes(rest).ok().filter(|(value, _)| is_allowed(value));
+            (_, rest) =
+                taken.ok_or_else(|| D::Error::custom("a list must be made of its values"))?;
+        }
+        if rest.is_empty() {
+            Ok(Self { encoded, values: PhantomData })
+        } else {
+            Err(D::Error::custom("a list must not have more values than allowed"))
+        }
+    }
+}
+
+impl<'a> List<'a, Operation<'a>> {
+    /// Decodes the operations of level 2, so that all members agree on what that level allows.
+    pub(super) fn of_level_2<'de: 'a, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Self, D::Error> {
+        Self::read(deserializer, MAX_OPERATIONS, |operation| operation.key().is_some())
     }
 }
 
@@ -82,19 +138,6 @@ impl<T> Serialize for List<'_, T> {
 /// Accepts only complete values, and no more than the maximum.
 impl<'de: 'a, 'a, T: Serialize + Deserialize<'a>> Deserialize<'de> for List<'a, T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let encoded = <&'a [u8]>::deserialize(deserializer)?;
-        let mut rest = encoded;
-        for _ in 0..MAX_OPERATIONS {
-            if rest.is_empty() {
-                break;
-            }
-            let taken = postcard::take_from_bytes::<T>(rest);
-            (_, rest) = taken.map_err(|_| D::Error::custom("a list must be made of its values"))?;
-        }
-        if rest.is_empty() {
-            Ok(Self { encoded, values: PhantomData })
-        } else {
-            Err(D::Error::custom("a list must not have more values than allowed"))
-        }
+        Self::read(deserializer, MAX_OPERATIONS, |_| true)
     }
 }

@@ -12,7 +12,9 @@ use core::marker::PhantomData;
 use coracle::{BadSnapshot, Era, Full, Index, Moment, Sink, Source, StateMachine, Ticks, Time};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Answer, Capacity, Command, MAX_LEASE_KEYS, Query, Response, Takeover};
+use super::{
+    Answer, Capacity, Command, MAX_LEASE_KEYS, MIN_LEASE, MIN_LOCK_LEASE, Query, Response, Takeover,
+};
 use crate::{
     affine::Affine,
     integer::{Number, TooLarge},
@@ -44,8 +46,9 @@ use records::Record;
 ///
 /// # Differences from the host's store
 ///
-/// - It accepts no uploads. As the leader it rejects them as unknown commands; as a follower it
-///   stops, as above, if a host has accepted one.
+/// - It accepts no uploads. As the leader it rejects them as unknown commands, and so does a host
+///   that leads it. As a follower it stops, as above, if a host has accepted one.
+/// - Its answers always fit a datagram.
 /// - It keeps no history. It answers [`Query::Changes`] while nothing has changed, and otherwise
 ///   with `Forgotten`.
 ///
@@ -177,11 +180,16 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             Command::Sum(left, right) => return Ok(Response::Sum(sum(left, right))),
             Command::Set { key, value } => self.set(key, value)?,
             Command::Delete { key } => return Ok(Response::Deleted(self.delete(key))),
-            Command::Change { conditions, operations } => {
+            Command::Change { conditions, operations }
+            | Command::Transaction { conditions, operations } => {
                 if let Some((condition, version)) = self.unmet(conditions) {
-                    return Ok(Response::Unmet { condition, version });
+                    return Ok(Response::unmet(condition, version));
                 }
-                self.change(operations)?;
+                return Ok(self.change(operations)?.map_or(Response::Done, Response::DeletedKeys));
+            }
+            Command::Lease { span: ..MIN_LEASE }
+            | Command::LockLease { span: ..MIN_LOCK_LEASE } => {
+                return Err(Refusal::SpanTooShort.into());
             }
             Command::Lease { span } => self.begin_lease(span, 0)?,
             Command::LockLease { span } => {
@@ -240,10 +248,11 @@ where
             Query::Read { key, offset, version } => {
                 Answer::Piece(self.read(key.as_ref(), *offset, *version))
             }
-            Query::List { prefix, after } => {
+            Query::LongRead { key, version } => Answer::Piece(self.read(key.as_ref(), 0, *version)),
+            Query::List { prefix, after } | Query::LongList { prefix, after, .. } => {
                 self.list(prefix.as_ref(), after.as_ref().map(AsRef::as_ref))
             }
-            Query::Changes { from, .. } => self.changes(*from),
+            Query::Changes { from, .. } | Query::LongChanges { from, .. } => self.changes(*from),
             Query::Renew(lease) => Answer::Lease(self.span(*lease)),
             Query::Usage => {
                 let size = self.records.size();

@@ -28,7 +28,9 @@ impl Client {
         for _ in 0..ROUNDS {
             reasons.clear();
             for server in self.responsive_first()? {
-                match Download::new(&self.session, server)?.run(&mut self.progress) {
+                match Download::new(&self.session, server)?
+                    .run(&mut |done, all| self.progress.tell(done, all))
+                {
                     Ok(backup) => return Ok(backup),
                     Err(why) => {
                         info!("the backup from {} failed: {why}", server.address);

@@ -1,20 +1,15 @@
-//! Transactions, and how they are split into commands that each fit a datagram.
+//! Transactions.
 
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_machines::Refusal;
-use coracle_machines::store::{
-    Command, Condition, Expected, LeaseId, Life, List, MAX_KEY_BYTES, MAX_OPERATIONS,
-    MAX_PIECE_BYTES, MAX_UPLOADS, MAX_VALUE_BYTES, Operation, Value,
-};
-use postcard::experimental::serialized_size;
-use serde::Serialize;
+use coracle_machines::store::{LeaseId, Life};
 
-use super::{StoreError, encode};
-use crate::numbers::{Version, lease_index};
+use crate::numbers::Version;
 
 /// A transaction: its operations are applied in order if all conditions hold, and otherwise none.
+///
+/// Only its total size is limited: by default to 1 MiB plus 64 KiB.
 ///
 /// ```
 /// use coracle_store::Change;
@@ -44,9 +39,10 @@ pub enum Is {
     Present,
     /// It is set, and has this version.
     Version(u64),
-    /// It has this value, which must fit one datagram with the rest of the change.
+    /// It has this value.
     Value(Vec<u8>),
-    /// Like `Version`, but the change fails with [`StoreError::OtherEpoch`] unless the cluster is in this epoch.
+    /// Like `Version`, but the change fails with [`OtherEpoch`](crate::StoreError::OtherEpoch)
+    /// unless the cluster is in this epoch.
     VersionIn(u64, Epoch),
 }
 
@@ -73,6 +69,11 @@ pub enum Do {
     Delete {
         /// The key.
         key: Vec<u8>,
+    },
+    /// Deletes the keys that a list of this prefix would show.
+    DeletePrefix {
+        /// The prefix. An empty one matches all keys but the hidden ones.
+        prefix: Vec<u8>,
     },
 }
 
@@ -148,6 +149,14 @@ impl Change {
         self
     }
 
+    /// Deletes all keys with this prefix. Watchers see each key's deletion, and
+    /// [`Applied::deleted`](crate::Applied::deleted) has their number. It needs level 3.
+    #[must_use]
+    pub fn delete_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
+        self.operations.push(Do::DeletePrefix { prefix: prefix.into() });
+        self
+    }
+
     fn if_is(mut self, key: impl Into<Vec<u8>>, is: Is) -> Self {
         self.conditions.push((key.into(), is));
         self
@@ -158,194 +167,18 @@ impl Change {
         self
     }
 
-    /// The epoch that the conditions name, if any.
-    pub(super) fn epoch(&self) -> Result<Option<Epoch>, StoreError> {
-        let mut named = self.conditions.iter().filter_map(|(_, is)| match is {
-            Is::VersionIn(_, epoch) => Some(*epoch),
-            Is::Absent | Is::Present | Is::Version(_) | Is::Value(_) => None,
-        });
-        let first = named.next();
-        if named.all(|epoch| Some(epoch) == first) {
-            Ok(first)
-        } else {
-            Err(StoreError::OtherEpoch)
-        }
-    }
-
     pub(super) fn leases(&self) -> impl Iterator<Item = LeaseId> {
         self.operations.iter().filter_map(|operation| match operation {
             Do::Set { life: Life::Lease(lease), .. } => Some(*lease),
-            Do::Set { .. } | Do::Delete { .. } => None,
+            Do::Set { .. } | Do::Delete { .. } | Do::DeletePrefix { .. } => None,
         })
     }
 
     /// Whether it would mean something else in another epoch.
-    pub(super) fn has_indexes(&self) -> bool {
+    pub(crate) fn has_indexes(&self) -> bool {
         self.leases().next().is_some()
             || self.conditions.iter().any(|(_, is)| matches!(is, Is::Version(_)))
     }
-
-    /// Builds the command for `epoch`, and lists the values to upload first.
-    pub(super) fn prepare(
-        &self,
-        epoch: Option<Epoch>,
-        mut draw: impl FnMut() -> u64,
-    ) -> Result<Prepared<'_>, StoreError> {
-        self.check()?;
-        if let Some(command) = self.plain() {
-            return Ok(Prepared { command: encode(&command), uploads: Vec::new(), is_new: false });
-        }
-        let conditions: Vec<Condition<'_>> = self.conditions.iter().map(condition).collect();
-        let mut operations: Vec<Operation<'_>> =
-            self.operations.iter().map(|it| operation(it, epoch)).collect();
-        let mut uploads = Vec::new();
-        let mut bytes = LISTS_BYTES + total(&conditions) + total(&operations);
-        while bytes > COMMAND_BYTES {
-            let Some((value, longest)) = longest_value(&mut operations) else {
-                return Err(too_long(&conditions, &operations, bytes));
-            };
-            let upload = Upload { number: draw(), value: longest };
-            let length = u32::try_from(longest.len()).unwrap_or(u32::MAX);
-            bytes -= size(value);
-            *value = Value::Pieces { upload: upload.number, length };
-            bytes += size(value);
-            uploads.push(upload);
-        }
-        if uploads.len() > MAX_UPLOADS {
-            return Err(StoreError::TooMany);
-        }
-        let (mut first, mut second) = ([0; COMMAND_BYTES], [0; COMMAND_BYTES]);
-        let conditions = List::write(conditions, &mut first).ok_or(StoreError::TooMany)?;
-        let operations = List::write(operations, &mut second).ok_or(StoreError::TooMany)?;
-        let command = encode(&Command::Change { conditions, operations });
-        Ok(Prepared { command, uploads, is_new: true })
-    }
-
-    /// Rejects what the store would refuse, before anything is uploaded.
-    fn check(&self) -> Result<(), StoreError> {
-        if self.conditions.len().max(self.operations.len()) > MAX_OPERATIONS {
-            return Err(StoreError::TooMany);
-        }
-        for operation in &self.operations {
-            let (key, value_bytes) = match operation {
-                Do::Set { key, value, .. } => (key, value.len()),
-                Do::Delete { key } => (key, 0),
-            };
-            if key.len() > MAX_KEY_BYTES {
-                return Err(StoreError::Refused(Refusal::KeyTooLong));
-            }
-            if value_bytes > MAX_VALUE_BYTES {
-                return Err(StoreError::Refused(Refusal::ValueTooLong));
-            }
-        }
-        Ok(())
-    }
-
-    /// The equivalent command of level 1, if there is one.
-    fn plain(&self) -> Option<Command<'_>> {
-        match (self.conditions.as_slice(), self.operations.as_slice()) {
-            ([], [Do::Set { key, value, life: Life::Forever }])
-                if key.len() <= coracle_machines::MAX_KEY_BYTES
-                    && value.len() <= coracle_machines::MAX_VALUE_BYTES =>
-            {
-                Some(Command::Set { key, value })
-            }
-            ([], [Do::Delete { key }]) => Some(Command::Delete { key }),
-            _ => None,
-        }
-    }
-}
-
-/// A change that is ready to send.
-#[derive(Debug)]
-pub(super) struct Prepared<'a> {
-    /// The encoded command.
-    pub command: Vec<u8>,
-    /// The values to upload first.
-    pub uploads: Vec<Upload<'a>>,
-    /// Whether the command is of level 2.
-    pub is_new: bool,
-}
-
-/// A value that is sent in pieces.
-#[derive(Debug)]
-pub(super) struct Upload<'a> {
-    pub number: u64,
-    pub value: &'a [u8],
-}
-
-impl Upload<'_> {
-    pub fn pieces(&self) -> impl Iterator<Item = Command<'_>> {
-        let pieces = self.value.chunks(MAX_PIECE_BYTES).enumerate();
-        pieces.map(|(place, bytes)| {
-            let offset = u32::try_from(place * MAX_PIECE_BYTES).unwrap_or(u32::MAX);
-            Command::Piece { upload: self.number, offset, bytes }
-        })
-    }
-}
-
-fn condition((key, is): &(Vec<u8>, Is)) -> Condition<'_> {
-    let is = match is {
-        Is::Absent => Expected::Absent,
-        Is::Present => Expected::Present,
-        Is::Version(version) | Is::VersionIn(version, _) => Expected::Version(*version),
-        Is::Value(value) => Expected::Value(value),
-    };
-    Condition { key, is }
-}
-
-fn operation(operation: &Do, epoch: Option<Epoch>) -> Operation<'_> {
-    match operation {
-        Do::Set { key, value, life } => {
-            let life = match (*life, epoch) {
-                (Life::Lease(id), Some(epoch)) => Life::Lease(lease_index(id, epoch)),
-                (life, _) => life,
-            };
-            Operation::Set { key, value: Value::Whole(value), life }
-        }
-        Do::Delete { key } => Operation::Delete { key },
-    }
-}
-
-/// The longest inline value, if uploading it would shorten the command.
-fn longest_value<'o, 'a>(
-    operations: &'o mut [Operation<'a>],
-) -> Option<(&'o mut Value<'a>, &'a [u8])> {
-    let values = operations.iter_mut().filter_map(|operation| match operation {
-        Operation::Set { value, .. } => match *value {
-            Value::Whole(bytes) if bytes.len() > PIECES_BYTES => Some((value, bytes)),
-            _ => None,
-        },
-        _ => None,
-    });
-    values.max_by_key(|(_, bytes)| bytes.len())
-}
-
-/// Builds the error, naming the longest part that cannot be uploaded.
-fn too_long(
-    conditions: &[Condition<'_>],
-    operations: &[Operation<'_>],
-    bytes: usize,
-) -> StoreError {
-    let name = |kind: &str, place: usize, bytes: usize| {
-        (bytes, format!("{kind} {} with {bytes} bytes", place + 1))
-    };
-    let conditions = conditions.iter().map(size).enumerate();
-    let operations = operations.iter().map(size).enumerate();
-    let longest = (conditions.map(|(place, bytes)| name("condition", place, bytes)))
-        .chain(operations.map(|(place, bytes)| name("operation", place, bytes)))
-        .max_by_key(|(bytes, _)| *bytes);
-    let part = longest.map(|(_, part)| part).unwrap_or_default();
-    StoreError::TooLong { part, bytes, limit: COMMAND_BYTES }
-}
-
-fn total(parts: &[impl Serialize]) -> usize {
-    parts.iter().map(size).sum()
-}
-
-fn size(part: &impl Serialize) -> usize {
-    // Measuring fails only for types that cannot be encoded.
-    serialized_size(part).unwrap_or(usize::MAX / MAX_OPERATIONS / 4)
 }
 
 /// Converts to milliseconds, rounding up.
@@ -353,13 +186,14 @@ pub(crate) fn milliseconds(span: Duration) -> u64 {
     u64::try_from(span.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// The longest command that every member accepts: a `Set` of level 1 with the longest key and
-/// value.
-const COMMAND_BYTES: usize = 1028;
-/// The command's tag and the lengths of its two lists.
-const LISTS_BYTES: usize = 1 + 2 * 2;
-/// The maximum encoded size of [`Value::Pieces`].
-const PIECES_BYTES: usize = 16;
-
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_is_never_shortened() {
+        assert_eq!(milliseconds(Duration::from_nanos(1)), 1);
+        assert_eq!(milliseconds(Duration::from_micros(1_000)), 1);
+        assert_eq!(milliseconds(Duration::from_micros(1_001)), 2);
+    }
+}

@@ -4,10 +4,13 @@ use std::fmt;
 
 use coracle_machines::Refusal;
 use coracle_machines::store::{
-    MAX_KEY_BYTES, MAX_LEASE_KEYS, MAX_LEASES, MAX_OPERATIONS, MAX_UPLOADS, MAX_VALUE_BYTES,
-    MIN_LEASE,
+    MAX_KEY_BYTES, MAX_LEASE_KEYS, MAX_LEASES, MAX_VALUE_BYTES, MIN_LEASE,
 };
 use coracle_server::Failure;
+use coracle_server::limits::DATAGRAM_BYTES;
+
+use super::Change;
+use crate::direct::{conditions, operations, size};
 
 /// Why an operation failed. Nothing has changed, unless [`is_unknown`](Self::is_unknown) says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,16 +30,16 @@ pub enum StoreError {
     /// This needs a level that not all members support. It can take effect only if a delayed copy
     /// of the request arrives after they all do.
     OldMember,
-    /// The conditions and keys of the change do not fit one datagram.
+    /// The change is longer than the cluster accepts.
     TooLong {
         /// A description of the longest part.
         part: String,
-        /// The size of the change, without uploaded values.
+        /// The size of the change.
         bytes: usize,
         /// The maximum size.
         limit: usize,
     },
-    /// The change has too many parts.
+    /// The change has too many parts. No longer returned: only its size is limited.
     TooMany,
     /// No reachable server's history goes back that far.
     Forgotten {
@@ -60,6 +63,16 @@ impl StoreError {
     pub const fn is_unknown(&self) -> bool {
         matches!(self, Self::Failure(Failure::Unknown(_)))
     }
+
+    /// The error for a change whose command has `bytes`, more than `limit`.
+    pub(super) fn too_long(change: &Change, bytes: usize, limit: usize) -> Self {
+        let (conditions, operations) = (conditions(&change.conditions), operations(change, None));
+        let conditions = (1..).zip(&conditions).map(|(place, it)| (size(it), "condition", place));
+        let operations = (1..).zip(&operations).map(|(place, it)| (size(it), "operation", place));
+        let longest = conditions.chain(operations).max_by_key(|(bytes, ..)| *bytes);
+        let part = longest.map(|(bytes, kind, place)| format!("{kind} {place} with {bytes} bytes"));
+        Self::TooLong { part: part.unwrap_or_default(), bytes, limit }
+    }
 }
 
 impl fmt::Display for StoreError {
@@ -75,18 +88,18 @@ impl fmt::Display for StoreError {
                 write!(f, "condition {condition} does not hold: its key has version {version}")
             }
             Self::OldMember => {
-                f.write_str("this needs level 2, and not all members know it: see coracle status")
+                f.write_str("this needs a level that not all members know: see coracle status")
             }
-            Self::TooLong { part, bytes, limit } => write!(
-                f,
-                "the conditions and keys of a change must fit {limit} bytes, and these take {bytes}; the \
-                 longest part is {part}: split the change, or compare versions instead of values"
-            ),
-            Self::TooMany => write!(
-                f,
-                "a change may have {MAX_OPERATIONS} conditions, {MAX_OPERATIONS} operations, and \
-                 {MAX_UPLOADS} values that are too long for a datagram: split it"
-            ),
+            Self::TooLong { part, bytes, limit } => {
+                write!(f, "the change takes {bytes} bytes, and ")?;
+                if *limit < usize::from(DATAGRAM_BYTES) {
+                    write!(f, "the limit is {limit} while a member is a board or not upgraded")?;
+                } else {
+                    write!(f, "the nodes' --command-bytes allows {limit}")?;
+                }
+                write!(f, "; the longest part is {part}: split the change")
+            }
+            Self::TooMany => f.write_str("the change has too many parts: split it"),
             Self::Forgotten { from } => write!(
                 f,
                 "the history of changes starts at version {from}: list the keys, and watch from the \

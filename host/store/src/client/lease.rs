@@ -8,9 +8,9 @@ use std::time::Duration;
 use coracle_machines::store::{Answer, Command, LeaseId, Query};
 use coracle_server::Failure;
 
-use super::change::milliseconds;
 use super::clock::now;
 use super::{Client, StoreError, Until, encode, no_epoch};
+use crate::direct;
 use crate::numbers::{has_offset, lease_id, lease_index};
 use crate::shared::Shared;
 
@@ -108,7 +108,7 @@ impl Client {
     /// # Errors
     /// If the cluster refuses or does not answer. A lease granted without an answer simply expires.
     pub fn lease(&mut self, span: Duration) -> Result<LeaseId, StoreError> {
-        let applied = self.command(&encode(&Command::Lease { span: milliseconds(span) }), None)?;
+        let applied = self.command(&direct::encode_lease(span), None)?;
         Ok(lease_id(applied.version(), self.epoch().ok_or_else(no_epoch)?))
     }
 

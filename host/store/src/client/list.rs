@@ -197,7 +197,7 @@ impl Client {
     fn read_values(&mut self, keys: &mut Keys) -> Result<bool, StoreError> {
         let long = keys.items.iter_mut().filter(|(_, (_, value))| value.whole().is_none());
         for (key, (version, content)) in long {
-            let found = value::read(&mut self.session, key, *version, &mut self.progress)?;
+            let found = value::read(&mut self.session, key, *version, &self.progress)?;
             let Some(found) = found else { return Ok(false) };
             *content = Content::Whole(found.value);
         }

@@ -3,8 +3,8 @@
 use coracle_machines::store::{Answer, Life, Query};
 use coracle_server::Session;
 
-use super::{Client, StoreError, ask};
-use crate::numbers::lease_id;
+use super::{Client, Progress, StoreError, ask};
+use crate::direct::named;
 
 /// A key's value and metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Client {
         key: impl AsRef<[u8]>,
         version: u64,
     ) -> Result<Option<Found>, StoreError> {
-        read(&mut self.session, key.as_ref(), version, &mut self.progress)
+        read(&mut self.session, key.as_ref(), version, &self.progress)
     }
 
     /// Reads only a key's value. This works with members of every version, and does not raise the
@@ -64,12 +64,12 @@ pub(super) fn read(
     session: &mut Session,
     key: &[u8],
     version: u64,
-    progress: &mut dyn FnMut(usize, usize),
+    progress: &Progress,
 ) -> Result<Option<Found>, StoreError> {
     for _ in 0..MOST_ATTEMPTS {
         let Some((mut found, length)) = piece(session, key, 0, version)? else { return Ok(None) };
         while found.value.len() < length {
-            progress(found.value.len(), length);
+            progress.tell(found.value.len(), length);
             let more = piece(session, key, found.value.len(), found.version)?;
             let Some((more, _)) = more.filter(|(more, _)| found.is_continued_by(more)) else {
                 break;
@@ -77,9 +77,7 @@ pub(super) fn read(
             found.value.extend(more.value);
         }
         if found.value.len() == length {
-            if let (Life::Lease(lease), Some(epoch)) = (&mut found.life, session.epoch()) {
-                *lease = lease_id(lease.0, epoch);
-            }
+            found.life = named(found.life, session.epoch());
             return Ok(Some(found));
         }
         // The value changed, and the old one has left the history.

@@ -7,7 +7,7 @@ use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Cursor, Query};
 use coracle_server::{Failure, Session};
 
-use super::{Client, Content, StoreError, another, ask, no_epoch, value};
+use super::{Client, Content, Progress, StoreError, another, ask, no_epoch, value};
 use crate::Version;
 
 /// A change to a key.
@@ -294,7 +294,7 @@ impl Watch {
         else {
             return Ok(());
         };
-        match value::read(&mut self.reader, key, *version, &mut |_, _| {}) {
+        match value::read(&mut self.reader, key, *version, &Progress::default()) {
             Ok(Some(found)) => *content = Content::Whole(found.value),
             // The value has left the history, so only its length remains.
             Ok(None) => {}

@@ -1,99 +1,82 @@
-//! Answers queries, in pages that fit a datagram.
-
-use std::ops::Bound;
+//! Answers queries, in pages that fit a datagram or in long ones.
 
 use coracle_machines::store::{
-    Answer, Became, Changed, Cursor, LeaseId, Life, Listed, MAX_ITEMS, MAX_PIECE_BYTES,
-    MAX_SHOWN_BYTES, Piece, Shown,
+    Answer, Became, Changed, Cursor, LeaseId, Listed, MAX_ITEMS, MAX_SHOWN_BYTES, Piece, Shown,
 };
+use postcard::experimental::serialized_size;
+use serde::Serialize;
 
 use super::{
     Store,
     history::{Change, Fate},
-    records::{End, Record, Terms},
+    records::{Record, Terms},
 };
 
 impl Store {
-    pub(super) fn read(&self, key: &[u8], offset: u32, version: u64) -> Option<Piece<'_>> {
-        let present = self.records.get(key);
-        let is_present = |record: &&Record| {
-            version == 0 || self.version_of(record) <= version && self.has_versions()
-        };
-        let record = match present.filter(is_present) {
-            Some(record) => record,
-            None => self.history.value_at(key, version)?,
-        };
+    /// Reads up to `most` bytes of a value.
+    pub(super) fn read(
+        &self,
+        key: &[u8],
+        version: u64,
+        offset: u32,
+        most: usize,
+    ) -> Option<Piece<'_>> {
+        let record = self.record_at(key, version)?;
         let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(record.value.len());
         let rest = &record.value[offset..];
         Some(Piece {
             version: self.version_of(record),
             life: self.life_of(record),
             length: u32::try_from(record.value.len()).unwrap_or(u32::MAX),
-            bytes: &rest[..rest.len().min(MAX_PIECE_BYTES)],
+            bytes: &rest[..rest.len().min(most)],
         })
     }
 
     pub(super) fn list(&self, prefix: &[u8], after: Option<&[u8]>) -> Answer<'_> {
-        let map = self.records.map();
-        let mut from = match after {
-            Some(after) if after >= prefix => Bound::Excluded(after),
-            _ => Bound::Included(prefix),
-        };
-        let mut empty = None;
-        if prefix.is_empty() && after.is_none_or(|after| after < AFTER_HIDDEN) {
-            // Skips all hidden keys at once. Only the empty key sorts before them.
-            empty = map.range(from).next().filter(|(key, _)| key.is_empty());
-            from = Bound::Included(AFTER_HIDDEN);
-        }
         let mut page = Page::default();
-        let mut is_last = true;
-        for (key, record) in empty.into_iter().chain(map.range(from)) {
-            if !key.starts_with(prefix) {
-                break;
-            }
+        let is_last = self.listed(prefix, after).all(|(key, record)| {
             let value = shown(record);
-            if !page.push(key, Some(&value), || Listed {
-                key,
-                version: self.version_of(record),
-                value,
-            }) {
-                is_last = false;
-                break;
-            }
-        }
-        let at = if self.has_versions() { self.now().index.0 } else { 0 };
-        Answer::Keys { at, is_last, keys: page.items }
+            page.push(key, Some(&value), Listed { key, version: self.version_of(record), value })
+        });
+        Answer::Keys { at: self.version(), is_last, keys: page.items }
+    }
+
+    pub(super) fn long_list(
+        &self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        most: u32,
+        has_long_values: bool,
+    ) -> Answer<'_> {
+        let mut page = Vec::new();
+        let is_last = (0..).zip(self.listed(prefix, after)).all(|(count, (key, record))| {
+            let value = if has_long_values { Shown::Whole(&record.value) } else { shown(record) };
+            let listed = Listed { key, version: self.version_of(record), value };
+            count < most && append(&mut page, &listed)
+        });
+        Answer::LongKeys { at: self.version(), is_last, keys: page.into() }
     }
 
     pub(super) fn changes(&self, key: &[u8], is_prefix: bool, from: Cursor) -> Answer<'_> {
-        if !self.has_versions() {
-            return Answer::Forgotten { from: 0 };
-        }
-        let remembered = self.remembered_from();
-        if from.version < remembered {
-            return Answer::Forgotten { from: remembered };
-        }
-        let history = &self.history;
-        if let Some(from) = history.after_gap(from.version) {
-            return Answer::Forgotten { from };
-        }
-        let begin = history.number_at(from);
         let mut page = Page::default();
-        for number in history.matching(key, is_prefix, begin, MAX_ITEMS + 1) {
-            let Some(Change { version, key, to }) = history.get(number) else { break };
-            let to = match to {
-                Fate::Set(record) => Became::Set(shown(record)),
-                Fate::Deleted => Became::Deleted,
-                Fate::Ended => Became::Ended,
-            };
-            let value = if let Became::Set(value) = &to { Some(value) } else { None };
-            if !page.push(key, value, || Changed { version: *version, key, to }) {
-                let next = history.cursor_of(number).unwrap_or(from);
-                return Answer::Changes { next, has_more: true, changes: page.items };
-            }
+        let replayed = self.replay(key, is_prefix, from, MAX_ITEMS, |change| {
+            let changed = changed(change);
+            let value = if let Became::Set(value) = &changed.to { Some(value) } else { None };
+            page.push(changed.key, value, changed)
+        });
+        match replayed {
+            Ok((next, has_more)) => Answer::Changes { next, has_more, changes: page.items },
+            Err(from) => Answer::Forgotten { from },
         }
-        let next = Cursor { version: self.now().index.0 + 1, skip: 0 };
-        Answer::Changes { next: next.max(from), has_more: false, changes: page.items }
+    }
+
+    pub(super) fn long_changes(&self, key: &[u8], is_prefix: bool, from: Cursor) -> Answer<'_> {
+        let mut page = Vec::new();
+        let take = |change| append(&mut page, &changed(change));
+        match self.replay(key, is_prefix, from, LONG_PAGE_CHANGES, take) {
+            Ok((next, has_more)) => Answer::LongChanges { next, has_more, changes: page.into() },
+            Err(from) => Answer::Forgotten { from },
+        }
     }
 
     /// The span of a lease, if it is certain to last that long from now.
@@ -102,22 +85,15 @@ impl Store {
         let is_covered = self.renewals.takeover.covers(limit, span, self.era.time());
         (is_covered && !self.renewals.is_ending(lease)).then_some(span)
     }
+}
 
-    /// The first version of the complete history.
-    fn remembered_from(&self) -> u64 {
-        // Right after a restore the history is empty, and only the era knows the index.
-        if self.history.from() == 0 { self.now().index.0 + 1 } else { self.history.from() }
-    }
-
-    fn life_of(&self, record: &Record) -> Life {
-        match record.end {
-            End::Never => Life::Forever,
-            End::At(time) => {
-                Life::Span(time.saturating_sub(self.era.time().max(self.now().time).0))
-            }
-            End::With(LeaseId(lease)) => Life::Lease(LeaseId(lease)),
-        }
-    }
+fn changed(Change { version, key, to, .. }: &Change) -> Changed<'_> {
+    let to = match to {
+        Fate::Set(record) => Became::Set(shown(record)),
+        Fate::Deleted => Became::Deleted,
+        Fate::Ended => Became::Ended,
+    };
+    Changed { version: *version, key, to }
 }
 
 fn shown(record: &Record) -> Shown<'_> {
@@ -142,10 +118,10 @@ impl<T> Default for Page<T> {
 
 impl<T> Page<T> {
     /// Adds an item with this key and value if it fits. The first one always does.
-    fn push(&mut self, key: &[u8], value: Option<&Shown<'_>>, item: impl FnOnce() -> T) -> bool {
+    fn push(&mut self, key: &[u8], value: Option<&Shown<'_>>, item: T) -> bool {
         let value = if let Some(Shown::Whole(value)) = value { value.len() } else { 0 };
         let bytes = self.bytes + ITEM_BYTES + key.len() + value;
-        let fits = bytes <= PAGE_BYTES && self.items.push(item()).is_ok();
+        let fits = bytes <= PAGE_BYTES && self.items.push(item).is_ok();
         if fits {
             self.bytes = bytes;
         }
@@ -153,11 +129,21 @@ impl<T> Page<T> {
     }
 }
 
-/// The first non-empty key that does not start with a zero byte.
-const AFTER_HIDDEN: &[u8] = &[1];
+/// Appends an item to a long page if it fits. The first one always does.
+fn append(page: &mut Vec<u8>, item: &impl Serialize) -> bool {
+    let fits = page.is_empty()
+        || serialized_size(item).is_ok_and(|bytes| page.len() + bytes <= LONG_PAGE_BYTES);
+    fits && postcard::to_io(item, page).is_ok()
+}
 
 /// The maximum overhead of an item: a version, two lengths and two tags.
 const ITEM_BYTES: usize = 10 + 2 + 3 + 2;
 
 /// The maximum total size of an answer's items.
 const PAGE_BYTES: usize = 1000;
+
+/// The size of a long page, which bounds the time that the member's loop spends on it.
+const LONG_PAGE_BYTES: usize = 256 << 10;
+
+/// The most changes in a long page.
+const LONG_PAGE_CHANGES: usize = 8192;

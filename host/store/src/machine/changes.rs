@@ -6,7 +6,7 @@ use coracle_machines::{
     Refusal,
     store::{
         Capacity, Condition, Expected, LOCK_MARKER, LeaseId, Life, List, MAX_ENDINGS,
-        MAX_LEASE_KEYS, MAX_LEASES, MIN_LEASE, Operation, Value, deadline, is_lock_key,
+        MAX_LEASE_KEYS, MAX_LEASES, Operation, Value, deadline, is_lock_key,
     },
 };
 
@@ -44,7 +44,7 @@ impl Store {
     }
 
     /// The first failed condition, and the version of its key.
-    pub(super) fn unmet(&self, conditions: List<'_, Condition<'_>>) -> Option<(u8, u64)> {
+    pub(super) fn unmet(&self, conditions: List<'_, Condition<'_>>) -> Option<(u32, u64)> {
         (0..).zip(conditions.iter()).find_map(|(number, condition)| {
             let record = self.records.get(condition.key);
             let version = record.map_or(0, |record| self.version_of(record));
@@ -60,10 +60,20 @@ impl Store {
         })
     }
 
-    /// Applies all operations, and rolls them back if one is refused.
-    pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), Refusal> {
-        let mut all = Vec::new();
+    /// Applies all operations, and rolls them back if one is refused. If any deletes by prefix, it
+    /// returns the number of keys deleted that way.
+    pub(super) fn change(
+        &mut self,
+        operations: List<'_, Operation<'_>>,
+    ) -> Result<Option<u64>, Refusal> {
+        let (mut all, mut deleted) = (Vec::new(), None);
         for operation in operations.iter() {
+            if let Operation::DeletePrefix { prefix } = operation {
+                let keys: Vec<Bytes> = self.listed(prefix, None).map(|it| it.0.clone()).collect();
+                *deleted.get_or_insert(0) += keys.len() as u64;
+                all.extend(keys.iter().filter_map(|key| self.remove(key)));
+                continue;
+            }
             match self.operate(&operation) {
                 Ok(done) => all.extend(done),
                 Err(refusal) => {
@@ -73,14 +83,11 @@ impl Store {
             }
         }
         self.remember(all);
-        Ok(())
+        Ok(deleted)
     }
 
     /// Grants a lease, allowing `extra` more than the capacity does.
     pub(super) fn begin_lease(&mut self, span: u64, extra: u64) -> Result<(), Refusal> {
-        if span < MIN_LEASE {
-            return Err(Refusal::SpanTooShort);
-        }
         // Small stores have memory for no more leases than keys.
         let most = self.capacity.keys.min(MAX_LEASES as u64) + extra;
         if self.records.leases().len() as u64 >= most {
@@ -133,12 +140,12 @@ impl Store {
         true
     }
 
-    /// Applies one operation atomically, and returns its effect, if any.
+    /// Applies an operation on one key atomically, and returns its effect, if any.
     fn operate(&mut self, operation: &Operation<'_>) -> Result<Option<Effect>, Refusal> {
         let (key, value, life) = match *operation {
             Operation::Set { key, value, life } => (key, value, life),
             Operation::Delete { key } => return Ok(self.remove(key)),
-            // A variant of a later level.
+            // A deletion by prefix, or a variant of a later level.
             _ => return Ok(None),
         };
         let length = match value {

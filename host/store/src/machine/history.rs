@@ -10,6 +10,9 @@ use crate::numbers::DISTANT;
 
 /// Up to 65,536 changes and 16 MiB of keys and values, outside the replicated state.
 ///
+/// One entry counts for at most a quarter of that, so that watchers can follow a deletion of any
+/// number of keys. That takes at most as much memory again as those keys did in the store.
+///
 /// Each change has a unique sequence number on this node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
@@ -18,12 +21,14 @@ pub(crate) struct History {
     first: u64,
     /// An index by key and number.
     by_key: BTreeSet<(Bytes, u64)>,
-    bytes: usize,
+    size: Size,
+    /// The part of `size` that belongs to the newest version.
+    newest_size: Size,
     /// The history is complete from this version on; zero while that is unknown.
     from: u64,
     /// The first change of the newer half of the capacity.
     recent: u64,
-    recent_bytes: usize,
+    recent_size: Size,
     /// The last applied entry; zero while that is unknown.
     last: u64,
     /// The versions that recoveries have skipped. A cursor in there has seen changes that are lost.
@@ -36,6 +41,15 @@ pub(crate) struct Change {
     pub(crate) version: u64,
     pub(crate) key: Bytes,
     pub(crate) to: Fate,
+    /// Whether it counts against the capacity.
+    is_counted: bool,
+}
+
+/// A number of changes, and the bytes of their keys and values.
+#[derive(Clone, Copy, Debug, Default)]
+struct Size {
+    changes: usize,
+    bytes: usize,
 }
 
 /// The state of a key after a change.
@@ -81,18 +95,24 @@ impl History {
             self.recent = self.first;
             return;
         }
-        let change = Change { version, key, to };
-        self.bytes += change.bytes();
-        self.recent_bytes += change.bytes();
+        if self.changes.back().is_none_or(|newest| newest.version != version) {
+            self.newest_size = Size::default();
+        }
+        // Uploads let one entry set far more bytes than it has, so values count regardless.
+        let is_counted = self.newest_size.changes < MOST_CHANGES / 4
+            && (self.newest_size.bytes < MOST_BYTES / 4 || matches!(to, Fate::Set(_)));
+        let change = Change { version, key, to, is_counted };
+        for size in [&mut self.size, &mut self.recent_size, &mut self.newest_size] {
+            size.add(change.size());
+        }
         self.by_key.insert((change.key.clone(), self.end()));
         self.changes.push_back(change);
-        while self.end() - self.recent > MOST_CHANGES as u64 / 2
-            || self.recent_bytes > MOST_BYTES / 2
-        {
-            self.recent_bytes -= self.get(self.recent).map_or(0, Change::bytes);
+        while self.recent_size.exceeds(MOST_CHANGES / 2, MOST_BYTES / 2) {
+            let Some(size) = self.get(self.recent).map(Change::size) else { break };
+            self.recent_size.remove(size);
             self.recent += 1;
         }
-        while self.changes.len() > MOST_CHANGES || self.bytes > MOST_BYTES {
+        while self.size.exceeds(MOST_CHANGES, MOST_BYTES) {
             self.forget_first();
         }
     }
@@ -101,13 +121,16 @@ impl History {
     fn forget_first(&mut self) {
         let Some(version) = self.changes.front().map(|change| change.version) else { return };
         while let Some(change) = self.changes.pop_front_if(|change| change.version == version) {
-            self.bytes -= change.bytes();
+            self.size.remove(change.size());
             self.by_key.remove(&(change.key, self.first));
             self.first += 1;
         }
         self.from = version + 1;
         if self.recent < self.first {
-            (self.recent, self.recent_bytes) = (self.first, self.bytes);
+            (self.recent, self.recent_size) = (self.first, self.size);
+        }
+        if self.changes.capacity() / 4 > self.changes.len().max(MOST_CHANGES) {
+            self.changes.shrink_to(2 * self.changes.len());
         }
     }
 
@@ -202,12 +225,32 @@ impl History {
 }
 
 impl Change {
-    fn bytes(&self) -> usize {
+    /// What it counts against the capacity.
+    fn size(&self) -> Size {
+        if !self.is_counted {
+            return Size::default();
+        }
         let value = match &self.to {
             Fate::Set(record) => record.value.len(),
             Fate::Deleted | Fate::Ended => 0,
         };
-        self.key.len() + value
+        Size { changes: 1, bytes: self.key.len() + value }
+    }
+}
+
+impl Size {
+    const fn add(&mut self, other: Self) {
+        self.changes += other.changes;
+        self.bytes += other.bytes;
+    }
+
+    const fn remove(&mut self, other: Self) {
+        self.changes -= other.changes;
+        self.bytes -= other.bytes;
+    }
+
+    const fn exceeds(self, changes: usize, bytes: usize) -> bool {
+        self.changes > changes || self.bytes > bytes
     }
 }
 

@@ -7,7 +7,9 @@ use std::{iter, sync::Arc};
 use coracle::{BadSnapshot, Full, Sink, Source, Time};
 use coracle_machines::{
     Affine, LIMIT_BYTES,
-    store::{Capacity, LeaseId, MAX_LEASE_KEYS, MAX_LEASES, MAX_UPLOADS, MIN_LEASE},
+    store::{
+        Capacity, LeaseId, MAX_LEASE_KEYS, MAX_LEASES, MAX_UPLOADS, MIN_LEASE, MIN_LOCK_LEASE,
+    },
 };
 
 use super::{
@@ -214,11 +216,12 @@ fn read_leases<K: Source>(
     let count = usize::try_from(u32::from_le_bytes(take(source)?)).unwrap_or(usize::MAX);
     let reserve = if has_level_3 { limits::FIRST_CAPACITY.lock_reserve().keys } else { 0 };
     check(count as u64 <= MAX_LEASES as u64 + reserve)?;
+    let shortest = if has_level_3 { MIN_LOCK_LEASE } else { MIN_LEASE };
     let mut last = None;
     for _ in 0..count {
         let lease = LeaseId(u64::from_le_bytes(take(source)?));
         let span = u64::from_le_bytes(take(source)?);
-        check(last < Some(lease) && span >= MIN_LEASE)?;
+        check(last < Some(lease) && span >= shortest)?;
         last = Some(lease);
         let limit = if has_level_3 { u64::from_le_bytes(take(source)?) } else { 0 };
         records.begin_lease(lease, Terms { span, limit: (limit > 0).then_some(Time(limit)) });

@@ -13,7 +13,7 @@ use crate::{
     machine::Refusal,
     store::{
         self, Condition, Expected, LeaseId, List, MAX_ENDINGS, Operation, Value, deadline,
-        is_lock_key,
+        is_listed, is_lock_key,
     },
 };
 
@@ -32,7 +32,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         let operation =
             Operation::Set { key, value: Value::Whole(value), life: store::Life::Forever };
         let mut tally = self.tally();
-        self.count(&mut tally, &operation, self.size_of(key))?;
+        self.count(&mut tally, key, &operation, self.size_of(key))?;
         if !tally.fits {
             return Err(ApplyError::NoRoom);
         }
@@ -49,8 +49,8 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     }
 
     /// The first failed condition, and the version of its key.
-    pub(super) fn unmet(&self, conditions: List<'_, Condition<'_>>) -> Option<(u8, u64)> {
-        (0..=u8::MAX).zip(conditions.iter()).find_map(|(number, Condition { key, is })| {
+    pub(super) fn unmet(&self, conditions: List<'_, Condition<'_>>) -> Option<(u32, u64)> {
+        (0..u32::MAX).zip(conditions.iter()).find_map(|(number, Condition { key, is })| {
             let found = self.records.get(key);
             let version = found.map_or(0, |(record, _)| self.version(record));
             let holds = match is {
@@ -63,34 +63,72 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         })
     }
 
-    /// Applies all operations or none, by checking them all first.
-    pub(super) fn change(&mut self, operations: List<'_, Operation<'_>>) -> Result<(), ApplyError> {
+    /// Applies all operations or none, by checking them all first. If any deletes by prefix, it
+    /// returns the number of keys deleted that way.
+    pub(super) fn change(
+        &mut self,
+        operations: List<'_, Operation<'_>>,
+    ) -> Result<Option<u64>, ApplyError> {
         let mut tally = self.tally();
         for (number, operation) in operations.iter().enumerate() {
             let earlier = operations.iter().take(number);
-            let last = earlier.filter(|earlier| key_of(earlier) == key_of(&operation)).last();
-            let old = last.map_or_else(|| self.size_of(key_of(&operation)), |it| size_after(&it));
-            self.count(&mut tally, &operation, old)?;
+            match operation {
+                Operation::Set { key, .. } | Operation::Delete { key } => {
+                    let last = earlier.filter(|earlier| touches(earlier, key)).last();
+                    let old = last.map_or_else(|| self.size_of(key), |it| size_after(&it));
+                    self.count(&mut tally, key, &operation, old)?;
+                }
+                Operation::DeletePrefix { .. } => {
+                    self.count_prefix(&mut tally, &operation, earlier)?;
+                }
+            }
         }
         if !tally.fits {
             return Err(ApplyError::NoRoom);
         }
-        operations.iter().for_each(|operation| self.perform(&operation));
-        Ok(())
+        let counts = operations.iter().filter_map(|operation| self.perform(&operation));
+        Ok(counts.reduce(usize::saturating_add).map(wide))
+    }
+
+    /// Adds a deletion by prefix to the tally, as the deletion of each key that it would find.
+    fn count_prefix<'a>(
+        &self,
+        tally: &mut Tally,
+        deletion: &Operation<'_>,
+        mut earlier: impl Iterator<Item = Operation<'a>> + Clone,
+    ) -> Result<(), Refusal> {
+        let mut stored = self.records.iter();
+        // Each key counts with its last value: the stored one, or that of an earlier operation.
+        loop {
+            let (key, size) = match stored.next() {
+                Some((key, _, value)) => (key, record_size(key.len(), value.len())),
+                None => match earlier.next() {
+                    Some(Operation::Set { key, value, .. }) => {
+                        (key, record_size(key.len(), length(&value)))
+                    }
+                    Some(_) => continue,
+                    None => return Ok(()),
+                },
+            };
+            if touches(deletion, key) && !earlier.clone().any(|later| touches(&later, key)) {
+                self.count(tally, key, deletion, size)?;
+            }
+        }
     }
 
     fn tally(&self) -> Tally {
         Tally { all: self.records.size(), locks: None, fits: true }
     }
 
-    /// Adds an operation to the tally. `old` is the size of its key so far.
+    /// Adds an operation's effect on one key to the tally. `old` is that key's size so far.
     fn count(
         &self,
         tally: &mut Tally,
+        key: &[u8],
         operation: &Operation<'_>,
         old: Size,
     ) -> Result<(), Refusal> {
-        if let Operation::Set { key, value, life } = operation {
+        if let Operation::Set { value, life, .. } = operation {
             self.check(key, value, *life)?;
         }
         let new = size_after(operation);
@@ -98,7 +136,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         tally.all = all;
         // Only growth is refused, since the capacity may have been lowered below the contents.
         let (adds_key, adds_bytes) = (new.keys > old.keys, new.bytes > old.bytes);
-        if self.has_level_3() && is_lock_key(key_of(operation)) {
+        if self.has_level_3() && is_lock_key(key) {
             let locks =
                 tally.locks.unwrap_or_else(|| self.records.lock_size()).minus(old).plus(new);
             tally.locks = Some(locks);
@@ -145,8 +183,8 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         }
     }
 
-    /// Applies an operation that has been checked.
-    fn perform(&mut self, operation: &Operation<'_>) {
+    /// Applies an operation that has been checked. A deletion by prefix returns its count.
+    fn perform(&mut self, operation: &Operation<'_>) -> Option<usize> {
         let index = self.moment.index.0;
         match operation {
             Operation::Set { key, value: Value::Whole(value), life } => {
@@ -158,7 +196,15 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             Operation::Delete { key } => {
                 self.delete(key);
             }
+            Operation::DeletePrefix { prefix } => {
+                let count = self.records.delete_prefix(prefix);
+                if count > 0 {
+                    self.changed = index;
+                }
+                return Some(count);
+            }
         }
+        None
     }
 
     /// Deletes expired keys, earliest first.
@@ -187,9 +233,11 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     }
 }
 
-fn key_of<'a>(operation: &Operation<'a>) -> &'a [u8] {
-    match operation {
-        Operation::Set { key, .. } | Operation::Delete { key } => key,
+/// Whether an operation sets or deletes this key.
+fn touches(operation: &Operation<'_>, key: &[u8]) -> bool {
+    match *operation {
+        Operation::Set { key: own, .. } | Operation::Delete { key: own } => own == key,
+        Operation::DeletePrefix { prefix } => is_listed(key, prefix),
     }
 }
 
@@ -197,7 +245,7 @@ fn key_of<'a>(operation: &Operation<'a>) -> &'a [u8] {
 fn size_after(operation: &Operation<'_>) -> Size {
     match operation {
         Operation::Set { key, value, .. } => record_size(key.len(), length(value)),
-        Operation::Delete { .. } => Size::default(),
+        Operation::Delete { .. } | Operation::DeletePrefix { .. } => Size::default(),
     }
 }
 

@@ -81,6 +81,11 @@ impl<const BYTES: usize, const KEYS: usize> Keys<BYTES, KEYS> {
         self.main.delete(key) || self.reserve.delete(key)
     }
 
+    /// Deletes the visible keys with a prefix, and returns their number.
+    pub(super) fn delete_prefix(&mut self, prefix: &[u8]) -> usize {
+        self.main.delete_prefix(prefix).saturating_add(self.reserve.delete_prefix(prefix))
+    }
+
     /// Deletes the first key with this lifetime, and returns whether there was one.
     pub(super) fn delete_first(&mut self, life: Life) -> bool {
         let first = self.iter().find(|(_, record, _)| record.life == life);

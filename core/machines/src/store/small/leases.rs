@@ -6,9 +6,7 @@ use heapless::Vec;
 use super::{ApplyError, SmallStore, records::Life, wide};
 use crate::{
     machine::Refusal,
-    store::{
-        LOCK_PREFIX, LeaseId, List, MAX_LEASES, MIN_LEASE, lease_limit, room::SMALL_RESERVE_KEYS,
-    },
+    store::{LOCK_PREFIX, LeaseId, List, MAX_LEASES, lease_limit, room::SMALL_RESERVE_KEYS},
 };
 
 /// All leases, ordered by id: `main`, followed by the reserve for locks once that is full.
@@ -92,9 +90,6 @@ impl<const COUNT: usize> Leases<COUNT> {
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
     /// Grants a lease, allowing `extra` more than the capacity does.
     pub(super) fn begin_lease(&mut self, span: u64, extra: u64) -> Result<(), ApplyError> {
-        if span < MIN_LEASE {
-            return Err(Refusal::SpanTooShort.into());
-        }
         if wide(self.leases.len()) >= self.capacity.keys.min(wide(MAX_LEASES)).saturating_add(extra)
         {
             return Err(Refusal::TooManyLeases.into());

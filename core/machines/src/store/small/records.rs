@@ -6,7 +6,7 @@ use coracle::{BadSnapshot, Source};
 use heapless::Vec;
 
 use super::{keys::Header, wide};
-use crate::store::{Capacity, KEY_OVERHEAD};
+use crate::store::{Capacity, KEY_OVERHEAD, is_listed};
 
 /// Keys with their values, sorted by key.
 pub(super) struct Records<const BYTES: usize, const KEYS: usize> {
@@ -144,6 +144,17 @@ impl<const BYTES: usize, const KEYS: usize> Records<BYTES, KEYS> {
     pub(super) fn delete_first(&mut self, life: Life) -> bool {
         let position = self.records.iter().position(|record| record.life == life);
         position.is_some_and(|position| self.delete_at(position))
+    }
+
+    /// Deletes the visible keys with a prefix, last first, and returns their number.
+    pub(super) fn delete_prefix(&mut self, prefix: &[u8]) -> usize {
+        let before = self.records.len();
+        for position in (0..before).rev() {
+            if self.records.get(position).is_some_and(|it| is_listed(self.parts(it).0, prefix)) {
+                self.delete_at(position);
+            }
+        }
+        before.saturating_sub(self.records.len())
     }
 
     /// Appends a key and its value from a snapshot. The key's `start` has already been read.

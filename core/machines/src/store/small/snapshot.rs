@@ -4,7 +4,7 @@
 use coracle::{BadSnapshot, Full, Sink, Source, Time};
 
 use super::{SmallStore, keys::Header, leases::Lease, records::Life, wide};
-use crate::store::{Capacity, LeaseId, MIN_LEASE};
+use crate::store::{Capacity, LeaseId, MIN_LEASE, MIN_LOCK_LEASE};
 
 impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYTES, KEYS, K, INIT> {
     pub(super) fn write<S: Sink>(&self, sink: &mut S) -> Result<(), Full> {
@@ -132,7 +132,8 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
         for _ in 0..u32::from_le_bytes(read(source)?) {
             let (id, span) = (LeaseId(read_number(source)?), read_number(source)?);
             let is_next = self.leases.iter().last().is_none_or(|last| last.id < id);
-            if !is_next || span < MIN_LEASE {
+            let shortest = if self.has_level_3() { MIN_LOCK_LEASE } else { MIN_LEASE };
+            if !is_next || span < shortest {
                 return Err(BadSnapshot);
             }
             let limit = if self.has_level_3() { read_number(source)? } else { 0 };

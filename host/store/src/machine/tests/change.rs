@@ -18,6 +18,14 @@ pub(super) fn encode(command: &Command) -> Vec<u8> {
             let operations = List::write(operations.iter().map(operation), second).unwrap();
             encoded(&store::Command::Change { conditions, operations })
         }
+        Command::Transaction(conditions, operations) => {
+            let conditions = conditions.iter().map(|(key, is)| Condition { key, is: expected(is) });
+            let (mut first, mut second) = (vec![0; 8192], vec![0; 8192 + 32 * operations.len()]);
+            let conditions = List::write_unbounded(conditions, &mut first).unwrap();
+            let operations = operations.iter().map(operation);
+            let operations = List::write_unbounded(operations, &mut second).unwrap();
+            encoded(&store::Command::Transaction { conditions, operations })
+        }
         Command::Lease(span) => encoded(&store::Command::Lease { span: *span }),
         Command::Release(lease) => encoded(&store::Command::Release(LeaseId(*lease))),
         Command::Piece(upload, offset, bytes) => {
@@ -45,6 +53,7 @@ fn operation(operation: &Operation) -> store::Operation<'_> {
     let (key, value, life) = match operation {
         Operation::Set(key, value, life) => (key, value, life),
         Operation::Delete(key) => return store::Operation::Delete { key },
+        Operation::DeletePrefix(prefix) => return store::Operation::DeletePrefix { prefix },
     };
     let value = match value {
         Value::Whole(value) => store::Value::Whole(value),

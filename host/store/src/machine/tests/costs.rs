@@ -72,6 +72,25 @@ fn a_hundred_times_as_many_keys_cost_a_few_steps_more() {
     }
 }
 
+#[test]
+fn a_transaction_costs_in_proportion_to_its_operations_and_the_keys_that_it_deletes() {
+    let cost = |count: u64| {
+        let mut store = filled(1000);
+        let operations = (0..count).flat_map(|number| {
+            let key = format!("new/{number:06}").into_bytes();
+            let set = Operation::Set(key.clone(), Value::Whole(vec![]), Life::Forever);
+            let prefix = if number % 2 == 0 { key } else { b"none".to_vec() };
+            [set, Operation::DeletePrefix(prefix)]
+        });
+        let transaction = Command::Transaction(vec![], operations.collect());
+        let (steps, response) = during(|| apply(&mut store, &transaction));
+        assert_eq!(response, Response::DeletedKeys(count / 2));
+        steps
+    };
+    let (few, many) = (cost(200), cost(20_000));
+    assert!(few > 0 && many <= 150 * few, "{few} {many}");
+}
+
 /// Has everything written later.
 #[derive(Default)]
 struct Deferring(Option<Later>);

@@ -4,13 +4,13 @@ use std::{cell::RefCell, collections::BTreeSet};
 
 use coracle::{StateMachine, Time};
 use coracle_machines::store::{
-    self, Answer, Became, Capacity, Cursor, LeaseId, Query, Response, Shown,
+    self, Answer, Became, Capacity, Cursor, LeaseId, Listed, Query, Response, Shown,
 };
 use proptest::{prelude::*, test_runner::TestRunner};
 
 use super::{
     Store, advance, apply, change, encoded,
-    model::{Change, Command, End, Is, Life, Model, Operation, Value},
+    model::{Change, Command, End, Is, Item, Life, Model, Operation, Value},
     snapshot,
 };
 use crate::{Key, STANDARD_CAPACITY};
@@ -80,12 +80,16 @@ fn first_command() -> impl Strategy<Value = Command> {
 
 pub(super) fn command() -> impl Strategy<Value = Command> {
     let operations = prop::collection::vec(operation(), 0..5);
+    let step = prop_oneof![3 => operation(), 1 => key().prop_map(Operation::DeletePrefix)];
+    let steps = prop::collection::vec(step, 0..7);
     let capacity = (0..12_u64, 0..1500_u64).prop_map(|(keys, bytes)| Capacity { keys, bytes });
     let piece = prop::collection::vec(any::<u8>(), 0..3);
     prop_oneof![
         4 => first_command(),
         6 => (prop::collection::vec(condition(), 0..2), operations)
             .prop_map(|(conditions, operations)| Command::Change(conditions, operations)),
+        3 => (prop::collection::vec(condition(), 0..2), steps)
+            .prop_map(|(conditions, operations)| Command::Transaction(conditions, operations)),
         3 => (2990..6000_u64).prop_map(Command::Lease),
         1 => lease().prop_map(Command::Release),
         2 => (0..3_u64, 0..4_u32, piece)
@@ -139,7 +143,10 @@ impl Both {
         let Some(command) = command else { return };
         let response = apply(&mut self.store, command);
         assert_eq!(response, self.model.apply(command), "{command:?}");
-        let outcome = format!("{response:?}");
+        let outcome = match response {
+            Response::DeletedKeys(2..) => "DeletedKeys(several)".to_owned(),
+            _ => format!("{response:?}"),
+        };
         self.reached.insert(outcome.split(' ').next().unwrap().to_owned());
         if matches!((command, response), (Command::Lease(_), Response::Done)) {
             self.leases.push(self.index);
@@ -156,7 +163,7 @@ impl Both {
         match &mut command {
             Command::Release(lease) => name(lease),
             Command::End(leases) => leases.iter_mut().for_each(name),
-            Command::Change(_, operations) => {
+            Command::Change(_, operations) | Command::Transaction(_, operations) => {
                 for operation in operations {
                     if let Operation::Set(_, _, Life::Lease(lease)) = operation {
                         name(lease);
@@ -238,6 +245,7 @@ impl Both {
         }
         for prefix in [&[][..], &[0], &[0, 1], &[1], &[1, 1], &[2, 0, 1]] {
             self.compare_list(prefix);
+            self.compare_long_list(prefix);
             for version in [
                 self.model.from.max(1) - 1,
                 self.model.from,
@@ -274,6 +282,28 @@ impl Both {
         assert_eq!(rest.next(), None);
     }
 
+    fn compare_long_list(&self, prefix: &[u8]) {
+        let mut rest = self.model.items.iter().filter(|item| is_told(&item.key, prefix));
+        let mut after = None;
+        for has_long_values in [false, true].into_iter().cycle() {
+            let prefix = Key::new(prefix).unwrap();
+            let query = Query::LongList { prefix, after: after.take(), most: 2, has_long_values };
+            let Answer::LongKeys { at, is_last, keys } = self.store.query(&query) else { panic!() };
+            assert_eq!(at, self.model.index);
+            assert_eq!(keys.items::<Listed<'_>>().count(), rest.clone().count().min(2));
+            for listed in keys.items() {
+                let Item { key, value, version, .. } = rest.next().unwrap();
+                let value = if has_long_values { Shown::Whole(value) } else { shown(value) };
+                assert_eq!(listed, Some(Listed { key, version: *version, value }));
+                after = Key::new(key);
+            }
+            assert_eq!(is_last, rest.clone().next().is_none());
+            if is_last {
+                break;
+            }
+        }
+    }
+
     fn compare_changes(&self, key: &[u8], is_prefix: bool, begin: Cursor) {
         let is_meant = |change: &&Change| {
             if is_prefix { is_told(&change.key, key) } else { change.key == key }
@@ -283,12 +313,16 @@ impl Both {
         let later = self.model.changes.iter().filter(|change| change.version >= begin.version);
         let mut rest = later.skip(skipped).filter(is_meant);
         let is_forgotten = self.model.level == 1 || begin.version < self.model.from;
+        let long = Query::LongChanges { key: Key::new(key).unwrap(), is_prefix, from: begin };
+        let long = self.store.query(&long);
+        let mut all = Vec::new();
         let mut from = begin;
         loop {
             let query = Query::Changes { key: Key::new(key).unwrap(), is_prefix, from };
             let answer = self.store.query(&query);
             if is_forgotten {
                 assert_eq!(answer, Answer::Forgotten { from: self.model.from });
+                assert_eq!(long, answer);
                 return;
             }
             assert!(encoded(&answer).len() <= 1050);
@@ -302,10 +336,12 @@ impl Both {
                     Err(true) => Became::Ended,
                 };
                 assert_eq!(change.to, to);
+                all.extend(encoded(change));
             }
             assert_eq!(has_more, rest.clone().next().is_some());
             if !has_more {
                 assert_eq!(next, from.max(Cursor { version: self.index + 1, skip: 0 }));
+                assert_eq!(long, Answer::LongChanges { next, has_more, changes: all.into() });
                 return;
             }
             assert!(next > from);
@@ -340,6 +376,9 @@ impl Both {
                 End::With(lease) => store::Life::Lease(LeaseId(lease)),
             };
             assert_eq!(piece.life, life);
+            let whole = Query::LongRead { key: Key::new(&item.key).unwrap(), version };
+            let expected = store::Piece { bytes: &item.value, ..piece };
+            assert_eq!(self.store.query(&whole), Answer::Piece(Some(expected)));
         }
     }
 }
@@ -370,9 +409,12 @@ fn ended(errand: &[u8]) -> (BTreeSet<LeaseId>, Option<Capacity>) {
 }
 
 /// What the histories must come to, so that they say something.
-const OUTCOMES: [&str; 15] = [
+const OUTCOMES: [&str; 18] = [
     "Deleted(false)",
     "Deleted(true)",
+    "DeletedKeys(0)",
+    "DeletedKeys(1)",
+    "DeletedKeys(several)",
     "Done",
     "Refused(KeyTooLong)",
     "Refused(MissingPieces)",

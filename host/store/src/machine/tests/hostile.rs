@@ -97,6 +97,7 @@ fn change_each_byte(bytes: &[u8]) {
 fn clients_may_not_ask_for_what_leaders_propose() {
     for (command, level) in [
         (Command::Change(vec![], vec![]), Some(2)),
+        (Command::Transaction(vec![], vec![]), Some(3)),
         (Command::Lease(3000), Some(2)),
         (Command::Release(1), Some(2)),
         (Command::Piece(1, 0, vec![]), Some(2)),
@@ -105,6 +106,23 @@ fn clients_may_not_ask_for_what_leaders_propose() {
     ] {
         let bytes = change::encode(&command);
         assert_eq!(Store::level_of(&postcard::from_bytes(&bytes).unwrap()), level, "{command:?}");
+    }
+}
+
+/// Members of level 2 would stop at them.
+#[test]
+fn a_change_has_neither_deletions_by_prefix_nor_more_than_64_operations() {
+    let tag = change::encode(&Command::Change(vec![], vec![]))[0];
+    let delete = Operation::Delete(vec![1]);
+    for (operations, is_change) in [
+        (vec![delete.clone(); 64], true),
+        (vec![delete.clone(); 65], false),
+        (vec![delete, Operation::DeletePrefix(vec![1])], false),
+    ] {
+        let mut bytes = change::encode(&Command::Transaction(vec![], operations));
+        assert!(postcard::from_bytes::<store::Command<'_>>(&bytes).is_ok());
+        bytes[0] = tag;
+        assert_eq!(postcard::from_bytes::<store::Command<'_>>(&bytes).is_ok(), is_change);
     }
 }
 
@@ -122,6 +140,13 @@ fn query() -> impl Strategy<Value = Query<Key>> {
                 Query::Changes { key, is_prefix, from: Cursor { version, skip } }
             }
         ),
+        (key(), 0..9_u64).prop_map(|(key, version)| Query::LongRead { key, version }),
+        (key(), prop::option::of(key()), any::<u32>()).prop_map(|(prefix, after, most)| {
+            Query::LongList { prefix, after, most, has_long_values: true }
+        }),
+        (key(), 0..9_u64, any::<u32>()).prop_map(|(key, version, skip)| {
+            Query::LongChanges { key, is_prefix: true, from: Cursor { version, skip } }
+        }),
         any::<u64>().prop_map(|lease| Query::Renew(LeaseId(lease))),
     ]
 }

@@ -230,17 +230,85 @@ fn changes_are_remembered_up_to_16_mib() {
 }
 
 #[test]
-fn an_entry_that_changes_more_than_is_remembered_is_forgotten_as_a_whole() {
+fn an_entry_that_sets_more_than_is_remembered_is_forgotten_as_a_whole() {
     let mut store = roomy();
-    for index in 1..=17 {
-        fill_lease(&mut store, index);
-    }
     advance(&mut store, 18, 0);
-    apply(&mut store, &Command::End((1..=17).collect()));
-    assert!(store.is_empty());
+    for key in 1..=17 {
+        apply(&mut store, &Command::Set(vec![key], vec![0; 1 << 20]));
+    }
     assert_eq!(changes(&store, 18, 0), Err(19));
     assert_eq!(changes(&store, 19, 0), Ok(0));
     advance(&mut store, 19, 0);
     apply(&mut store, &Command::Set(b"key".to_vec(), Vec::new()));
     assert_eq!(changes(&store, 19, 0), Ok(1));
+}
+
+fn transact(store: &mut Store, operations: impl IntoIterator<Item = Operation>) -> Response {
+    advance(store, store.version() + 1, 0);
+    apply(store, &Command::Transaction(Vec::new(), operations.into_iter().collect()))
+}
+
+#[test]
+fn watchers_see_every_key_that_a_prefix_deletes_from_a_full_store() {
+    let key = |number: u32| format!("k/{number:06}").into_bytes();
+    let sets = |from, to| (from..to).map(move |number| set(key(number), Life::Forever));
+    let mut store = roomy();
+    apply(&mut store, &Command::Limit(store::Capacity { keys: 70_001, bytes: 1 << 30 }));
+    let other = || set("other", Life::Forever);
+    assert_eq!(transact(&mut store, sets(0, 70_000).chain([other()])), Response::Done);
+    assert_eq!(transact(&mut store, sets(70_000, 70_001)), refused(Refusal::TooManyKeys));
+    // The cursor of a watcher that has waited since before some unrelated changes.
+    let mut from = Cursor { version: store.version() + 1, skip: 0 };
+    assert_eq!(transact(&mut store, [other()]), Response::Done);
+    let deletion = Operation::DeletePrefix(b"k/".to_vec());
+    assert_eq!(transact(&mut store, [deletion]), Response::DeletedKeys(70_000));
+    assert_eq!((store.len(), store.used_bytes()), (1, 9));
+    assert_eq!(transact(&mut store, [other()]), Response::Done);
+    let (mut expected, mut pages) = ((0..70_000).map(key), 0);
+    loop {
+        let query = Query::LongChanges { key: Key::new(b"k/").unwrap(), is_prefix: true, from };
+        let Answer::LongChanges { next, has_more, changes } = store.query(&query) else { panic!() };
+        for change in changes.items::<store::Changed<'_>>().map(Option::unwrap) {
+            assert_eq!(
+                (change.key, change.to),
+                (&*expected.next().unwrap(), store::Became::Deleted)
+            );
+        }
+        (from, pages) = (next, pages + 1);
+        if !has_more {
+            break;
+        }
+    }
+    assert_eq!((expected.next(), pages), (None, 9));
+    // Later changes displace it as they would any other.
+    let version = store.version();
+    for _ in 0..4 {
+        assert_eq!(transact(&mut store, sets(0, 16_384)), Response::Done);
+    }
+    assert_eq!(changes(&store, version - 1, 0), Err(version + 1));
+}
+
+#[test]
+fn a_long_page_has_256_kib_or_one_key() {
+    let mut store = roomy();
+    for (key, length) in (1..).zip([100 << 10, 100 << 10, 100 << 10, 1 << 20, 0]) {
+        apply(&mut store, &Command::Set(vec![key], vec![0; length]));
+    }
+    for (after, count) in [(0, 2), (2, 1), (3, 1), (4, 1)] {
+        let (prefix, after) = (Key::default(), Key::new(&[after]));
+        let query = Query::LongList { prefix, after, most: 9, has_long_values: true };
+        let Answer::LongKeys { keys, .. } = store.query(&query) else { panic!() };
+        assert_eq!(keys.items::<store::Listed<'_>>().count(), count);
+    }
+}
+
+#[test]
+fn only_a_lock_has_a_lease_of_a_second() {
+    let mut store = new();
+    store.advance(coracle::Moment { index: coracle::Index(1), time: Time(0), level: 3 });
+    for short in [store::Command::Lease { span: 2999 }, store::Command::LockLease { span: 999 }] {
+        assert_eq!(store.apply(short), refused(Refusal::SpanTooShort));
+    }
+    assert_eq!(store.apply(store::Command::LockLease { span: 1000 }), Response::Done);
+    new().restore(&mut snapshot(&store).as_slice()).unwrap();
 }

@@ -10,6 +10,7 @@ pub(super) enum Command {
     Set(Vec<u8>, Vec<u8>),
     Delete(Vec<u8>),
     Change(Vec<(Vec<u8>, Is)>, Vec<Operation>),
+    Transaction(Vec<(Vec<u8>, Is)>, Vec<Operation>),
     Lease(u64),
     Release(u64),
     Piece(u64, u32, Vec<u8>),
@@ -29,6 +30,7 @@ pub(super) enum Is {
 pub(super) enum Operation {
     Set(Vec<u8>, Value, Life),
     Delete(Vec<u8>),
+    DeletePrefix(Vec<u8>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,6 +147,7 @@ impl Model {
 
     pub(super) fn apply(&mut self, command: &Command) -> Response {
         let before = self.clone();
+        let mut deleted = None;
         let result = match command {
             Command::Set(key, value) => self.set(key, &Value::Whole(value.clone()), Life::Forever),
             Command::Delete(key) => {
@@ -152,7 +155,8 @@ impl Model {
                 self.remove(key, false);
                 return Response::Deleted(was_there);
             }
-            Command::Change(conditions, operations) => {
+            Command::Change(conditions, operations)
+            | Command::Transaction(conditions, operations) => {
                 for (number, (key, is)) in conditions.iter().enumerate() {
                     let item = self.get(key);
                     let holds = match (is, item) {
@@ -171,6 +175,10 @@ impl Model {
                     Operation::Set(key, value, life) => self.set(key, value, *life),
                     Operation::Delete(key) => {
                         self.remove(key, false);
+                        Ok(())
+                    }
+                    Operation::DeletePrefix(prefix) => {
+                        *deleted.get_or_insert(0) += self.remove_prefix(prefix);
                         Ok(())
                     }
                 })
@@ -200,7 +208,7 @@ impl Model {
             }
         };
         match result {
-            Ok(()) => Response::Done,
+            Ok(()) => deleted.map_or(Response::Done, Response::DeletedKeys),
             Err(refusal) => {
                 *self = before;
                 Response::Refused(refusal)
@@ -272,6 +280,17 @@ impl Model {
             self.items.retain(|item| item.key != key);
             self.tell(key, Err(has_ended));
         }
+    }
+
+    fn remove_prefix(&mut self, prefix: &[u8]) -> u64 {
+        let count = self.items.len();
+        for Item { key, .. } in self.items.clone() {
+            let is_hidden = prefix.is_empty() && key.first() == Some(&0);
+            if key.starts_with(prefix) && !is_hidden {
+                self.remove(&key, false);
+            }
+        }
+        (count - self.items.len()) as u64
     }
 
     fn end_lease(&mut self, id: u64, has_ended: bool) -> bool {

@@ -1,15 +1,18 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use coracle_machines::store::{Condition, Expected};
+
 use super::*;
+use crate::{Do, Is};
 
 /// Numbers that are as long as numbers get.
 fn draw() -> u64 {
     u64::MAX
 }
 
-fn prepared(change: &Change) -> Prepared<'_> {
-    change.prepare(None, draw).unwrap()
+fn prepared(change: &Change) -> Split<'_> {
+    Split::new(change, None, draw).unwrap()
 }
 
 fn bytes(length: usize) -> Vec<u8> {
@@ -17,7 +20,7 @@ fn bytes(length: usize) -> Vec<u8> {
 }
 
 /// What the store takes the change for, once the uploads are there.
-fn understood(prepared: &Prepared<'_>) -> (Vec<(Vec<u8>, Is)>, Vec<Do>) {
+fn understood(prepared: &Split<'_>) -> (Vec<(Vec<u8>, Is)>, Vec<Do>) {
     let command: Command<'_> = postcard::from_bytes(&prepared.command).unwrap();
     let Command::Change { conditions, operations } = command else { panic!("{command:?}") };
     let conditions = conditions.iter().map(|Condition { key, is }| {
@@ -73,36 +76,16 @@ proptest! {
             let value = vec![byte; value];
             change = if is_set { change.set(key, value) } else { change.delete(key) };
         }
-        match change.prepare(None, draw) {
-            Ok(prepared) => {
-                prop_assert!(prepared.command.len() <= COMMAND_BYTES, "{}", prepared.command.len());
+        match Split::new(&change, None, draw) {
+            Some(prepared) => {
+                prop_assert!(prepared.command.len() <= SHORT_COMMAND_BYTES, "{}", prepared.command.len());
                 prop_assert_eq!(understood(&prepared), (change.conditions, change.operations));
             }
-            Err(StoreError::TooLong { bytes, limit, .. }) => prop_assert!(bytes > limit),
-            Err(other) => prop_assert!(false, "{}", other),
+            None => {
+                let whole = crate::direct::encode_change(&change, None).unwrap();
+                prop_assert!(whole.len() + 2 > SHORT_COMMAND_BYTES);
+            }
         }
-    }
-}
-
-#[test]
-fn what_every_member_knows_is_said_in_its_words() {
-    let (key, value) = (bytes(64), bytes(960));
-    let old = coracle_machines::Command::Set { key: &key, value: &value };
-    let set = Change::new().set(key.clone(), value.clone());
-    assert_eq!(prepared(&set).command, postcard::to_stdvec(&old).unwrap());
-    assert_eq!(prepared(&set).command.len(), COMMAND_BYTES, "the longest that there was");
-    let old = coracle_machines::Command::Delete { key: &key };
-    let delete = Change::new().delete(key.clone());
-    assert_eq!(prepared(&delete).command, postcard::to_stdvec(&old).unwrap());
-    for new in [
-        Change::new(),
-        Change::new().set(bytes(65), ""),
-        Change::new().set("a", bytes(961)),
-        Change::new().set_for("a", "1", Duration::from_secs(1)),
-        Change::new().set("a", "1").set("b", "2"),
-        Change::new().if_absent("a").set("a", "1"),
-    ] {
-        assert!(prepared(&new).is_new, "{new:?}");
     }
 }
 
@@ -113,8 +96,8 @@ fn the_pieces_of_a_value_are_the_value() {
     let prepared = prepared(&change);
     assert_eq!(prepared.uploads.len(), 1, "a short value stays where it is");
     let mut whole: Vec<u8> = Vec::new();
-    for piece in prepared.uploads[0].pieces() {
-        assert!(encode(&piece).len() <= COMMAND_BYTES);
+    for (piece, _) in prepared.uploads[0].pieces() {
+        assert!(encode(&piece).len() <= SHORT_COMMAND_BYTES);
         let Command::Piece { offset, bytes, .. } = piece else { panic!("{piece:?}") };
         assert_eq!(offset as usize, whole.len());
         whole.extend(bytes);
@@ -123,29 +106,14 @@ fn the_pieces_of_a_value_are_the_value() {
 }
 
 #[test]
-fn what_is_too_long_is_named() {
-    let refused = |change: Change| change.prepare(None, draw).unwrap_err();
-    let long = refused(Change::new().if_present("a").if_value("b", bytes(2000)).set("b", "1"));
-    let StoreError::TooLong { part, bytes: all, limit: COMMAND_BYTES } = &long else {
-        panic!("{long}")
-    };
-    assert_eq!(part, "condition 2 with 2005 bytes");
-    assert!(*all > 2005, "{all}");
-    let keys = refused(Change::new().delete(bytes(500)).set(bytes(512), "1").delete(bytes(100)));
-    assert!(keys.to_string().contains("operation 2 with 5"), "{keys}");
-    let key = refused(Change::new().set(bytes(513), "1"));
-    assert_eq!(key, StoreError::Refused(Refusal::KeyTooLong));
-    let value = refused(Change::new().set("a", bytes(MAX_VALUE_BYTES + 1)));
-    assert_eq!(value, StoreError::Refused(Refusal::ValueTooLong));
-    let many = (0..=MAX_OPERATIONS).fold(Change::new(), |change, _| change.delete("a"));
-    assert_eq!(refused(many), StoreError::TooMany);
-    let long = (0..=MAX_UPLOADS).fold(Change::new(), |change, _| change.set("a", bytes(2000)));
-    assert_eq!(refused(long), StoreError::TooMany);
-}
-
-#[test]
-fn a_span_is_never_shortened() {
-    assert_eq!(milliseconds(Duration::from_nanos(1)), 1);
-    assert_eq!(milliseconds(Duration::from_micros(1_000)), 1);
-    assert_eq!(milliseconds(Duration::from_micros(1_001)), 2);
+fn a_change_with_long_conditions_or_too_many_long_values_cannot_be_split() {
+    let sets = |count| (0..count).fold(Change::new(), |change, _| change.set("a", bytes(2000)));
+    assert_eq!(prepared(&sets(MAX_UPLOADS)).uploads.len(), MAX_UPLOADS);
+    for change in [
+        sets(MAX_UPLOADS + 1),
+        Change::new().if_value("b", bytes(2000)).set("b", "1"),
+        Change::new().delete(bytes(500)).set(bytes(512), "1").delete(bytes(100)),
+    ] {
+        assert!(Split::new(&change, None, draw).is_none());
+    }
 }

@@ -1,0 +1,278 @@
+//! The client's logic without I/O, for programs that run a member and use it directly.
+//!
+//! They submit the commands that this module encodes, and read with [`Store::get`],
+//! [`Store::page`] and [`Store::changes_since`]. [`Client`](crate::Client) uses the same functions.
+//!
+//! [`Store::get`]: crate::Store::get
+//! [`Store::page`]: crate::Store::page
+//! [`Store::changes_since`]: crate::Store::changes_since
+
+use std::time::Duration;
+
+use coracle::{EntryId, Epoch};
+use coracle_machines::Refusal;
+use coracle_machines::store::{
+    Answer, Command, Condition, Expected, LeaseId, Life, List, MAX_KEY_BYTES, MAX_OPERATIONS,
+    MAX_VALUE_BYTES, Operation, Query, Response, Value,
+};
+use coracle_server::Failure;
+use postcard::experimental::serialized_size;
+use serde::Serialize;
+
+use crate::client::{counted_on, encode, milliseconds};
+use crate::{
+    Applied, Change, Content, Do, Event, Found, Is, Item, StoreError, What, lease_id, lease_index,
+};
+
+pub use crate::machine::{Changes, Recorded, Stored};
+
+/// The epoch that a change's conditions name, if any.
+///
+/// # Errors
+/// [`StoreError::OtherEpoch`] if they name several.
+pub fn named_epoch(change: &Change) -> Result<Option<Epoch>, StoreError> {
+    let mut named = change.conditions.iter().filter_map(|(_, is)| match is {
+        Is::VersionIn(_, epoch) => Some(*epoch),
+        Is::Absent | Is::Present | Is::Version(_) | Is::Value(_) => None,
+    });
+    let first = named.next();
+    if named.all(|epoch| Some(epoch) == first) { Ok(first) } else { Err(StoreError::OtherEpoch) }
+}
+
+/// The only epoch in which a change may take effect: the one that it names, or else `current` if it
+/// refers to versions or leases.
+///
+/// # Errors
+/// As for [`named_epoch`].
+pub fn bound_epoch(change: &Change, current: Option<Epoch>) -> Result<Option<Epoch>, StoreError> {
+    Ok(named_epoch(change)?.or(current.filter(|_| change.has_indexes())))
+}
+
+/// Encodes a change for its [epoch](bound_epoch), as one command of the lowest possible level.
+///
+/// # Errors
+/// If a key or a value is too long.
+pub fn encode_change(change: &Change, epoch: Option<Epoch>) -> Result<Vec<u8>, StoreError> {
+    encode_parts(&conditions(&change.conditions), &operations(change, epoch))
+}
+
+/// Like [`encode_change`], for a change that sets one key to a borrowed value.
+///
+/// # Errors
+/// If the key or the value is too long.
+pub fn encode_set(
+    key: &[u8],
+    value: &[u8],
+    life: Life,
+    conditions: &[(Vec<u8>, Is)],
+    epoch: Option<Epoch>,
+) -> Result<Vec<u8>, StoreError> {
+    encode_parts(&self::conditions(conditions), &[set(key, value, life, epoch)])
+}
+
+/// Encodes a command that only raises the cluster to level 2.
+#[must_use]
+pub fn encode_raise() -> Vec<u8> {
+    encode(&Command::Change { conditions: List::EMPTY, operations: List::EMPTY })
+}
+
+/// Encodes the grant of a lease, whose [id](lease_id) follows from its entry.
+#[must_use]
+pub fn encode_lease(span: Duration) -> Vec<u8> {
+    encode(&Command::Lease { span: milliseconds(span) })
+}
+
+/// Encodes the revocation of a lease, which must take effect only in `epoch`.
+#[must_use]
+pub fn encode_release(lease: LeaseId, epoch: Epoch) -> Vec<u8> {
+    encode(&Command::Release(lease_index(lease, epoch)))
+}
+
+/// Encodes the query that renews a lease in `epoch`.
+#[must_use]
+pub fn encode_renewal(lease: LeaseId, epoch: Epoch) -> Vec<u8> {
+    encode(&Query::<&[u8]>::Renew(lease_index(lease, epoch)))
+}
+
+/// Decodes the answer to a renewal: how long the lease can be relied on, counted from before the
+/// query was sent, or `None` if it has ended.
+///
+/// # Errors
+/// If the bytes are not such an answer.
+pub fn renewed(answer: &[u8]) -> Result<Option<Duration>, StoreError> {
+    let Ok(Answer::Lease(span)) = postcard::from_bytes(answer) else {
+        return Err(Failure::Refused("the answer is not understood".to_owned()).into());
+    };
+    Ok(span.map(Duration::from_millis).map(counted_on))
+}
+
+/// The command that stands for a long one in a retry token. If the long one has not taken effect,
+/// this takes its place: it changes nothing, and is refused with [`Refusal::MissingPieces`].
+#[must_use]
+pub fn substitute() -> Vec<u8> {
+    // Even if such an upload exists, it cannot be used twice.
+    let value = Value::Pieces { upload: 0, length: 0 };
+    encode_lists(&[], &[Operation::Set { key: &[], value, life: Life::Forever }; 2])
+}
+
+/// Whether a token's command is the [`substitute`], which says nothing about the original's keys.
+#[must_use]
+pub fn is_substitute(command: &[u8]) -> bool {
+    command == substitute()
+}
+
+/// Converts a command's response into a result.
+///
+/// # Errors
+/// If the store refused the command, or a condition failed.
+pub fn applied(entry: EntryId, response: Response) -> Result<Applied, StoreError> {
+    let done = Applied { entry, was_set: None, deleted: None };
+    match response {
+        Response::Deleted(was_set) => Ok(Applied { was_set: Some(was_set), ..done }),
+        Response::DeletedKeys(count) => Ok(Applied { deleted: Some(count), ..done }),
+        Response::Refused(refusal) => Err(StoreError::Refused(refusal)),
+        Response::Unmet { condition, version } => {
+            Err(StoreError::Unmet { condition: condition.into(), version })
+        }
+        Response::UnmetLate { condition, version } => {
+            Err(StoreError::Unmet { condition: condition as usize, version })
+        }
+        _ => Ok(done),
+    }
+}
+
+impl Stored {
+    /// Copies it into an item of a list.
+    #[must_use]
+    pub fn to_item(&self) -> Item {
+        let value = Content::Whole(self.value.to_vec());
+        Item { key: self.key.to_vec(), version: self.version, value }
+    }
+
+    /// Copies its value, with the id that its lease has in `epoch`.
+    #[must_use]
+    pub fn to_found(&self, epoch: Option<Epoch>) -> Found {
+        Found { value: self.value.to_vec(), version: self.version, life: named(self.life, epoch) }
+    }
+}
+
+impl Recorded {
+    /// Copies it into an event of a watch.
+    #[must_use]
+    pub fn to_event(&self) -> Event {
+        let what = match &self.value {
+            Some(value) => What::Set(Content::Whole(value.to_vec())),
+            None if self.has_expired => What::Ended,
+            None => What::Deleted,
+        };
+        Event { version: self.version, key: self.key.to_vec(), what }
+    }
+}
+
+/// Replaces a lease's index with the id that clients know it by.
+pub(crate) const fn named(life: Life, epoch: Option<Epoch>) -> Life {
+    match (life, epoch) {
+        (Life::Lease(index), Some(epoch)) => Life::Lease(lease_id(index.0, epoch)),
+        _ => life,
+    }
+}
+
+pub(crate) fn conditions(conditions: &[(Vec<u8>, Is)]) -> Vec<Condition<'_>> {
+    let converted = conditions.iter().map(|(key, is)| {
+        let is = match is {
+            Is::Absent => Expected::Absent,
+            Is::Present => Expected::Present,
+            Is::Version(version) | Is::VersionIn(version, _) => Expected::Version(*version),
+            Is::Value(value) => Expected::Value(value),
+        };
+        Condition { key, is }
+    });
+    converted.collect()
+}
+
+pub(crate) fn operations(change: &Change, epoch: Option<Epoch>) -> Vec<Operation<'_>> {
+    let converted = change.operations.iter().map(|operation| match operation {
+        Do::Set { key, value, life } => set(key, value, *life, epoch),
+        Do::Delete { key } => Operation::Delete { key },
+        Do::DeletePrefix { prefix } => Operation::DeletePrefix { prefix },
+    });
+    converted.collect()
+}
+
+const fn set<'a>(
+    key: &'a [u8],
+    value: &'a [u8],
+    life: Life,
+    epoch: Option<Epoch>,
+) -> Operation<'a> {
+    let life = match (life, epoch) {
+        (Life::Lease(id), Some(epoch)) => Life::Lease(lease_index(id, epoch)),
+        _ => life,
+    };
+    Operation::Set { key, value: Value::Whole(value), life }
+}
+
+fn encode_parts(
+    conditions: &[Condition<'_>],
+    operations: &[Operation<'_>],
+) -> Result<Vec<u8>, StoreError> {
+    operations.iter().try_for_each(check).map_err(StoreError::Refused)?;
+    Ok(match (conditions, operations) {
+        ([], &[Operation::Set { key, value: Value::Whole(value), life: Life::Forever }])
+            if key.len() <= coracle_machines::MAX_KEY_BYTES
+                && value.len() <= coracle_machines::MAX_VALUE_BYTES =>
+        {
+            encode(&Command::Set { key, value })
+        }
+        ([], &[Operation::Delete { key }]) => encode(&Command::Delete { key }),
+        _ => encode_lists(conditions, operations),
+    })
+}
+
+/// Rejects what the store would refuse, before anything is sent.
+fn check(operation: &Operation<'_>) -> Result<(), Refusal> {
+    let (key, value) = match *operation {
+        Operation::Set { key, value: Value::Whole(value), .. } => (key, value),
+        Operation::Delete { key } | Operation::DeletePrefix { prefix: key } => (key, &[][..]),
+        _ => return Ok(()),
+    };
+    if key.len() > MAX_KEY_BYTES {
+        return Err(Refusal::KeyTooLong);
+    }
+    if value.len() > MAX_VALUE_BYTES { Err(Refusal::ValueTooLong) } else { Ok(()) }
+}
+
+/// Encodes a `Change`, or a `Transaction` if that is needed. It writes the lists in place, since a
+/// [`List`] would copy every value twice.
+pub(crate) fn encode_lists(conditions: &[Condition<'_>], operations: &[Operation<'_>]) -> Vec<u8> {
+    let is_change = conditions.len().max(operations.len()) <= MAX_OPERATIONS
+        && operations.iter().all(|operation| operation.key().is_some());
+    let mut command = encode(&if is_change {
+        Command::Change { conditions: List::EMPTY, operations: List::EMPTY }
+    } else {
+        Command::Transaction { conditions: List::EMPTY, operations: List::EMPTY }
+    });
+    // Only the tag stays.
+    command.truncate(1);
+    let lengths = [conditions.iter().map(size).sum(), operations.iter().map(size).sum::<usize>()];
+    command.reserve_exact(size(&lengths) + lengths[0] + lengths[1]);
+    append(&mut command, &lengths[0]);
+    conditions.iter().for_each(|condition| append(&mut command, condition));
+    append(&mut command, &lengths[1]);
+    operations.iter().for_each(|operation| append(&mut command, operation));
+    command
+}
+
+fn append(command: &mut Vec<u8>, part: &impl Serialize) {
+    // Writing to a vector cannot fail.
+    let _written = postcard::to_io(part, command);
+}
+
+/// The encoded size of a part of a command.
+pub(crate) fn size(part: &impl Serialize) -> usize {
+    // Measuring fails only for types that cannot be encoded.
+    serialized_size(part).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;
