@@ -312,6 +312,13 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         self.session.map(|session| session.epoch)
     }
 
+    /// The session and sequence number of the command under way, or else of the next one. `None`
+    /// until a session is open.
+    #[must_use]
+    pub fn command_id(&self) -> Option<(SessionId, u64)> {
+        self.session.map(|session| (session.id, session.sequence))
+    }
+
     /// The client's random id, which is redrawn whenever its session ends.
     #[must_use]
     pub const fn id(&self) -> ClientId {

@@ -191,7 +191,8 @@
 //!
 //! # Features
 //!
-//! - `alloc` moves the tables of sessions, requests and clients to the heap.
+//! - `alloc` moves the tables of sessions, requests and clients to the heap, and adds commands that
+//!   exceed one entry (`Node::allow_long_commands`).
 //! - `defmt` derives `defmt::Format` for the public types.
 //! - `envelope` adds `Envelope`, which encrypts and authenticates datagrams.
 //!
@@ -327,6 +328,8 @@ pub use log::{
 };
 pub use machine::{BadSnapshot, Full, Sink, Source, StateMachine};
 pub use node::{Caller, Event, Node, NodeError, Platform, RaftOf, RetireError, TableLimits};
+#[cfg(feature = "alloc")]
+pub use node::{LONG_LEVEL, LongLimits, LongReadiness};
 pub use options::{Lease, Options, SetupError, Timing};
 pub use raft::{
     Apply, BufferTooSmall, ClientRequest, Dropped, Install, NarrowPath, Output, Persist, Piece,

@@ -9,6 +9,8 @@ mod command;
 mod copies;
 mod image;
 mod levels;
+#[cfg(feature = "alloc")]
+mod long;
 mod pending;
 mod reply;
 mod request;
@@ -16,9 +18,12 @@ mod sessions;
 mod snapshot;
 mod state;
 mod survivor;
+mod take;
 
 pub use caller::Caller;
 pub use image::RetireError;
+#[cfg(feature = "alloc")]
+pub use long::{LONG_LEVEL, LongLimits, LongReadiness};
 
 use core::num::NonZeroU64;
 
@@ -95,6 +100,8 @@ pub struct Node<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const 
     machine: P::Machine,
     sessions: Sessions<<P::Machine as StateMachine>::Response, SESSIONS>,
     pending: PendingTable<P, PENDING>,
+    #[cfg(feature = "alloc")]
+    long: long::Long,
     /// The handler for recovery requests. Without it they are refused, and their code is not
     /// linked.
     founder: Option<Founder<Self, P>>,
@@ -244,6 +251,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             machine,
             sessions: Sessions::new(),
             pending: PendingTable::new(),
+            #[cfg(feature = "alloc")]
+            long: long::Long::default(),
             founder: None,
             answers: 0,
             is_dead: false,
@@ -344,6 +353,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// [`Dropped`] gives the reason if the datagram was dropped. Drops are also counted.
     pub fn receive(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
         if self.take_level(datagram) {
+            return Ok(());
+        }
+        #[cfg(feature = "alloc")]
+        if crate::raft::is_level_message(datagram) && self.take_signal(datagram) {
             return Ok(());
         }
         self.raft.set_room(self.storage.room());
@@ -483,9 +496,21 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                     self.is_dead = true;
                     return Err(NodeError::Violation(violation));
                 }
-                None => break,
+                None => {
+                    #[cfg(feature = "alloc")]
+                    if self.long.has_work && self.advance_long() {
+                        continue;
+                    }
+                    break;
+                }
             }
         }
+        self.poll_replies(buffer)
+    }
+
+    /// The rest of `poll`, once the protocol has no more output.
+    #[inline]
+    fn poll_replies<'b>(&mut self, buffer: &'b mut [u8]) -> PollResult<'b, P> {
         if self.raft.role() != RoleName::Leader {
             self.pending.give_up_entries();
         }
@@ -496,6 +521,12 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return self.die(error);
         }
         if let Some((to, length)) = self.write_level(buffer) {
+            return Ok(send(to, buffer, length));
+        }
+        #[cfg(feature = "alloc")]
+        if self.long.has_work
+            && let Some((to, length)) = self.write_signal(buffer)
+        {
             return Ok(send(to, buffer, length));
         }
         Ok(self.write_answer(buffer).and_then(|(to, length)| send(to, buffer, length)))

@@ -57,6 +57,8 @@ mod rollback;
 // Outputs and per-peer links.
 mod link;
 mod output;
+#[cfg(feature = "alloc")]
+mod signal;
 mod transmit;
 
 // Status and invariants.
@@ -85,6 +87,8 @@ pub(crate) use lease::promise_microseconds;
 pub(crate) use levels::{LevelMessage, is_level_message};
 pub(crate) use link::ids_hash;
 pub(crate) use receive::is_leap;
+#[cfg(feature = "alloc")]
+pub(crate) use signal::Signal;
 pub(crate) use snapshot::Submitted;
 pub(crate) use survivor::Founding;
 

@@ -110,9 +110,10 @@ impl Incarnation {
     }
 
     /// The command level of the program that created this incarnation, or 1 if it left no mark.
-    /// One that an earlier version drew appears to have a higher level once in 4,700.
+    /// One that an earlier version drew appears to have a higher level once in 2,300.
     pub(crate) const fn level(self) -> u8 {
         let [low, high, ..] = self.0.to_le_bytes();
+        let low = low & !Self::LONG_MARK;
         if high == Self::LEVEL_MARK && low >= 2 && low <= Self::MAX_LEVEL { low } else { 1 }
     }
 
@@ -120,10 +121,39 @@ impl Incarnation {
     #[must_use]
     pub(crate) fn with_level(self, level: u8) -> Self {
         let mark = u16::from_le_bytes([level.min(Self::MAX_LEVEL), Self::LEVEL_MARK]);
-        if level < 2 && self.level() < 2 { self } else { Self(self.0 & !0xffff | u64::from(mark)) }
+        let is_marked = self.level() >= 2 || self.has_long_commands();
+        if level < 2 && !is_marked { self } else { Self(self.0 & !0xffff | u64::from(mark)) }
+    }
+
+    /// Whether the program that created this incarnation applies long commands. One that an earlier
+    /// version drew appears to once in 4,400.
+    pub(crate) const fn has_long_commands(self) -> bool {
+        let [low, high, ..] = self.0.to_le_bytes();
+        high == Self::LEVEL_MARK
+            && low > Self::LONG_MARK
+            && low <= Self::LONG_MARK | Self::MAX_LEVEL
+    }
+
+    #[cfg(feature = "alloc")]
+    #[must_use]
+    pub(crate) fn with_long_commands(self) -> Self {
+        let mark = u16::from_le_bytes([self.level() | Self::LONG_MARK, Self::LEVEL_MARK]);
+        Self(self.0 & !0xffff | u64::from(mark))
+    }
+
+    /// The same incarnation with the marks of an earlier one of this program.
+    #[must_use]
+    pub(crate) fn marked_like(self, earlier: Self) -> Self {
+        let marked = self.with_level(earlier.level());
+        #[cfg(feature = "alloc")]
+        if earlier.has_long_commands() {
+            return marked.with_long_commands();
+        }
+        marked
     }
 
     const LEVEL_MARK: u8 = 0x1e;
+    const LONG_MARK: u8 = 0x80;
     const MAX_LEVEL: u8 = 15;
 
     /// The same random bits, marked as durable or not.

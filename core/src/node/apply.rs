@@ -7,18 +7,18 @@ use super::levels::advance;
 use super::sessions::{Fate, Sessions};
 use super::{Event, Node, NodeError, Platform, ResponseOf};
 use crate::encode::read_whole;
-use crate::log::Memory;
+use crate::log::{Entry, Memory};
 use crate::machine::StateMachine;
 use crate::raft::{Apply, Violation};
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{EntryId, SessionId};
+use crate::types::{EntryId, SessionId, Term, Ticks};
 
 /// The result of applying an entry.
 pub(super) struct Applied<R> {
     pub(super) entry: EntryId,
     /// The session that it opened, or that its command belongs to.
-    session: Option<SessionId>,
+    pub(super) session: Option<SessionId>,
     pub(super) effect: Effect<R>,
 }
 
@@ -86,9 +86,27 @@ where
     F: StateMachine,
 {
     let Some(entry) = apply.entry() else { return Ok(None) };
+    #[cfg(feature = "alloc")]
+    if entry.level == super::LONG_LEVEL || sessions.long.is_used() {
+        let applied = super::long::apply(&entry, apply.clock(), machine, sessions)?;
+        apply.done();
+        return Ok(Some(applied));
+    }
+    let applied = apply_entry(&entry, apply.clock(), machine, sessions)?;
+    apply.done();
+    Ok(Some(applied))
+}
+
+/// Applies an entry that holds a whole command. The clock comes with our term if we lead.
+#[inline(always)]
+pub(super) fn apply_entry<F: StateMachine, const SESSIONS: usize>(
+    entry: &Entry<'_>,
+    (clock, leading_term): (Ticks, Option<Term>),
+    machine: &mut F,
+    sessions: &mut Sessions<F::Response, SESSIONS>,
+) -> Result<Applied<F::Response>, CannotApply> {
     let id = entry.id;
-    let (clock, leading_term) = apply.clock();
-    let data = advance(machine, &entry, clock, leading_term).ok_or(CannotApply::Level)?;
+    let data = advance(machine, entry, clock, leading_term).ok_or(CannotApply::Level)?;
     let mut asked_by = None;
     let effect = match Content::read(data) {
         Some(Content::Plain(command)) => {
@@ -118,8 +136,7 @@ where
     if machine.era().is_some_and(|era| era.known == 0) {
         return Err(CannotApply::Level);
     }
-    apply.done();
-    Ok(Some(Applied { entry: id, session: asked_by, effect }))
+    Ok(Applied { entry: id, session: asked_by, effect })
 }
 
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
@@ -144,6 +161,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             && self.pending.has_entries()
         {
             self.pending.on_applied(entry, self.sessions.client(session), &effect);
+        }
+        #[cfg(feature = "alloc")]
+        if let (Some(_), Effect::Done(response)) = (session, &effect) {
+            self.count_response(response);
         }
         match effect {
             Effect::Done(response) => Some(Event::Applied { entry, response }),

@@ -44,7 +44,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// The cluster time, if this node may stamp entries: it leads, and has applied everything from
     /// earlier terms.
-    fn cluster_time(&self) -> Option<Time> {
+    pub(super) fn cluster_time(&self) -> Option<Time> {
         self.raft.settled_term()?;
         self.machine.era().map(|era| era.now(self.raft.now()))
     }

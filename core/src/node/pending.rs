@@ -274,6 +274,34 @@ impl<P: Platform, const CAPACITY: usize> PendingTable<P, CAPACITY> {
         is_same
     }
 
+    /// The entry that this client's command waits for.
+    #[cfg(feature = "alloc")]
+    pub(super) fn entry_of(&self, client: ClientId, command: (SessionId, u64)) -> Option<EntryId> {
+        match self.places.get(self.find(client)?)?.pending.as_ref()?.work {
+            Work::Entry(entry, waiting) if waiting == Some(command) => Some(entry),
+            _ => None,
+        }
+    }
+
+    /// Makes a command wait for another entry. Without its client, the whole table is searched.
+    #[cfg(feature = "alloc")]
+    pub(super) fn move_entry(
+        &mut self,
+        client: Option<ClientId>,
+        command: (SessionId, u64),
+        to: EntryId,
+    ) {
+        let range =
+            client.and_then(|it| self.find(it)).map_or(0..self.places.len(), |at| at..at + 1);
+        for place in self.places.get_mut(range).unwrap_or_default() {
+            if let Some(Pending { work: Work::Entry(entry, waiting), .. }) = &mut place.pending
+                && *waiting == Some(command)
+            {
+                *entry = to;
+            }
+        }
+    }
+
     /// Whether this client has a pending query. If so, the reply goes to its latest source address.
     ///
     /// The request may be a retransmission, which must not restart the read: a read slower than the

@@ -105,6 +105,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 false => Work::NotLeader(self.raft.leader()),
             };
         }
+        #[cfg(feature = "alloc")]
+        if let Some(work) = self.running(session, sequence) {
+            return work;
+        }
         let known = read_whole::<<P::Machine as StateMachine>::Command<'_>>(command);
         let Some(known) = known else { return Work::Refused(Refusal::Malformed) };
         let level = match self.admit_level(&known) {
@@ -113,12 +117,19 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         };
         let limit = self.raft.command_limit().saturating_sub(SESSION_BYTES_MAX);
         if command.len() > limit && self.raft.role() == RoleName::Leader {
-            count(&mut self.raft.counters_mut().too_large);
-            return Work::Refused(Refusal::TooLarge(u32::try_from(limit).unwrap_or(u32::MAX)));
+            #[cfg(feature = "alloc")]
+            return self.on_long_command(level, (session, sequence), command);
+            #[cfg(not(feature = "alloc"))]
+            return self.too_large(limit);
         }
         let content = Content::Session { session, sequence, command };
         let proposed = self.propose_request(level, content, || !P::Machine::needs_copies(&known));
         self.proposed(proposed, Some((session, sequence)))
+    }
+
+    pub(super) fn too_large(&mut self, limit: usize) -> Work<P> {
+        count(&mut self.raft.counters_mut().too_large);
+        Work::Refused(Refusal::TooLarge(u32::try_from(limit).unwrap_or(u32::MAX)))
     }
 
     fn on_query(&mut self, epoch: Epoch, query: &[u8]) -> Work<P> {

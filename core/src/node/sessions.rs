@@ -3,10 +3,10 @@
 //! The table is part of the replicated state. It depends only on the log, so it is identical on
 //! every node, and snapshots include it.
 
-use postcard::de_flavors::Flavor as Take;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::apply::TooFewSessions;
+use super::take::take;
 use crate::Table;
 use crate::encode::encode_into;
 use crate::machine::{BadSnapshot, Full, Sink, Source};
@@ -18,6 +18,8 @@ pub(super) struct Sessions<R, const CAPACITY: usize> {
     open: Table<Session<R>, CAPACITY>,
     /// The limit on sessions that this node proposes as leader; at most the capacity.
     most: usize,
+    #[cfg(feature = "alloc")]
+    pub(super) long: super::long::LongState,
 }
 
 /// One session.
@@ -54,7 +56,12 @@ pub(super) enum Fate<'s, R> {
 impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
     pub(super) fn new() -> Self {
         const { assert!(CAPACITY > 0, "a node needs room for a session") };
-        Self { open: Table::new(), most: CAPACITY }
+        Self {
+            open: Table::new(),
+            most: CAPACITY,
+            #[cfg(feature = "alloc")]
+            long: super::long::LongState::default(),
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -157,6 +164,27 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
     }
 }
 
+#[cfg(feature = "alloc")]
+impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
+    /// The sequence number of the session's retained response.
+    pub(super) fn sequence(&self, id: SessionId) -> Option<u64> {
+        let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
+        self.open.get(place)?.last.as_ref().map(|last| last.sequence)
+    }
+
+    /// The retained responses, each with its entry's index and its session.
+    pub(super) fn responses(&self) -> impl Iterator<Item = (Index, SessionId, &R)> {
+        self.open.iter().filter_map(|session| {
+            session.last.as_ref().map(|last| (last.entry.index, session.id, &last.response))
+        })
+    }
+
+    /// Drops a session's response, and returns its sequence number.
+    pub(super) fn drop_response(&mut self, id: SessionId) -> Option<u64> {
+        self.find_mut(id)?.last.take().map(|last| last.sequence)
+    }
+}
+
 impl<R> Session<R> {
     /// Stores the response to the session's latest command.
     pub(super) fn finish(&mut self, sequence: u64, entry: EntryId, response: R) {
@@ -205,32 +233,4 @@ impl<R: Clone + Serialize + DeserializeOwned, const CAPACITY: usize> Sessions<R,
 
 fn give<K: Sink, T: Serialize>(sink: &mut K, value: &T) -> Result<(), Full> {
     encode_into(value, sink)
-}
-
-fn take<K: Source, T: DeserializeOwned>(source: &mut K) -> Result<T, BadSnapshot> {
-    let mut deserializer = postcard::Deserializer::from_flavor(Taking(source));
-    T::deserialize(&mut deserializer).map_err(|_| BadSnapshot)
-}
-
-/// Deserialises from a source byte by byte, so responses cannot borrow from it.
-struct Taking<'k, K>(&'k mut K);
-
-impl<'de, 'k: 'de, K: Source + 'de> Take<'de> for Taking<'k, K> {
-    type Remainder = ();
-    type Source = ();
-
-    fn pop(&mut self) -> postcard::Result<u8> {
-        let mut byte = [0];
-        self.0.read(&mut byte).map_err(|BadSnapshot| postcard::Error::DeserializeUnexpectedEnd)?;
-        let [byte] = byte;
-        Ok(byte)
-    }
-
-    fn try_take_n(&mut self, _: usize) -> postcard::Result<&'de [u8]> {
-        Err(postcard::Error::WontImplement)
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }

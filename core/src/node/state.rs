@@ -11,6 +11,9 @@ use crate::types::Index;
 const PLAIN: u8 = 1;
 /// The format byte above level 1, where level, time and index come first.
 const LEVELED: u8 = 2;
+/// The format byte of the state of long commands, which precedes all else once they are used.
+#[cfg(feature = "alloc")]
+const LONG: u8 = 3;
 
 /// Writes the state. At level 1 the bytes are the same as the first version's.
 pub(super) fn write<K: Sink, F: StateMachine, const SESSIONS: usize>(
@@ -21,6 +24,11 @@ pub(super) fn write<K: Sink, F: StateMachine, const SESSIONS: usize>(
 where
     F::Response: Clone + Serialize + DeserializeOwned,
 {
+    #[cfg(feature = "alloc")]
+    if sessions.long.is_used() {
+        sink.write(&[LONG])?;
+        sessions.long.snapshot(sink)?;
+    }
     if let Some(Era { moment, .. }) = machine.era().filter(|era| era.moment.level > 1) {
         sink.write(&[LEVELED, moment.level])?;
         sink.write(&moment.time.0.to_le_bytes())?;
@@ -41,6 +49,14 @@ where
     F::Response: Clone + Serialize + DeserializeOwned,
 {
     let mut version = byte(source)?;
+    #[cfg(feature = "alloc")]
+    {
+        sessions.long = super::long::LongState::default();
+        if version == LONG {
+            sessions.long = super::long::LongState::restore(source)?;
+            version = byte(source)?;
+        }
+    }
     if let Some(era) = machine.era_mut() {
         (era.moment.level, era.moment.time, era.moment.index) = (1, Time(0), Index::ZERO);
         if version == LEVELED {

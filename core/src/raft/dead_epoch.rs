@@ -309,7 +309,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let epoch = self.hard.epoch;
         let is_stored = self.hard.incarnation.is_stored();
         let incarnation = Incarnation(nonzero(&mut self.random)).of_kind(is_stored);
-        self.become_blank(incarnation.with_level(self.hard.incarnation.level()));
+        self.become_blank(incarnation.marked_like(self.hard.incarnation));
         Some(epoch)
     }
 }

@@ -213,7 +213,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         core::mem::replace(&mut self.least_copies, 1)
     }
 
-    pub(super) fn has_enough_copies(&self) -> bool {
+    pub(crate) fn has_enough_copies(&self) -> bool {
         let least = usize::from(self.least_copies);
         least <= 1 || self.copies().is_none_or(|copies| copies >= least)
     }

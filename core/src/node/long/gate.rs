@@ -1,0 +1,84 @@
+//! Holds back long commands until every member is known to apply them.
+
+use alloc::vec::Vec;
+
+use crate::node::{Node, Platform};
+use crate::raft::Signal;
+use crate::types::{MemberId, NodeId, Term, Ticks};
+
+/// Whether a leader would take a long command now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "defmt", derive(defmt::Format))]
+pub enum LongReadiness {
+    /// It would.
+    Ready,
+    /// It is still appending another one.
+    Busy,
+    /// It is asking the members whether they apply long commands.
+    Asking,
+    /// This member has not confirmed that: it is an older version or a board, or it is down.
+    Blocked(NodeId),
+}
+
+/// What the leader has learned in one term. A member may have been downgraded between terms.
+#[derive(Debug, Default)]
+pub(super) struct Gate {
+    term: Term,
+    confirmed: Vec<MemberId>,
+    /// When the current inquiry began, and when its last question was sent.
+    asked: Option<(Ticks, Ticks)>,
+}
+
+impl Gate {
+    pub(super) fn confirm(&mut self, member: MemberId) {
+        self.confirmed.retain(|known| known.id != member.id);
+        self.confirmed.push(member);
+    }
+}
+
+impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
+    Node<P, MEMBERS, SESSIONS, PENDING>
+{
+    /// Whether this node, as leader, would take a long command now. It asks the members that have
+    /// not confirmed that they apply them, so poll afterwards.
+    pub fn long_readiness(&mut self) -> LongReadiness {
+        match self.check_members() {
+            Ok(()) if self.long.run.is_some() => LongReadiness::Busy,
+            Ok(()) => LongReadiness::Ready,
+            Err(readiness) => readiness,
+        }
+    }
+
+    /// A silent member counts if its incarnation is marked, or if it was already a member when the
+    /// last long command was applied.
+    pub(super) fn check_members(&mut self) -> Result<(), LongReadiness> {
+        let (raft, gate) = (&self.raft, &mut self.long.gate);
+        if gate.term != raft.term() {
+            *gate = Gate { term: raft.term(), ..Gate::default() };
+        }
+        let is_unchanged = raft.configuration().index <= self.sessions.long.last_index();
+        let (unsure, first) = raft.others_but(|member| {
+            let is_presumed = is_unchanged || member.incarnation.has_long_commands();
+            gate.confirmed.contains(&member) || is_presumed && raft.is_down_with_level(member, 1)
+        });
+        let Some(first) = first else {
+            gate.asked = None;
+            return Ok(());
+        };
+        let (now, timeout) = (raft.now(), raft.shortest_election());
+        let patience = timeout.times(PATIENCE);
+        let ongoing = gate.asked.filter(|(_, last)| now.since(*last) <= patience);
+        let began = ongoing.map_or(now, |(began, _)| began);
+        if ongoing.is_none_or(|(_, last)| now.since(last).times(QUESTIONS) >= timeout) {
+            gate.asked = Some((began, now));
+            self.send_signal(Signal::LongQuestion, unsure);
+        }
+        let is_over = now.since(began) > patience;
+        Err(if is_over { LongReadiness::Blocked(first) } else { LongReadiness::Asking })
+    }
+}
+
+/// How long members are asked, in minimum election timeouts.
+const PATIENCE: u64 = 4;
+/// The most questions per minimum election timeout.
+const QUESTIONS: u64 = 8;

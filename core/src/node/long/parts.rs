@@ -1,0 +1,231 @@
+//! The entries of long commands, and the replicated state that they build up.
+
+use alloc::vec::Vec;
+
+use serde::Serialize;
+
+use crate::encode::{encode_into, encoded_length};
+use crate::era::Time;
+use crate::log::Entry;
+use crate::machine::{BadSnapshot, Full, Sink, Source, StateMachine};
+use crate::node::apply::{Applied, CannotApply, Effect, apply_entry};
+use crate::node::command::Content;
+use crate::node::sessions::Sessions;
+use crate::node::take::take;
+use crate::types::{Index, SessionId, Term, Ticks};
+use crate::varint;
+use crate::wire::writer::Writer;
+
+/// The [level](Entry::level) of the entries that carry long commands. A node that cannot apply them
+/// stops, as it does at any level that it does not know.
+pub const LONG_LEVEL: u8 = 62;
+
+/// The maximum size of a part without its bytes: a tag and two 35-bit varints.
+pub(super) const PART_OVERHEAD: usize = 11;
+
+/// Shorter responses are always retained.
+const SHORT_RESPONSE_BYTES: usize = 1024;
+
+/// The data of an entry of `LONG_LEVEL`.
+#[derive(Clone, Copy)]
+pub(super) enum Piece<'a> {
+    Part {
+        offset: usize,
+        total: usize,
+        bytes: &'a [u8],
+    },
+    /// Drops the oldest long responses, until the others fit the budget.
+    Trim {
+        budget: usize,
+    },
+}
+
+impl<'a> Piece<'a> {
+    const PART: u8 = 0;
+    const TRIM: u8 = 1;
+
+    fn read(data: &'a [u8]) -> Option<Self> {
+        let size = |bytes| {
+            let (size, rest) = varint::read_u64(bytes)?;
+            Some((usize::try_from(size).unwrap_or(usize::MAX), rest))
+        };
+        let (tag, rest) = data.split_first()?;
+        let (first, rest) = size(rest)?;
+        match *tag {
+            Self::PART => {
+                size(rest).map(|(total, bytes)| Self::Part { offset: first, total, bytes })
+            }
+            Self::TRIM if rest.is_empty() => Some(Self::Trim { budget: first }),
+            _ => None,
+        }
+    }
+
+    pub(super) fn write(self, space: &mut [u8]) -> Option<usize> {
+        let mut writer = Writer::new(space);
+        match self {
+            Self::Part { offset, total, bytes } => {
+                writer.postcard(&(Self::PART, offset, total))?;
+                writer.put(bytes)?;
+            }
+            Self::Trim { budget } => writer.postcard(&(Self::TRIM, budget))?,
+        }
+        Some(writer.written())
+    }
+}
+
+/// Writes what precedes a long command in its parts: its level, and the start of an ordinary entry.
+pub(super) fn write_head<'b>(
+    level: u8,
+    time: Option<Time>,
+    content: Content<'_>,
+    buffer: &'b mut [u8],
+) -> Option<&'b [u8]> {
+    let mut writer = Writer::new(buffer);
+    writer.byte(level)?;
+    time.map_or(Some(()), |time| writer.varint(time.0))?;
+    writer.with(|space| content.write(space))?;
+    let length = writer.written();
+    buffer.get(..length)
+}
+
+pub(super) fn is_level_free<F: StateMachine>(machine: &F) -> bool {
+    machine.era().is_none_or(|era| era.known < LONG_LEVEL)
+}
+
+/// The replicated state of long commands. Snapshots omit it until the first such entry, so that
+/// older versions can read them.
+#[derive(Clone, Debug, Default)]
+pub(in crate::node) struct LongState {
+    /// The last applied entry of `LONG_LEVEL`.
+    last_index: Index,
+    /// The parts applied so far, and their term. They are dropped in the next term.
+    collected: Vec<u8>,
+    term: Term,
+    /// Sessions whose last response was dropped, with its sequence number.
+    forgotten: Vec<(SessionId, u64)>,
+    /// The bytes of long responses since the last trim. It is not replicated.
+    untrimmed: usize,
+}
+
+impl LongState {
+    pub(in crate::node) const fn is_used(&self) -> bool {
+        self.last_index.0 != 0
+    }
+
+    pub(super) const fn last_index(&self) -> Index {
+        self.last_index
+    }
+
+    /// Counts a response, and returns the bytes of long ones since the last trim.
+    pub(super) const fn add_response(&mut self, bytes: usize) -> usize {
+        if bytes > SHORT_RESPONSE_BYTES {
+            self.untrimmed = self.untrimmed.saturating_add(bytes);
+        }
+        self.untrimmed
+    }
+
+    pub(in crate::node) fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
+        let forgotten = self.forgotten.as_slice();
+        encode_into(&(self.last_index, self.term, self.collected.len(), forgotten), sink)?;
+        sink.write(&self.collected)
+    }
+
+    pub(in crate::node) fn restore<K: Source>(source: &mut K) -> Result<Self, BadSnapshot> {
+        let (last_index, term, length, count): (Index, Term, usize, usize) = take(source)?;
+        let mut state = Self { last_index, term, ..Self::default() };
+        // Memory grows only as far as the source really has bytes.
+        for _ in 0..count {
+            state.forgotten.push(take(source)?);
+        }
+        while state.collected.len() < length {
+            let start = state.collected.len();
+            state.collected.resize(length.min(start.saturating_add(1 << 16)), 0);
+            source.read(state.collected.get_mut(start..).unwrap_or_default())?;
+        }
+        state.is_used().then_some(state).ok_or(BadSnapshot)
+    }
+
+    /// Whether this entry repeats a command whose response was dropped.
+    fn is_forgotten(&mut self, entry: &Entry<'_>) -> Option<SessionId> {
+        self.forgotten.first()?;
+        let Content::Session { session, sequence, .. } = Content::read(entry.content())? else {
+            return None;
+        };
+        let place = self.forgotten.iter().position(|(id, _)| *id == session)?;
+        if self.forgotten.get(place).is_some_and(|(_, last)| sequence <= *last) {
+            return Some(session);
+        }
+        self.forgotten.swap_remove(place);
+        None
+    }
+}
+
+/// Applies any entry, once long commands have been used.
+#[inline(never)]
+pub(in crate::node) fn apply<F: StateMachine, const SESSIONS: usize>(
+    entry: &Entry<'_>,
+    clock: (Ticks, Option<Term>),
+    machine: &mut F,
+    sessions: &mut Sessions<F::Response, SESSIONS>,
+) -> Result<Applied<F::Response>, CannotApply> {
+    let (id, state) = (entry.id, &mut sessions.long);
+    if state.term != id.term {
+        (state.term, state.collected) = (id.term, Vec::new());
+    }
+    if entry.level != LONG_LEVEL || !is_level_free(machine) {
+        return apply_whole(entry, clock, machine, sessions);
+    }
+    state.last_index = id.index;
+    match Piece::read(entry.data).ok_or(CannotApply::Undecodable)? {
+        Piece::Trim { budget } => trim(sessions, budget),
+        Piece::Part { offset, total, bytes } => {
+            if offset == 0 {
+                state.collected.clear();
+            }
+            if offset != state.collected.len() {
+                return Err(CannotApply::Undecodable);
+            }
+            state.collected.extend_from_slice(bytes);
+            if state.collected.len() >= total {
+                let whole = core::mem::take(&mut state.collected);
+                let (&level, data) = whole.split_first().ok_or(CannotApply::Undecodable)?;
+                return apply_whole(&Entry { level, data, ..*entry }, clock, machine, sessions);
+            }
+        }
+    }
+    Ok(Applied { entry: id, session: None, effect: Effect::None })
+}
+
+fn apply_whole<F: StateMachine, const SESSIONS: usize>(
+    entry: &Entry<'_>,
+    clock: (Ticks, Option<Term>),
+    machine: &mut F,
+    sessions: &mut Sessions<F::Response, SESSIONS>,
+) -> Result<Applied<F::Response>, CannotApply> {
+    match sessions.long.is_forgotten(entry) {
+        None => apply_entry(entry, clock, machine, sessions),
+        session => Ok(Applied { entry: entry.id, session, effect: Effect::Expired }),
+    }
+}
+
+/// Drops the oldest long responses. Their sessions stay open, and still recognise a duplicate.
+fn trim<R: Clone + Serialize, const SESSIONS: usize>(
+    sessions: &mut Sessions<R, SESSIONS>,
+    budget: usize,
+) {
+    let sized = sessions.responses().map(|(index, id, response)| {
+        (core::cmp::Reverse(index), id, encoded_length(response).unwrap_or(0))
+    });
+    let mut long: Vec<_> = sized.filter(|(.., bytes)| *bytes > SHORT_RESPONSE_BYTES).collect();
+    long.sort_unstable();
+    let mut forgotten = core::mem::take(&mut sessions.long.forgotten);
+    forgotten.retain(|(id, _)| sessions.client(*id).is_some());
+    let mut kept = 0_usize;
+    for (_, id, bytes) in long {
+        kept = kept.saturating_add(bytes);
+        if kept > budget {
+            forgotten.extend(sessions.drop_response(id).map(|sequence| (id, sequence)));
+        }
+    }
+    (sessions.long.forgotten, sessions.long.untrimmed) = (forgotten, 0);
+}
