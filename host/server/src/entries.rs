@@ -1,6 +1,6 @@
 //! Describes log entries as text.
 
-use coracle::{Entry, EntryKind};
+use coracle::{Entry, EntryKind, LONG_LEVEL};
 
 /// Describes a command, given its postcard bytes. Returns `None` if they cannot be decoded.
 pub type Describe = fn(&[u8]) -> Option<String>;
@@ -12,6 +12,7 @@ pub fn content(entry: Option<Entry<'_>>, describe: Describe) -> String {
     match entry.kind {
         EntryKind::Noop => "a leader's first entry".to_owned(),
         EntryKind::Configuration => "the members".to_owned(),
+        EntryKind::Command if entry.level == LONG_LEVEL => "part of a long command".to_owned(),
         EntryKind::Command if entry.content().is_empty() => "time".to_owned(),
         EntryKind::Command => {
             command(entry.content(), describe).unwrap_or_else(|| "not understood".to_owned())

@@ -1,20 +1,23 @@
 //! How a program uses a member that runs on another thread.
 
+mod submitted;
+
 use std::fmt;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use coracle::{StateMachine, Status};
 use mio::Waker;
-use serde::Serialize;
 
 use crate::event_loop::wake;
 use crate::failure::Failure;
-use crate::limits::DATAGRAM_BYTES;
 use crate::pending::Pending;
 use crate::platform::{HostNode, ThreadMachine};
-use crate::request::Request;
+use crate::request::{self, Request};
+use crate::submission::{Kind, Submission, Submitted};
 use crate::view::View;
 
 /// A running member. Its clones are the same member, and any thread may use one.
@@ -23,6 +26,8 @@ use crate::view::View;
 pub struct Handle<M: ThreadMachine> {
     requests: Sender<Request<M>>,
     waker: Arc<Waker>,
+    /// Set from a wake-up until the loop reads its requests, so that one wake-up serves many.
+    is_woken: Arc<AtomicBool>,
     ending: Arc<Ending>,
     /// Asks for the end when the last handle that has it is gone.
     _guard: Option<Arc<Guard<M>>>,
@@ -56,19 +61,20 @@ impl<M: ThreadMachine> Handle<M> {
     pub(crate) const fn new(
         requests: Sender<Request<M>>,
         waker: Arc<Waker>,
+        is_woken: Arc<AtomicBool>,
         ending: Arc<Ending>,
     ) -> Self {
-        Self { requests, waker, ending, _guard: None }
+        Self { requests, waker, is_woken, ending, _guard: None }
     }
 
-    /// The same, as one whose member ends with it.
+    /// Makes the member end with this handle and its clones.
     pub(crate) fn guarded(self) -> Self {
         let guard = Guard { requests: self.requests.clone(), waker: Arc::clone(&self.waker) };
         Self { _guard: Some(Arc::new(guard)), ..self }
     }
 
     /// Commits a command, which takes effect once, and returns the response. Any member can be asked: it
-    /// finds the leader.
+    /// finds the leader. Both may be as long as [`Server::command_bytes`](crate::Server::command_bytes).
     ///
     /// # Errors
     /// [`Failure`] says whether nothing happened or the outcome is unknown.
@@ -76,13 +82,44 @@ impl<M: ThreadMachine> Handle<M> {
         self.begin_command(command).wait()
     }
 
-    /// The same without waiting.
+    /// Like [`command`](Self::command), but returns at once.
+    ///
+    /// The commands of a handle and its clones are applied in call order, with up to 64 in flight. The
+    /// exceptions are a command that has timed out, which may take effect later, and a leader that is an
+    /// older version or a board.
     pub fn begin_command(&self, command: &M::Command<'_>) -> Pending<M::Response> {
         let (promise, pending) = Pending::new(Failure::Unknown);
-        match encode(command) {
-            Ok(bytes) => self.ask(Request::Command(bytes, promise)),
-            Err(failure) => promise.keep(Err(failure)),
+        match postcard::to_extend(command, Vec::new()) {
+            Ok(bytes) => self.ask(Request::Submit(
+                Submission::of(Kind::Ordered, bytes),
+                Box::new(|ending| promise.keep(submitted::response(ending))),
+            )),
+            Err(error) => {
+                promise.keep(Err(Failure::Refused(format!("the command cannot be sent: {error}"))));
+            }
         }
+        pending
+    }
+
+    /// Starts a command that is given as bytes. It is not ordered with others, so a long one holds up no
+    /// short one. A failure of the [`Pending`] itself means that nothing happened, or the member has ended.
+    pub fn submit(&self, submission: Submission) -> Pending<Submitted<M::Response>> {
+        let (promise, pending) = Pending::new(Failure::Unknown);
+        let done = Box::new(|ending: request::Ending<'_>| promise.keep(submitted::command(ending)));
+        self.ask(Request::Submit(submission, done));
+        pending
+    }
+
+    /// Sends the leader a query that [renews](StateMachine::is_renewal) something. The query and the
+    /// answer are postcard bytes, and the answer's entry has term zero.
+    pub fn begin_renewal_within(
+        &self,
+        limit: Duration,
+        query: Vec<u8>,
+    ) -> Pending<Submitted<Vec<u8>>> {
+        let (promise, pending) = Pending::new(Failure::Refused);
+        let done = Box::new(|ending: request::Ending<'_>| promise.keep(submitted::renewal(ending)));
+        self.ask(Request::Submit(Submission::of(Kind::Renewal, query).within(limit), done));
         pending
     }
 
@@ -113,13 +150,38 @@ impl<M: ThreadMachine> Handle<M> {
         self.begin_read(look).wait()
     }
 
-    /// The same without waiting.
+    /// Like [`read`](Self::read), but returns at once. Concurrent reads share one round of messages.
     pub fn begin_read<T: Send + 'static>(
         &self,
         look: impl FnOnce(&M) -> T + Send + 'static,
     ) -> Pending<T> {
+        self.begin_read_node(|node| look(node.machine()))
+    }
+
+    /// Like [`begin_read`](Self::begin_read), but passes the whole node, with its epoch and indexes.
+    pub fn begin_read_node<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
+    ) -> Pending<T> {
+        self.start_read(None, look)
+    }
+
+    /// Like [`begin_read_node`](Self::begin_read_node), with its own time limit.
+    pub fn begin_read_node_within<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
+    ) -> Pending<T> {
+        self.start_read(Some(limit), look)
+    }
+
+    fn start_read<T: Send + 'static>(
+        &self,
+        limit: Option<Duration>,
+        look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
+    ) -> Pending<T> {
         let (promise, pending) = Pending::new(Failure::Refused);
-        self.ask(Request::Read(Box::new(|machine| promise.keep(machine.map(look)))));
+        self.ask(Request::Read(Box::new(|node| promise.keep(node.map(look))), limit));
         pending
     }
 
@@ -131,9 +193,9 @@ impl<M: ThreadMachine> Handle<M> {
         self.begin_status().wait()
     }
 
-    /// The same without waiting.
+    /// Like [`status`](Self::status), but returns at once.
     pub fn begin_status(&self) -> Pending<Status> {
-        self.look(HostNode::<M>::status)
+        self.begin_look(HostNode::<M>::status)
     }
 
     /// The cluster as this member sees it now.
@@ -141,10 +203,11 @@ impl<M: ThreadMachine> Handle<M> {
     /// # Errors
     /// It has ended.
     pub fn view(&self) -> Result<View, Failure> {
-        self.look(|node| View::of(node)).wait()
+        self.begin_look(|node| View::of(node)).wait()
     }
 
-    fn look<T: Send + 'static>(
+    /// Calls a function with the node as it is, which may lag behind the cluster. It must not block.
+    pub fn begin_look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
     ) -> Pending<T> {
@@ -157,6 +220,12 @@ impl<M: ThreadMachine> Handle<M> {
     /// condition. It runs on the member's own thread, so it must not block.
     pub fn watch(&self, watcher: impl FnMut(&View) + Send + 'static) {
         self.ask(Request::Watch(Box::new(watcher)));
+    }
+
+    /// Calls a function with the node, now and whenever its state has changed, until it returns false. It
+    /// must not block. Meanwhile the leader tells this member of each commit at once.
+    pub fn follow(&self, follower: impl FnMut(&HostNode<M>) -> bool + Send + 'static) {
+        self.ask(Request::Follow(Box::new(follower)));
     }
 
     /// Asks the member to end, for this reason, which it logs. A leader first hands leadership over,
@@ -187,7 +256,7 @@ impl<M: ThreadMachine> Handle<M> {
     /// Waits until the member has ended.
     ///
     /// # Errors
-    /// Why it could not go on: its storage has failed, its cluster has refused to take it in, or its
+    /// Why it could not continue: its storage has failed, its cluster has refused to add it, or its
     /// state machine has panicked.
     pub fn wait(&self) -> io::Result<End> {
         let mut told = self.ending.lock();
@@ -207,7 +276,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// A request to a member that has ended is dropped, and its `Pending` fails.
     fn ask(&self, request: Request<M>) {
-        if self.requests.send(request).is_ok() {
+        if self.requests.send(request).is_ok() && !self.is_woken.swap(true, Ordering::SeqCst) {
             wake(&self.waker);
         }
     }
@@ -218,6 +287,7 @@ impl<M: ThreadMachine> Clone for Handle<M> {
         Self {
             requests: self.requests.clone(),
             waker: Arc::clone(&self.waker),
+            is_woken: Arc::clone(&self.is_woken),
             ending: Arc::clone(&self.ending),
             _guard: self._guard.clone(),
         }
@@ -248,13 +318,5 @@ impl Ending {
 
     fn lock(&self) -> MutexGuard<'_, Option<Result<End, String>>> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn encode(command: &impl Serialize) -> Result<Vec<u8>, Failure> {
-    let mut buffer = [0; DATAGRAM_BYTES as usize];
-    match postcard::to_slice(command, &mut buffer) {
-        Ok(bytes) => Ok(bytes.to_vec()),
-        Err(error) => Err(Failure::Refused(format!("the command cannot be sent: {error}"))),
     }
 }

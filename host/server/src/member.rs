@@ -1,7 +1,9 @@
 //! A member without a socket, a clock or threads.
 
 mod chores;
+mod commands;
 mod contacts;
+mod downloads;
 mod forward;
 mod full_disk;
 mod joining;
@@ -9,13 +11,15 @@ mod journal;
 mod leaving;
 mod membership;
 mod moving;
-mod operations;
 mod other_cluster;
 mod output;
 mod paths;
 mod port;
+mod reads;
 mod removal;
+mod requests;
 mod start_over;
+mod uploads;
 mod waiting;
 mod witnesses;
 
@@ -23,13 +27,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use coracle::message::Message;
-use coracle::wire::{Header, Route, decode};
-use coracle::{Address, ClientId, ClientRequest, Dropped, NodeId, RoleName, Ticks};
+use coracle::{Address, Dropped, Epoch, Index, NodeId, RoleName, Ticks};
 use coracle_disk::News;
 use log::{Level, debug, info, log_enabled};
 use rand_chacha::ChaCha8Rng;
-use rand_core::SeedableRng;
+use rand_core::{Rng, SeedableRng};
 
 use crate::entries::Describe;
 use crate::environment::{Environment, Outbox};
@@ -39,24 +41,26 @@ use crate::keyring::Keyring;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::reload::Staleness;
-use crate::request::{Request, Watcher};
+use crate::request::{Follower, Request, Watcher};
 use crate::roster::Roster;
-use crate::seal::FastChecksum;
 use crate::sealing::Addressee;
 use crate::seen::Observer;
 use crate::settings::Settings;
 use crate::socket::Endpoint;
 use crate::view::View;
 use chores::Chores;
+use commands::Commands;
 use contacts::Contacts;
+use downloads::Downloads;
 use forward::Forwarder;
 use journal::Journal;
 use leaving::Leaving;
 use membership::Membership;
 use moving::Moving;
-use operations::Operations;
 use paths::Paths;
 use port::Port;
+use reads::Reads;
+use uploads::Uploads;
 pub use waiting::Questions;
 use waiting::Waiting;
 
@@ -76,10 +80,14 @@ pub struct Member<M: ThreadMachine> {
     constructor: Option<Constructor<M>>,
     now: Ticks,
     port: Port,
+    /// Holds one datagram, or a whole long reply.
     outgoing: Box<[u8]>,
     contacts: Contacts,
     forwarder: Forwarder,
-    operations: Operations<M>,
+    commands: Commands,
+    reads: Reads<M>,
+    uploads: Uploads,
+    downloads: Downloads,
     waiting: Waiting<M>,
     chores: Chores,
     inquiries: Inquiries,
@@ -88,6 +96,9 @@ pub struct Member<M: ThreadMachine> {
     chores_due: Ticks,
     view: View,
     watchers: Vec<Watcher>,
+    followers: Vec<Follower<M>>,
+    /// The state that they have seen.
+    followed: (Epoch, Index),
     describe: Describe,
     journal: Journal,
     membership: Membership,
@@ -133,10 +144,13 @@ impl<M: ThreadMachine> Member<M> {
             constructor,
             now: Ticks(0),
             port,
-            outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into_boxed_slice(),
+            outgoing: vec![0; usize::from(DATAGRAM_BYTES) + settings.command_bytes].into(),
             contacts: Contacts::new(&roster, &settings, &inquiries),
             forwarder: Forwarder::new(),
-            operations: Operations::new(roster.listen, patience, ChaCha8Rng::from_rng(&mut random)),
+            commands: Commands::new(roster.listen, patience, ChaCha8Rng::from_rng(&mut random)),
+            reads: Reads::new(patience),
+            uploads: Uploads::new(settings.command_bytes, random.next_u32()),
+            downloads: Downloads::new(random.next_u32()),
             waiting: Waiting::new(questions),
             chores: Chores::new(&settings, &roster, &node, moving, &inquiries),
             inquiries,
@@ -144,6 +158,8 @@ impl<M: ThreadMachine> Member<M> {
             chores_due: Ticks(0),
             view: View::of(&node),
             watchers: Vec::new(),
+            followers: Vec::new(),
+            followed: (Epoch(0), Index::ZERO),
             describe,
             journal: Journal::new(&node, describe, settings.timing),
             membership: Membership::default(),
@@ -196,7 +212,9 @@ impl<M: ThreadMachine> Member<M> {
     /// When the storage has failed.
     pub fn tick(&mut self, now: Ticks) -> io::Result<()> {
         self.set_time(now);
-        self.operations.tick(now, self.node.raft().leader());
+        let leader = self.node.raft().leader();
+        self.commands.tick(now, leader);
+        self.reads.tick(now, leader);
         let News { durable, saved, .. } = self.node.storage_mut().take_news()?;
         if let Some(receipt) = durable {
             self.node.durable(receipt);
@@ -236,80 +254,6 @@ impl<M: ThreadMachine> Member<M> {
         }
         if let Err(error) = self.node.receive(from, datagram) {
             self.on_dropped(from, datagram, error, out);
-        }
-    }
-
-    /// Handles a request or a reply. Returns false for other datagrams, which the node drops and counts.
-    #[inline(never)]
-    fn on_client_datagram(
-        &mut self,
-        from: Endpoint,
-        datagram: &[u8],
-        out: &mut dyn Outbox,
-    ) -> bool {
-        let Ok((Header { number, route: Route::Client(route) }, message)) =
-            decode(datagram, &FastChecksum)
-        else {
-            return self.is_starting();
-        };
-        match message {
-            Message::Reply(_) => self.on_reply(route.client, from.remote, datagram, out),
-            _ if self.is_starting() => true,
-            Message::Request(request) => {
-                let request = ClientRequest { route, number, request, length: datagram.len() };
-                self.on_client_request(from, datagram, &request, out);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    /// Delivers a reply to one of this member's own requests, or to one that it forwarded. Returns
-    /// whether it was either.
-    fn on_reply(
-        &mut self,
-        client: ClientId,
-        from: SocketAddr,
-        datagram: &[u8],
-        out: &mut dyn Outbox,
-    ) -> bool {
-        if self.operations.receive(client, from, datagram) {
-            return true;
-        }
-        if self.inquiries.receive(client, from, datagram) {
-            self.run_chores_now();
-            return true;
-        }
-        let asker = self.forwarder.asker(client);
-        if let Some(at) = asker {
-            self.port.send(Addressee { id: None, at }, datagram, self.now, out);
-        }
-        asker.is_some()
-    }
-
-    fn on_client_request(
-        &mut self,
-        from: Endpoint,
-        datagram: &[u8],
-        request: &ClientRequest<'_>,
-        out: &mut dyn Outbox,
-    ) {
-        self.refresh_status();
-        self.membership.on_request(&self.node, &request.request);
-        let query = waiting::read_query::<M>(request);
-        let is_renewal = query.as_ref().is_some_and(M::is_renewal);
-        if let Some(leader) = self.remote_leader()
-            && self.forwarder.takes(from, request, is_renewal, self.now)
-        {
-            return self.port.send(leader, datagram, self.now, out);
-        }
-        if let Some(query) = query.filter(|_| !is_renewal)
-            && self.keeps(from, datagram, request, &query)
-        {
-            return;
-        }
-        if let Err(error) = self.node.receive_request(from, request) {
-            log_dropped(from, error);
         }
     }
 
@@ -380,8 +324,13 @@ impl<M: ThreadMachine> Member<M> {
         self.set_time(now);
         self.refresh_status();
         match request {
-            Request::Command(bytes, promise) => self.operations.command(bytes, promise),
-            Request::Read(answer) => self.operations.read(answer),
+            Request::Submit(submission, done) => self.commands.add(submission, done, now),
+            Request::Read(answer, limit) => self.reads.add(answer, limit, now),
+            Request::Follow(mut follower) => {
+                if follower(&self.node) {
+                    self.followers.push(follower);
+                }
+            }
             Request::Look(look) => look(&self.node),
             Request::Watch(mut watcher) => {
                 watcher(&self.view);
@@ -436,8 +385,9 @@ impl<M: ThreadMachine> Member<M> {
         }
         let node = self.node.next_timeout().map(|timeout| self.now.plus(timeout));
         let leaving = self.leaving.as_ref().and_then(Leaving::deadline);
-        let asked = if self.operations.is_idle() { None } else { self.operations.deadline() };
-        let others = [self.waiting.deadline(), leaving, Some(self.chores_due)];
+        let asked = if self.commands.is_idle() { None } else { self.commands.deadline() };
+        let others =
+            [self.waiting.deadline(), self.reads.deadline(), leaving, Some(self.chores_due)];
         node.into_iter().chain(asked).chain(others.into_iter().flatten()).min()
     }
 

@@ -34,6 +34,8 @@ type Callback<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
 enum State<T> {
     /// No outcome yet. Holds the waker of a waiting task.
     Open(Option<Waker>),
+    /// A thread waits for the condition variable.
+    Blocked,
     /// No outcome yet. Holds the callback.
     Called(Callback<T>),
     Ended(Result<T, Failure>),
@@ -58,7 +60,7 @@ impl<T> Pending<T> {
         loop {
             match std::mem::replace(&mut *state, State::Over) {
                 State::Ended(outcome) => return outcome,
-                before => *state = before,
+                _ => *state = State::Blocked,
             }
             state = self.shared.ended.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -90,7 +92,7 @@ impl<T> Future for Pending<T> {
                 Poll::Pending
             }
             // The outcome was already delivered.
-            State::Called(_) | State::Over => Poll::Pending,
+            State::Blocked | State::Called(_) | State::Over => Poll::Pending,
         }
     }
 }
@@ -118,10 +120,14 @@ impl<T> Promise<T> {
             State::Open(waker) => {
                 *state = State::Ended(outcome);
                 drop(state);
-                self.shared.ended.notify_all();
                 if let Some(waker) = waker {
                     waker.wake();
                 }
+            }
+            State::Blocked => {
+                *state = State::Ended(outcome);
+                drop(state);
+                self.shared.ended.notify_all();
             }
             State::Ended(_) | State::Over => {}
         }

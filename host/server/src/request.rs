@@ -1,24 +1,26 @@
-//! What the handles of a member ask of its loop.
+//! The requests of a member's handles to its loop.
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::{Epoch, Outcome};
 
 use crate::failure::Failure;
-use crate::pending::Promise;
 use crate::platform::{HostNode, ThreadMachine};
+use crate::submission::Submission;
+use crate::transfer::TooLong;
 use crate::view::View;
 
-/// What a handle asks of the loop.
 pub enum Request<M: ThreadMachine> {
-    /// Have this command committed.
-    Command(Vec<u8>, Promise<M::Response>),
-    /// Read the newest state.
-    Read(Answer<M>),
-    /// Look at the node as it is.
+    Submit(Submission, Done),
+    /// A linearizable read, and its own time limit.
+    Read(Answer<M>, Option<Duration>),
+    /// A read of the node as it is.
     Look(Look<M>),
-    /// Tell of each change.
     Watch(Watcher),
-    /// Take the result of a lookup.
+    Follow(Follower<M>),
+    /// The result of a lookup.
     Resolved(String, io::Result<Vec<SocketAddr>>),
     /// End for this reason, once another member leads.
     Leave(String),
@@ -26,11 +28,25 @@ pub enum Request<M: ThreadMachine> {
     Kill,
 }
 
-/// Looks at a node.
+/// How a submission has ended.
+pub enum Ending<'a> {
+    /// A node of this epoch has answered.
+    Outcome(Epoch, &'a Outcome<'a>),
+    TooLong(TooLong),
+    OtherEpoch,
+    /// With a token, if the outcome is unknown.
+    Failed(Failure, Option<String>),
+}
+
+pub type Done = Box<dyn FnOnce(Ending<'_>) + Send>;
+
 type Look<M> = Box<dyn FnOnce(&HostNode<M>) + Send>;
 
-/// Is told what a member sees whenever that changes.
+/// Called whenever the member's view changes.
 pub type Watcher = Box<dyn FnMut(&View) + Send>;
 
-/// Takes what is needed from the state machine, or learns why there is nothing.
-pub type Answer<M> = Box<dyn FnOnce(Result<&M, Failure>) + Send>;
+/// Called whenever the state has changed, until it returns false.
+pub type Follower<M> = Box<dyn FnMut(&HostNode<M>) -> bool + Send>;
+
+/// Reads from the node once that is linearizable, or learns why it cannot.
+pub type Answer<M> = Box<dyn FnOnce(Result<&HostNode<M>, Failure>) + Send>;

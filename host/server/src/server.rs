@@ -18,6 +18,7 @@ use crate::event_loop::{EventLoop, bind};
 use crate::filter::Filter;
 use crate::handle::Handle;
 use crate::keyring::Keyring;
+use crate::limits::MAX_COMMAND_BYTES;
 use crate::member::{Application, Member, Questions};
 use crate::platform::{HostNode, ThreadMachine, random};
 use crate::roster::Roster;
@@ -201,6 +202,14 @@ impl<M: ThreadMachine> Server<M> {
     /// Sets how many bytes of entries may be in flight to one follower.
     pub const fn window(mut self, bytes: usize) -> Self {
         self.settings.window_bytes = bytes;
+        self
+    }
+
+    /// The longest command, query, response or answer: 1 MiB and 64 KiB by default, and at most 64 MiB.
+    /// For commands the leader's setting applies. With zero, this member keeps the whole cluster to
+    /// commands that fit one entry, as an older version does.
+    pub fn command_bytes(mut self, bytes: usize) -> Self {
+        self.settings.command_bytes = bytes.min(MAX_COMMAND_BYTES);
         self
     }
 

@@ -17,6 +17,7 @@ mod witnesses;
 
 use std::io;
 use std::net::SocketAddr;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use coracle::{EntryId, Epoch, NodeId, Outcome, PeerStatus, Server, Status, Term, Ticket, Ticks};
@@ -26,7 +27,7 @@ use serde::de::DeserializeOwned;
 use crate::failure::{Failure, applied, ended, is_not_understood, not_started};
 use crate::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES};
-use crate::platform::HostClient;
+use crate::transfer::LongClient;
 use following::Following;
 use inquiry::Inquiry;
 use link::{Link, PACE};
@@ -35,7 +36,9 @@ use udp::Udp;
 pub use admin::{MemberList, change_error, found_error, may_follow_success, member_list};
 pub use cause::{Cause, Timeout};
 pub use epochs::InEpoch;
+pub(crate) use link::ticks;
 pub use token::decode as decode_token;
+pub(crate) use token::encode as encode_token;
 pub use transport::Transport;
 pub use udp::system_clock;
 pub use witnesses::check_knows_witnesses;
@@ -46,9 +49,9 @@ pub use witnesses::check_knows_witnesses;
 /// changes, and adds the current members to its servers once one of those has been removed or is a
 /// witness. When an operation times out, [`cause`](Self::cause) says why.
 pub struct Session {
-    client: Box<HostClient>,
+    client: LongClient,
     /// The client for queries, if they have their own pace.
-    reader: Option<Box<HostClient>>,
+    reader: Option<LongClient>,
     /// How long a server may hold a query.
     held: Duration,
     link: Link,
@@ -71,8 +74,11 @@ pub struct Session {
     following: Following,
     /// The requests sent by the last operation that timed out, and how many were answered as busy.
     asked: (u32, u32),
-    /// The ticket of an earlier session's command whose outcome is unknown.
-    inherited: Option<Vec<u8>>,
+    /// An earlier session's command whose outcome is unknown: its ticket, and its bytes if it is long.
+    inherited: Option<(Vec<u8>, Option<Vec<u8>>)>,
+    /// The limit that the last operation exceeded, if it did.
+    refused_length: Option<usize>,
+    progress: Option<Progress>,
     /// The epoch of the last outcome, and of the last answered query.
     heard_in: Epoch,
     world: Option<Epoch>,
@@ -81,6 +87,8 @@ pub struct Session {
     /// The operation under way is a command that must not be sent in another epoch.
     bound_to: Option<Epoch>,
 }
+
+type Progress = Box<dyn FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe>;
 
 /// The time limits of operations.
 #[derive(Clone, Copy, Debug)]
@@ -110,7 +118,7 @@ impl Session {
     ) -> io::Result<Self> {
         let mut link = Link::new(transport, keys)?;
         Ok(Self {
-            client: link.client(servers, PACE)?,
+            client: LongClient::new(link.client(servers, PACE)?),
             reader: None,
             held: Duration::ZERO,
             following: Following::new(servers, link.transport.now()),
@@ -127,6 +135,8 @@ impl Session {
             timeout: None,
             asked: (0, 0),
             inherited: None,
+            refused_length: None,
+            progress: None,
             heard_in: Epoch(0),
             world: None,
             epoch: None,
@@ -155,9 +165,8 @@ impl Session {
     /// # Errors
     /// As [`Session::new`].
     pub fn with_servers(&self, servers: &[Server<SocketAddr>]) -> io::Result<Self> {
-        let mut buffer = [0; TICKET_BYTES];
-        let ticket = self.client.ticket().and_then(|ticket| ticket.encode(&mut buffer));
-        let ticket = ticket.and_then(|length| buffer.get(..length)).map(<[u8]>::to_vec);
+        let long = self.client.long_command().map(<[u8]>::to_vec);
+        let ticket = self.client.ticket(Some(&[])).map(|ticket| (ticket, long));
         let inherited = ticket.or_else(|| self.inherited.clone());
         let world = self.world;
         let (limits, refusal_limit) = (self.limits, self.refusal_limit);
@@ -186,7 +195,7 @@ impl Session {
         self.client.open_without_copies();
     }
 
-    /// Sets the time limit of every operation.
+    /// Sets the time limit of every operation. It starts again whenever a long transfer advances.
     pub const fn limit(&mut self, limit: Duration) {
         self.limits = Limits { read: limit, write: limit, status: limit };
     }
@@ -231,11 +240,15 @@ impl Session {
     /// # Errors
     /// As [`Session::change`], and when there is no such command.
     pub fn retry<R: DeserializeOwned>(&mut self) -> Result<(EntryId, R), Failure> {
-        if let Some(ticket) = self.inherited.take() {
-            return self.resume(&ticket).map(|(_, applied)| applied);
+        let nothing = || Failure::Refused("there is no command to retry".to_owned());
+        match self.inherited.take() {
+            Some((ticket, long)) => {
+                let ticket = Ticket::decode(&ticket).ok_or_else(nothing)?;
+                self.client.resume(&ticket).map_err(not_started)?;
+                long.into_iter().for_each(|command| self.client.adopt(command));
+            }
+            None => self.client.retry().map_err(|_| nothing())?,
         }
-        let nothing = |_| Failure::Refused("there is no command to retry".to_owned());
-        self.client.retry().map_err(nothing)?;
         self.finish(self.limits.write, applied)
     }
 
@@ -255,9 +268,31 @@ impl Session {
         Ok((ticket.command().to_vec(), applied))
     }
 
-    /// A token with which another process can resume the command whose outcome is unknown.
+    /// A token with which another process can resume the command whose outcome is unknown. A command that
+    /// exceeds a datagram needs [`token_with`](Self::token_with).
     pub fn token(&self) -> Option<String> {
-        self.client.ticket().and_then(|ticket| token::encode(&ticket))
+        self.client.ticket(None).map(|ticket| token::encode(&ticket))
+    }
+
+    /// Like [`token`](Self::token), but the token of a long command holds this short `substitute`. Resuming it
+    /// returns the long command's response if that has taken effect. Otherwise the substitute takes its place
+    /// for good, so it should change nothing and say so in its response.
+    pub fn token_with(&self, substitute: &[u8]) -> Option<String> {
+        self.client.ticket(Some(substitute)).map(|ticket| token::encode(&ticket))
+    }
+
+    /// The limit, if the last operation failed because its request or a query's answer was too long. Nothing
+    /// has happened then. A limit below a datagram means that a member is an older version or a board.
+    pub const fn refused_length(&self) -> Option<usize> {
+        self.refused_length
+    }
+
+    /// Sets a callback that gets the bytes transferred so far and their total, for long requests and replies.
+    pub fn on_progress(
+        &mut self,
+        told: impl FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+    ) {
+        self.progress = Some(Box::new(told));
     }
 
     /// The servers, with the ids learned so far. Members that the session follows come after those
@@ -384,5 +419,3 @@ fn status_in(outcome: Outcome<'_>) -> Result<Status, Failure> {
 const READ_LIMIT: Duration = Duration::from_secs(3);
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
 const STATUS_LIMIT: Duration = Duration::from_millis(500);
-/// Enough for a ticket with the largest command.
-const TICKET_BYTES: usize = 2 * DATAGRAM_BYTES as usize;

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle::{
-    Address, Buffers, EntryId, Epoch, HardState, Lease, MIN_LOG_SLOTS, Memory as _, Node, NodeId,
-    Options, Raft, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
+    Address, Buffers, EntryId, Epoch, HardState, Lease, LongLimits, MIN_LOG_SLOTS, Memory as _,
+    Node, NodeId, Options, Raft, SetupError, Slot, StateMachine, TableLimits, Ticks, Timing,
 };
 use coracle_disk::{Ballot, Identity, RaftError, Recovered};
 use log::{info, warn};
@@ -17,7 +17,7 @@ use rand_core::SeedableRng;
 use crate::address::{Own, encode, known_servers};
 use crate::environment::{Environment, Network};
 use crate::keyring::Keyring;
-use crate::limits::{DATAGRAM_BYTES, MAX_NODES, MAX_PENDING};
+use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, RESPONSE_BYTES};
 use crate::platform::{CLUSTER, HostNode, Memory};
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
@@ -34,6 +34,7 @@ pub struct Settings {
     pub log_bytes: usize,
     pub log_entries: usize,
     pub window_bytes: usize,
+    pub command_bytes: usize,
     pub snapshot_chunks: u16,
     pub tables: TableLimits,
     /// The maximum size of a snapshot without a directory. Memory is allocated on demand.
@@ -83,6 +84,7 @@ impl Default for Settings {
             log_bytes: 16 << 20,
             log_entries: 1 << 19,
             window_bytes: 64 << 10,
+            command_bytes: COMMAND_BYTES,
             snapshot_chunks: 256,
             tables: TableLimits { sessions: 1024, pending: usize::from(MAX_PENDING) },
             snapshot_bytes: usize::try_from(64_u64 << 30).unwrap_or(usize::MAX),
@@ -103,7 +105,7 @@ impl Default for Settings {
 impl Settings {
     /// Turns the member into a witness, with minimal buffers.
     pub const fn be_witness(&mut self) {
-        self.is_witness = true;
+        (self.is_witness, self.command_bytes) = (true, 0);
         (self.log_bytes, self.log_entries) = (8 << 10, MIN_LOG_SLOTS);
         self.tables = TableLimits { sessions: 1, pending: 64 };
     }
@@ -167,6 +169,10 @@ impl Settings {
         let mut node = Box::new(Node::new(raft, storage, machine));
         node.set_millisecond(MILLISECOND);
         node.limit(self.tables);
+        if self.command_bytes > 0 {
+            let responses = RESPONSE_BYTES.max(2 * self.command_bytes);
+            node.allow_long_commands(LongLimits::new(self.command_bytes, responses));
+        }
         node
     }
 

@@ -11,6 +11,7 @@ mod told;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::SystemTime;
 
@@ -33,6 +34,7 @@ pub struct Steps<M: ThreadMachine> {
     member: Member<M>,
     requests: Sender<Request<M>>,
     inbox: Receiver<Request<M>>,
+    is_woken: Arc<AtomicBool>,
     ending: Arc<Ending>,
     incoming: Box<[u8]>,
 }
@@ -50,6 +52,7 @@ impl<M: ThreadMachine> Steps<M> {
             event_loop,
             requests,
             inbox,
+            is_woken: Arc::default(),
             ending: Arc::default(),
             incoming: vec![0; usize::from(u16::MAX)].into_boxed_slice(),
         };
@@ -61,7 +64,8 @@ impl<M: ThreadMachine> Steps<M> {
 
     /// Creates a handle for other threads, or for this one between two turns.
     pub fn handle(&self) -> Handle<M> {
-        Handle::new(self.requests.clone(), self.event_loop.waker(), Arc::clone(&self.ending))
+        let (is_woken, ending) = (Arc::clone(&self.is_woken), Arc::clone(&self.ending));
+        Handle::new(self.requests.clone(), self.event_loop.waker(), is_woken, ending)
     }
 
     /// The member's Raft node.
@@ -133,6 +137,7 @@ impl<M: ThreadMachine> Steps<M> {
             let datagram = self.incoming.get_mut(..length).unwrap_or_default();
             self.member.receive(self.event_loop.now(), from, datagram, &mut self.event_loop);
         }
+        self.is_woken.swap(false, Ordering::SeqCst);
         while let Ok(request) = self.inbox.try_recv() {
             self.member.on_request(self.event_loop.now(), request);
         }

@@ -23,6 +23,7 @@ struct Told {
     /// The number of the request that was told, or passed on last. Each is passed on once, so that
     /// none runs in a circle between nodes that take each other for the leader.
     number: u64,
+    is_forwarded: bool,
 }
 
 impl Forwarder {
@@ -52,12 +53,12 @@ impl Forwarder {
         if !is_for_leader {
             return false;
         }
-        let told = Told { client, address: from, at: now, number };
+        let told = Told { client, address: from, at: now, number, is_forwarded: false };
         let known = self.clients.iter_mut().find(|known| known.client == client);
         match known {
             Some(known) if number <= known.number => false,
             Some(known) if now.since(known.at) < WINDOW => {
-                *known = Told { at: known.at, ..told };
+                *known = Told { at: known.at, is_forwarded: true, ..told };
                 true
             }
             Some(known) => {
@@ -69,6 +70,17 @@ impl Forwarder {
                 false
             }
         }
+    }
+
+    /// Whether this is a further step of a transfer whose request was forwarded. Such steps repeat
+    /// the request's number.
+    pub fn is_forwarding(&self, from: Endpoint, request: &ClientRequest<'_>, now: Ticks) -> bool {
+        self.clients.iter().any(|known| {
+            (known.client, known.address, known.number)
+                == (request.route.client, from, request.number)
+                && known.is_forwarded
+                && now.since(known.at) < TRANSFER_WINDOW
+        })
     }
 
     /// Whose answer this is, if its request was passed on.
@@ -88,6 +100,7 @@ impl Forwarder {
 /// How many clients are remembered.
 const CLIENTS: usize = 64;
 const WINDOW: Ticks = Ticks(1_000_000);
+const TRANSFER_WINDOW: Ticks = Ticks(60_000_000);
 
 #[cfg(test)]
 mod tests {

@@ -2,19 +2,25 @@
 
 use std::io;
 
-use coracle::wire::client_of;
 use coracle::{Destination, Epoch, Event, Index, RoleName};
 use log::{info, warn};
 
-use super::{Member, log_dropped};
+use super::Member;
 use crate::environment::Outbox;
+use crate::limits::DATAGRAM_BYTES;
 use crate::platform::ThreadMachine;
 use crate::sealing::Addressee;
+use crate::socket::Endpoint;
 
 impl<M: ThreadMachine> Member<M> {
     /// Polls until nothing is left. Datagrams between the node and its own clients bypass the socket.
     pub(super) fn poll_output(&mut self, out: &mut dyn Outbox) -> io::Result<()> {
-        if self.operations.is_idle() && self.waiting.is_idle() {
+        let is_idle = self.commands.is_idle() && self.reads.is_idle() && self.waiting.is_idle();
+        if is_idle
+            && self.uploads.is_idle()
+            && self.downloads.is_idle()
+            && self.followers.is_empty()
+        {
             return self.poll_node(out);
         }
         self.poll_in_turn(out)
@@ -22,14 +28,26 @@ impl<M: ThreadMachine> Member<M> {
 
     #[inline(never)]
     fn poll_in_turn(&mut self, out: &mut dyn Outbox) -> io::Result<()> {
-        loop {
-            self.operations.begin_reads(&mut self.node);
+        if !self.followers.is_empty() || !self.waiting.is_idle() {
+            self.node.await_commits();
+        }
+        for pass in 0.. {
+            // These come first, so that the node writes all new entries at once.
+            let has_sent = pass < MOST_PASSES && self.poll_commands(out);
+            let has_transferred = self.poll_transfers(out);
+            self.reads.start(&mut self.node, self.now);
             self.poll_node(out)?;
-            let has_asked = self.ask_for_waiting();
-            if !self.poll_operations(out) && !has_asked {
-                return Ok(());
+            let has_asked = self.ask_for_waiting(out);
+            // The node's replies and commits may have unblocked the others.
+            if pass > 0 && !has_sent && !has_transferred && !has_asked {
+                break;
             }
         }
+        let state = (self.node.raft().hard_state().epoch, self.node.raft().applied());
+        if std::mem::replace(&mut self.followed, state) != state {
+            self.followers.retain_mut(|follower| follower(&self.node));
+        }
+        Ok(())
     }
 
     #[inline(never)]
@@ -54,16 +72,10 @@ impl<M: ThreadMachine> Member<M> {
                     }
                 }
                 Some(Event::Send { to: Destination::Client(at), datagram }) => {
-                    if at.remote != self.roster.listen {
-                        self.port.send(Addressee { id: None, at }, datagram, now, out);
-                    } else if let Some(client) = client_of(datagram)
-                        && !self.operations.receive(client, at.remote, datagram)
-                        && self.inquiries.receive(client, at.remote, datagram)
-                    {
-                        self.run_chores_now();
-                    }
+                    let length = datagram.len();
+                    self.send_outgoing_reply(at, length, out);
                 }
-                Some(Event::Reads(reads)) => self.operations.on_reads(reads, &self.node),
+                Some(Event::Reads(reads)) => self.reads.finish(reads, &self.node),
                 Some(Event::Applied { .. }) => {}
                 Some(Event::LeftEpoch { epoch }) => self.on_left(epoch),
                 Some(Event::Restored { last }) => self.on_restored(last.index),
@@ -86,19 +98,37 @@ impl<M: ThreadMachine> Member<M> {
         info!("Node {} continues from a snapshot up to index {last}", self.roster.id);
     }
 
-    /// Sends the program's commands to the leader. Returns whether there were any.
-    fn poll_operations(&mut self, out: &mut dyn Outbox) -> bool {
-        let mut has_sent = false;
-        while let Some(length) = self.operations.poll(&mut self.outgoing) {
+    #[inline]
+    fn send_outgoing_reply(&mut self, at: Endpoint, length: usize, out: &mut dyn Outbox) {
+        let outgoing = std::mem::take(&mut self.outgoing);
+        if length > usize::from(DATAGRAM_BYTES) {
+            self.start_download(at, &outgoing[..length], out);
+        } else {
+            self.send_reply(at, &outgoing[..length], out);
+        }
+        self.outgoing = outgoing;
+    }
+
+    /// Sends the program's commands to the leader. Returns whether there were any datagrams.
+    fn poll_commands(&mut self, out: &mut dyn Outbox) -> bool {
+        if self.commands.is_idle() {
+            return false;
+        }
+        let (leader, own) = (self.remote_leader(), self.roster.listen.into());
+        let (mut has_sent, mut local) = (false, Vec::new());
+        self.commands.poll(&self.node, &mut |datagram| {
             has_sent = true;
-            let (own, datagram) =
-                (self.roster.listen.into(), self.outgoing.get(..length).unwrap_or_default());
-            if let Some(leader) = self.remote_leader() {
-                self.port.send(leader, datagram, self.now, out);
-            } else if let Err(error) = self.node.receive(own, datagram) {
-                log_dropped(own, error);
+            match leader {
+                Some(leader) => self.port.send(leader, datagram, self.now, out),
+                None => local.push(datagram.to_vec()),
             }
+        });
+        for datagram in local {
+            self.on_client_datagram(own, &datagram, out);
         }
         has_sent
     }
 }
+
+/// How often the program's commands are polled in one round, so that long ones starve no timer.
+const MOST_PASSES: usize = 8;

@@ -20,7 +20,8 @@ impl<M: ThreadMachine> Member<M> {
             return Ok(());
         }
         if !self.settings.starts_over {
-            self.operations.fail_all(HALTED);
+            self.commands.fail_all(HALTED);
+            self.reads.fail_all(HALTED);
             return Ok(());
         }
         let (id, last) = (self.roster.id, self.node.raft().last().index);
@@ -89,7 +90,7 @@ impl<M: ThreadMachine> Member<M> {
         }
         self.node = blank(&self.settings)?;
         self.node.storage_mut().tick(self.now);
-        self.operations.ask_again();
+        self.reads.retry_all();
         self.waiting.end_all();
         self.restart_journal();
         Ok(())

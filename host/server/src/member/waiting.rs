@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use coracle::message::{Message, Want};
+use coracle::wire::{Header, Route};
 use coracle::{ClientId, ClientRequest, Index, Ticks, wire};
-use log::debug;
 
 use super::Member;
+use crate::environment::Outbox;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, HostNode, ThreadMachine};
 use crate::seal::FastChecksum;
@@ -49,7 +50,7 @@ impl<M: ThreadMachine> Member<M> {
 
     /// Hands queries to the node that have waited here, but leaves half of its places to others. Whether
     /// there were any.
-    pub(super) fn ask_for_waiting(&mut self) -> bool {
+    pub(super) fn ask_for_waiting(&mut self, out: &mut dyn Outbox) -> bool {
         self.waiting.look(&self.node, self.now);
         let most = (self.settings.tables.pending / 2).max(1);
         let mut has_asked = false;
@@ -57,8 +58,11 @@ impl<M: ThreadMachine> Member<M> {
             && let Some((from, datagram)) = self.waiting.take()
         {
             has_asked = true;
-            if let Err(error) = self.node.receive(from, &datagram) {
-                debug!("a query of {from} that has waited is dropped: {error:?}");
+            if let Ok((Header { number, route: Route::Client(route) }, Message::Request(request))) =
+                wire::decode(&datagram, &FastChecksum)
+            {
+                let length = datagram.len();
+                self.deliver(from, ClientRequest { route, number, request, length }, out);
             }
         }
         has_asked

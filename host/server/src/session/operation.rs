@@ -44,8 +44,8 @@ impl Session {
         inquiry: Inquiry,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let deadline = self.now().saturating_add(limit);
-        (self.refused_since, self.timeout) = (None, None);
+        let mut deadline = self.now().saturating_add(limit);
+        (self.refused_since, self.timeout, self.refused_length) = (None, None, None);
         let counters = *self.client.counters();
         let mut operation = Operation {
             inquiry,
@@ -59,6 +59,12 @@ impl Session {
             if self.is_in_another_epoch() {
                 return Err(by_fate(self.client.cancel(), "the session belongs to another epoch"));
             }
+            if let Some((done, total)) = self.client.take_progress() {
+                deadline = now.saturating_add(limit);
+                operation.inquiry = Inquiry::new(now, limit, Duration::ZERO);
+                self.progress.iter_mut().for_each(|told| told(done, total));
+            }
+            let refusal = self.client.refusal();
             let is_redirected = self.client.counters().redirects != counters.redirects;
             self.inquire(&mut operation.inquiry, now, is_redirected);
             let is_refused = self.is_refused(now);
@@ -72,7 +78,17 @@ impl Session {
                     let index = match outcome {
                         Outcome::Applied { entry, .. } => entry.index,
                         Outcome::Answered { index, .. } => index,
-                        _ => return take(outcome),
+                        _ => {
+                            let is_refused = matches!(
+                                outcome,
+                                Outcome::Refused { fate: Fate::NothingHappened, .. }
+                            );
+                            let Some(refusal) = refusal.filter(|_| is_refused) else {
+                                return take(outcome);
+                            };
+                            self.refused_length = Some(refusal.limit);
+                            return Err(Failure::Refused(refusal.to_string()));
+                        }
                     };
                     let result = take(outcome);
                     self.epoch = Some(epoch);

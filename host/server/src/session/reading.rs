@@ -10,7 +10,8 @@ use super::Session;
 use super::inquiry::Inquiry;
 use super::link::ticks;
 use crate::failure::{FORMED_ANEW, Failure, ended, is_not_understood, not_started, not_understood};
-use crate::limits::DATAGRAM_BYTES;
+use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
+use crate::transfer::LongClient;
 
 impl Session {
     /// Runs a linearizable query. `take` extracts the result from the answer's postcard bytes.
@@ -34,11 +35,10 @@ impl Session {
         query: &impl Serialize,
         take: impl Fn(&[u8]) -> Option<T>,
     ) -> Result<Option<T>, Failure> {
-        let mut buffer = [0; DATAGRAM_BYTES as usize];
-        let bytes = postcard::to_slice(query, &mut buffer)
+        let bytes = postcard::to_extend(query, Vec::new())
             .map_err(|error| Failure::Refused(format!("the query cannot be sent: {error}")))?;
         self.turn_to_reader();
-        let answer = self.read(bytes, take);
+        let answer = self.read(&bytes, take);
         self.turn_to_reader();
         answer
     }
@@ -51,8 +51,10 @@ impl Session {
         match self.link.client(self.client.servers(), (shortest, longest)) {
             // Members hold a query for about two repetitions.
             Ok(reader) => {
-                (self.reader, self.held) =
-                    (Some(reader), Duration::from_micros(longest.0).saturating_mul(2));
+                (self.reader, self.held) = (
+                    Some(LongClient::new(reader)),
+                    Duration::from_micros(longest.0).saturating_mul(2),
+                );
             }
             Err(error) => warn!("queries keep their pace: {error}"),
         }
@@ -73,7 +75,16 @@ impl Session {
         loop {
             self.client.query(query).map_err(not_started)?;
             let inquiry = Inquiry::new(self.now(), self.limits.read, self.held);
-            let answer = self.drive(self.limits.read, inquiry, |outcome| answered(outcome, &take));
+            let mut is_too_long = None;
+            let answer = self.drive(self.limits.read, inquiry, |outcome| {
+                if let Outcome::AnswerTooLong { bytes } = outcome {
+                    // An older version reports the size of its buffer.
+                    is_too_long =
+                        Some(bytes.saturating_sub(usize::from(DATAGRAM_BYTES)).max(SHORT_BYTES));
+                }
+                answered(outcome, &take)
+            });
+            self.refused_length = self.refused_length.or(is_too_long);
             let answer = match answer.map_err(Failure::without_effect)? {
                 Answered::With(answer) => answer,
                 Answered::NotUnderstood => return Ok(None),

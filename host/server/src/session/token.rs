@@ -4,13 +4,9 @@ use coracle::Ticket;
 
 /// Encodes a ticket in hexadecimal. A checksum keeps a copying mistake from producing another
 /// command.
-pub fn encode(ticket: &Ticket<'_>) -> Option<String> {
-    let mut bytes = vec![0; ticket.command().len() + OVERHEAD_BYTES];
-    let length = ticket.encode(&mut bytes)?;
-    bytes.truncate(length);
-    let sum = crc32fast::hash(&bytes);
-    bytes.extend(sum.to_le_bytes());
-    Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+pub fn encode(ticket: &[u8]) -> String {
+    let sum = crc32fast::hash(ticket).to_le_bytes();
+    ticket.iter().chain(&sum).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Decodes a token into the bytes of its ticket.
@@ -37,9 +33,6 @@ pub fn decode(token: &str) -> Result<Vec<u8>, String> {
     Ok(ticket.to_vec())
 }
 
-/// An upper bound on a ticket's size without its command.
-const OVERHEAD_BYTES: usize = 80;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -49,14 +42,13 @@ mod tests {
 
     #[test]
     fn a_token_is_its_ticket() {
-        let ticket = Ticket::decode(&TICKET).unwrap();
-        let token = encode(&ticket).unwrap();
+        let token = encode(&TICKET);
         assert_eq!(decode(&format!(" {token}\n")).as_deref(), Ok(&TICKET[..]));
     }
 
     #[test]
     fn a_token_that_was_copied_wrongly_is_none() {
-        let token = encode(&Ticket::decode(&TICKET).unwrap()).unwrap();
+        let token = encode(&TICKET);
         for length in 0..token.len() {
             assert!(decode(&token[..length]).is_err(), "{length}");
         }

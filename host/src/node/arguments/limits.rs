@@ -5,7 +5,7 @@ use std::str::FromStr;
 use clap::Args;
 use coracle::{Lease, TableLimits};
 use coracle_machines::store::Capacity;
-use coracle_server::limits::{MAX_PENDING, MAX_SESSIONS};
+use coracle_server::limits::{MAX_COMMAND_BYTES, MAX_PENDING, MAX_SESSIONS};
 use coracle_server::{Server, ThreadMachine};
 
 use crate::sizes::{LogArguments, STORE_KEYS, parse_buffer_size, parse_size};
@@ -20,6 +20,9 @@ pub struct LimitArguments {
     /// Maximum unacknowledged bytes per follower
     #[arg(long, value_name = "BYTES", default_value = "64KiB", value_parser = parse_buffer_size)]
     window: usize,
+    /// Maximum size of a command or an answer, up to 64MiB. For commands the leader's setting applies
+    #[arg(long, value_name = "BYTES", default_value = "1088KiB", value_parser = parse_command_size)]
+    command_bytes: usize,
     /// Maximum snapshot datagrams per heartbeat [default: 256; 1280 for wan, 2560 for quiet]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     snapshot_chunks: Option<u16>,
@@ -73,6 +76,7 @@ impl LimitArguments {
         let server = server
             .log(self.log.log_bytes, self.log.log_entries)
             .window(self.window)
+            .command_bytes(self.command_bytes)
             .snapshot_chunks(self.snapshot_chunks.unwrap_or(profile.snapshot_chunks()))
             .tables(self.tables());
         match self.clock_drift.filter(|_| self.lease) {
@@ -90,6 +94,12 @@ impl LimitArguments {
     pub fn tables(&self) -> TableLimits {
         TableLimits { sessions: usize::from(self.sessions), pending: usize::from(self.pending) }
     }
+}
+
+fn parse_command_size(text: &str) -> Result<usize, String> {
+    let bytes = usize::try_from(parse_size(text)?).ok().filter(|bytes| *bytes <= MAX_COMMAND_BYTES);
+    bytes
+        .ok_or_else(|| format!("{text} is more than the maximum of {}MiB", MAX_COMMAND_BYTES >> 20))
 }
 
 /// A clock drift in thousandths.

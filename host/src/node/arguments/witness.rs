@@ -79,11 +79,12 @@ impl FromArgMatches for WitnessArguments {
 }
 
 /// The options that a witness refuses: clap's id, the flag and the reason.
-const OF_SERVERS: [(&str, &str, &str); 16] = [
+const OF_SERVERS: [(&str, &str, &str); 17] = [
     ("init", "--init_value", HOLDS_NOTHING),
     ("log_bytes", "--log-bytes", HAS_NO_LOG),
     ("log_entries", "--log-entries", HAS_NO_LOG),
     ("window", "--window", HAS_NO_LOG),
+    ("command_bytes", "--command-bytes", HAS_NO_LOG),
     ("snapshot_chunks", "--snapshot-chunks", HAS_NO_LOG),
     ("sessions", "--sessions", HOLDS_NOTHING),
     ("pending", "--pending", HOLDS_NOTHING),

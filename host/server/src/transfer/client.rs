@@ -1,0 +1,423 @@
+//! The core's client, extended to long requests and replies.
+//!
+//! The core's client runs the operation with an empty payload, and decides where to send it and when
+//! to retry. Its clock stops while a transfer makes progress.
+
+mod download;
+mod upload;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+
+use coracle::message::{Answer, Message, Refusal, Want};
+use coracle::wire::{self, Header};
+use coracle::{ClientDropped, ClientEvent, Fate, NodeId, Outcome, StartError, Ticket, Ticks};
+
+use super::{CommandId, Echo, FULL_BYTES, Report, Step, with_hints};
+use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES, SHORT_BYTES};
+use crate::platform::HostClient;
+use crate::seal::FastChecksum;
+use download::Download;
+use upload::Upload;
+
+/// A sans-IO client for commands, queries and replies of any size.
+pub struct LongClient {
+    client: Box<HostClient>,
+    transfer: Box<Transfer>,
+}
+
+/// The state beside the core's client.
+struct Transfer {
+    now: Ticks,
+    /// The operation's first request number, and its latest request with the time of sending.
+    first: u64,
+    latest: Option<(Header, Ticks)>,
+    /// The number of its first request that was long enough for a long reply.
+    full_from: u64,
+    after: Option<CommandId>,
+    upload: Option<Upload>,
+    download: Option<Download>,
+    /// The most pieces of a reply that had arrived, over all attempts.
+    most_fetched: usize,
+    /// The payload of a long reply, once the core's client has accepted the rest.
+    payload: Option<Vec<u8>>,
+    /// A long reply that its member can drop.
+    release: Option<(SocketAddr, u32)>,
+    refusal: Option<TooLong>,
+    progress: Option<(usize, usize)>,
+    buffer: [u8; DATAGRAM_BYTES as usize],
+}
+
+/// A request that the leader refused for its length.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooLong {
+    pub bytes: usize,
+    pub limit: usize,
+    /// The member that keeps the limit at one datagram.
+    pub by: Option<NodeId>,
+}
+
+impl LongClient {
+    pub fn new(client: Box<HostClient>) -> Self {
+        Self { client, transfer: Box::new(Transfer::new(Ticks(0))) }
+    }
+
+    /// Starts a command, given as its postcard bytes.
+    pub fn command(&mut self, bytes: impl AsRef<[u8]> + Into<Vec<u8>>) -> Result<(), StartError> {
+        let is_long = check_length(bytes.as_ref())? > LONGEST_SINGLE;
+        self.client.command(if is_long { &[] } else { bytes.as_ref() })?;
+        self.restart(is_long.then(|| bytes.into()));
+        Ok(())
+    }
+
+    /// Starts a query, given as its postcard bytes.
+    pub fn query(&mut self, bytes: &[u8]) -> Result<(), StartError> {
+        check_length(bytes)?;
+        let is_long = match self.client.query(bytes) {
+            Err(StartError::TooLarge { .. }) => self.client.query(&[]).map(|()| true)?,
+            started => started.map(|()| false)?,
+        };
+        self.restart(is_long.then(|| bytes.to_vec()));
+        Ok(())
+    }
+
+    /// Resends a ticket's command in its own session.
+    pub fn resume(&mut self, ticket: &Ticket<'_>) -> Result<(), StartError> {
+        self.client.resume(ticket)?;
+        self.restart(None);
+        Ok(())
+    }
+
+    /// Drops the buffers of the last operation, and takes those of the next.
+    pub fn restart(&mut self, upload: Option<Vec<u8>>) {
+        let upload = upload.map(Upload::new);
+        *self.transfer = Transfer { upload, ..Transfer::new(self.transfer.now) };
+    }
+
+    /// The encoded ticket of the command whose outcome is unknown. A long command has one only with
+    /// a `substitute`, which takes its place unless it has already taken effect.
+    pub fn ticket(&self, substitute: Option<&[u8]>) -> Option<Vec<u8>> {
+        let ticket = self.client.ticket()?;
+        let mut bytes = vec![0; ticket.command().len() + TICKET_OVERHEAD];
+        let length = ticket.encode(&mut bytes)?;
+        bytes.truncate(length);
+        if self.transfer.upload.is_none() {
+            return Some(bytes);
+        }
+        // The command comes last, and is empty.
+        bytes.pop();
+        postcard::to_extend(&substitute?, bytes).ok()
+    }
+
+    /// Takes over the long command that another client has cancelled, after [`resume`](Self::resume).
+    pub fn adopt(&mut self, command: Vec<u8>) {
+        self.transfer.upload = Some(Upload::exposed(command));
+    }
+
+    /// The bytes of the cancelled command, if it is long.
+    pub fn long_command(&self) -> Option<&[u8]> {
+        self.client.ticket().and(self.transfer.upload.as_ref()).map(Upload::bytes)
+    }
+
+    /// Makes the leader hold the command until that other one is in its log.
+    pub fn order_after(&mut self, after: Option<CommandId>) {
+        self.transfer.after = after;
+    }
+
+    /// Why the last operation was refused for its length, if it was.
+    pub fn refusal(&self) -> Option<TooLong> {
+        self.transfer.refusal
+    }
+
+    /// The bytes done and the total, if a transfer has advanced since the last call.
+    pub fn take_progress(&mut self) -> Option<(usize, usize)> {
+        self.transfer.progress.take()
+    }
+
+    pub fn cancel(&mut self) -> Fate {
+        let fate = self.client.cancel();
+        self.transfer.download = None;
+        self.transfer.upload.iter_mut().for_each(Upload::pause);
+        self.transfer.settle(fate)
+    }
+
+    pub fn tick(&mut self, elapsed: Ticks) {
+        let transfer = &mut *self.transfer;
+        if transfer.deadline().is_none() {
+            self.client.tick(elapsed);
+        }
+        transfer.now = transfer.now.plus(elapsed);
+        let now = transfer.now;
+        transfer.download.take_if(|download| download.flight.stalls_at() <= now);
+        transfer.upload.iter_mut().for_each(|upload| upload.pause_if_stalled(now));
+    }
+
+    pub fn next_timeout(&self) -> Option<Ticks> {
+        let (transfer, core) = (&self.transfer, self.client.next_timeout());
+        if transfer.release.is_some() || core == Some(Ticks(0)) {
+            return Some(Ticks(0));
+        }
+        transfer.deadline().map(|deadline| deadline.since(transfer.now)).or(core)
+    }
+
+    pub fn poll<'b>(&'b mut self, buffer: &'b mut [u8]) -> Option<ClientEvent<'b, SocketAddr>> {
+        let transfer = &mut *self.transfer;
+        if let Some((to, serial)) = transfer.release.take() {
+            let (header, _) = transfer.latest?;
+            let datagram = Step::Release { serial }.write(&header, &[], buffer)?;
+            return Some(ClientEvent::Send { to, datagram });
+        }
+        match self.client.poll(buffer) {
+            Some(ClientEvent::Send { to, datagram }) => {
+                Some(ClientEvent::Send { to, datagram: transfer.rewrite(datagram)? })
+            }
+            Some(ClientEvent::Finished { from, epoch, outcome }) => {
+                Some(ClientEvent::Finished { from, epoch, outcome: transfer.finish(outcome) })
+            }
+            None => transfer.poll(),
+        }
+    }
+
+    pub fn receive(&mut self, from: SocketAddr, datagram: &[u8]) -> Result<(), ClientDropped> {
+        let transfer = &mut *self.transfer;
+        let is_ours = |(echo, _): &(Echo, _)| echo.route.client == self.client.id();
+        let Some((echo, answer)) = Echo::read(datagram).filter(is_ours) else {
+            return self.client.receive(from, datagram);
+        };
+        let is_current = echo.number >= transfer.first && !self.client.is_idle();
+        let is_offer = transfer.upload.as_ref().is_some_and(|it| it.is_offered_by(echo.number));
+        let answer = match (Report::read(&answer), answer) {
+            (Some((Report::Piece { serial, index, bytes }, piece)), _) => {
+                let place = (index as usize, bytes as usize);
+                return self.on_piece(from, serial, place, piece, is_current);
+            }
+            (Some(_), _) if !is_current => return Err(ClientDropped::Stale),
+            (Some((Report::Refused { limit, by }, _)), _) => transfer.refuse(limit as usize, by),
+            (Some((report, bitmap)), _) => {
+                transfer.on_report(from, echo.number, report, bitmap);
+                return Ok(());
+            }
+            (None, Answer::Opened(_)) if is_offer && is_current => {
+                transfer.refuse(SHORT_BYTES, Some(echo.from))
+            }
+            // The core's client would give up, but a full request gets a long reply.
+            (None, Answer::Refused(Refusal::AnswerLongerThanRequest(bytes)))
+                if bytes as usize > FULL_BYTES && echo.number < transfer.full_from =>
+            {
+                Answer::Refused(Refusal::AnswerLongerThanRequest(saturate(FULL_BYTES)))
+            }
+            (None, _) => return self.client.receive(from, datagram),
+        };
+        self.pass_on(from, echo, answer)
+    }
+
+    /// Gives the core's client another answer in place of the one that arrived.
+    fn pass_on(
+        &mut self,
+        from: SocketAddr,
+        echo: Echo,
+        answer: Answer<'_>,
+    ) -> Result<(), ClientDropped> {
+        let datagram = echo.write(answer, &mut self.transfer.buffer);
+        self.client.receive(from, datagram.ok_or(ClientDropped::Unexpected)?)
+    }
+
+    /// `place` is the piece's index, and the length of the whole reply.
+    fn on_piece(
+        &mut self,
+        from: SocketAddr,
+        serial: u32,
+        (index, total): (usize, usize),
+        piece: &[u8],
+        is_current: bool,
+    ) -> Result<(), ClientDropped> {
+        let transfer = &mut *self.transfer;
+        let (now, is_wanted) = (transfer.now, is_current && transfer.payload.is_none());
+        if let (None, 0, true, Some((_, at))) =
+            (&transfer.download, index, is_wanted, transfer.latest)
+        {
+            transfer.download = Download::new(from, serial, total, now.since(at), now);
+            transfer.upload.iter_mut().for_each(Upload::pause);
+        }
+        let Some(download) = transfer.download.as_mut().filter(|it| it.serial == serial) else {
+            // A retry was answered too.
+            if index == 0 && transfer.latest.is_some() {
+                transfer.release = Some((from, serial));
+            }
+            return Err(ClientDropped::Stale);
+        };
+        download.add(index, piece, now);
+        if download.flight.count() > transfer.most_fetched {
+            transfer.most_fetched = download.flight.count();
+            transfer.progress = Some(download.progress());
+        }
+        let Some(download) = transfer.download.take_if(|it| it.flight.is_complete()) else {
+            return Ok(());
+        };
+        transfer.release = Some((from, serial));
+        let (echo, answer) = Echo::read(download.bytes()).ok_or(ClientDropped::Unexpected)?;
+        let (answer, payload) = match answer {
+            Answer::Applied { entry, response } => {
+                (Answer::Applied { entry, response: &[] }, response)
+            }
+            Answer::Answered { index, answer } => (Answer::Answered { index, answer: &[] }, answer),
+            _ => return Err(ClientDropped::Unexpected),
+        };
+        self.pass_on(from, echo, answer)?;
+        self.transfer.payload = Some(payload.to_vec());
+        Ok(())
+    }
+}
+
+impl Transfer {
+    const fn new(now: Ticks) -> Self {
+        Self {
+            now,
+            first: u64::MAX,
+            latest: None,
+            full_from: u64::MAX,
+            after: None,
+            upload: None,
+            download: None,
+            most_fetched: 0,
+            payload: None,
+            release: None,
+            refusal: None,
+            progress: None,
+            buffer: [0; DATAGRAM_BYTES as usize],
+        }
+    }
+
+    /// When to poll the transfer, if one is running.
+    fn deadline(&self) -> Option<Ticks> {
+        let download = self.download.as_ref().map(|it| it.flight.deadline(self.now));
+        download.or_else(|| self.upload.as_ref()?.deadline(self.now))
+    }
+
+    /// Turns the request for a long operation into an offer, and adds hints to others.
+    fn rewrite<'b>(&'b mut self, datagram: &'b [u8]) -> Option<&'b [u8]> {
+        let Ok((header, Message::Request(request))) = wire::decode(datagram, &FastChecksum) else {
+            return Some(datagram);
+        };
+        let command = match request.want {
+            Want::Command { session, sequence, .. } => Some((session, sequence)),
+            Want::Query { .. } => None,
+            Want::Open => return Some(datagram),
+            Want::Status | Want::Peers { .. } | Want::Admin(_) => {
+                // It belongs to a command that was cancelled.
+                self.upload = None;
+                return Some(datagram);
+            }
+        };
+        (self.first, self.latest) = (self.first.min(header.number), Some((header, self.now)));
+        let is_full = datagram.len() >= FULL_BYTES || self.upload.is_some();
+        if is_full {
+            self.full_from = self.full_from.min(header.number);
+        }
+        match &mut self.upload {
+            Some(upload) => {
+                let offer = upload.offer(header.number, command, self.after, self.now);
+                Step::Offer(offer).write(&header, &[], &mut self.buffer)
+            }
+            None if is_full || self.after.is_some() => {
+                with_hints(&header, &request, self.after, &mut self.buffer).or(Some(datagram))
+            }
+            None => Some(datagram),
+        }
+    }
+
+    fn poll(&mut self) -> Option<ClientEvent<'_, SocketAddr>> {
+        let (header, _) = self.latest?;
+        let (to, step, bytes) = match &mut self.download {
+            Some(download) => download.poll(self.now)?,
+            None => self.upload.as_mut()?.poll(self.now)?,
+        };
+        Some(ClientEvent::Send { to, datagram: step.write(&header, bytes, &mut self.buffer)? })
+    }
+
+    fn on_report(&mut self, from: SocketAddr, echo: u64, report: Report, bitmap: &[u8]) {
+        if let Report::Gone { serial } = report {
+            self.download.take_if(|download| download.serial == serial);
+        }
+        if let Some(upload) = &mut self.upload
+            && upload.on_report(from, echo, report, bitmap, self.now)
+        {
+            self.progress = Some(upload.progress());
+        }
+    }
+
+    fn refuse(&mut self, limit: usize, by: Option<NodeId>) -> Answer<'static> {
+        let bytes = self.upload.as_ref().map_or(0, |upload| upload.bytes().len());
+        self.refusal = Some(TooLong { bytes, limit, by });
+        Answer::Refused(Refusal::TooLarge(saturate(limit)))
+    }
+
+    /// A request cannot take effect before each of its parts has been sent.
+    fn settle(&self, fate: Fate) -> Fate {
+        let is_withheld = self.upload.as_ref().is_some_and(|upload| !upload.is_exposed());
+        if is_withheld { Fate::NothingHappened } else { fate }
+    }
+
+    fn finish<'b>(&'b mut self, outcome: Outcome<'b>) -> Outcome<'b> {
+        let outcome = match outcome {
+            Outcome::Refused { refusal, fate } => {
+                Outcome::Refused { refusal, fate: self.settle(fate) }
+            }
+            outcome => outcome,
+        };
+        if !matches!(outcome, Outcome::Refused { fate: Fate::NothingHappened, .. }) {
+            self.refusal = None;
+        }
+        (self.upload, self.download, self.first) = (None, None, u64::MAX);
+        match (outcome, &self.payload) {
+            (Outcome::Applied { entry, .. }, Some(response)) => {
+                Outcome::Applied { entry, response }
+            }
+            (Outcome::Answered { index, .. }, Some(answer)) => Outcome::Answered { index, answer },
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+/// For status and operators' requests, servers and counters.
+impl Deref for LongClient {
+    type Target = HostClient;
+
+    fn deref(&self) -> &HostClient {
+        &self.client
+    }
+}
+
+impl DerefMut for LongClient {
+    fn deref_mut(&mut self) -> &mut HostClient {
+        &mut self.client
+    }
+}
+
+impl fmt::Display for TooLong {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { bytes, limit, by } = self;
+        write!(f, "the request has {bytes} bytes, and the limit is {limit}")?;
+        match by {
+            Some(id) => write!(f, " while node {id} runs an older version, is a board or is down"),
+            None => f.write_str(" (the leader's --command-bytes)"),
+        }
+    }
+}
+
+const fn check_length(bytes: &[u8]) -> Result<usize, StartError> {
+    match bytes.len() {
+        length @ ..=MAX_COMMAND_BYTES => Ok(length),
+        _ => Err(StartError::TooLarge { limit: MAX_COMMAND_BYTES }),
+    }
+}
+
+fn saturate(value: usize) -> u32 {
+    u32::try_from(value).unwrap_or(u32::MAX)
+}
+
+/// No entry holds a longer command. One of this length fits a datagram together with its hints.
+const LONGEST_SINGLE: usize = 1055;
+/// An upper bound on a ticket's size without its command.
+const TICKET_OVERHEAD: usize = 80;

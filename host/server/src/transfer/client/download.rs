@@ -1,0 +1,58 @@
+//! A client's side of a long reply.
+
+use std::net::SocketAddr;
+
+use coracle::Ticks;
+
+use super::saturate;
+use super::upload::LONGEST_GUESS;
+use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES};
+use crate::transfer::flight::Flight;
+use crate::transfer::{PART_BYTES, Step, WINDOW, part_range};
+
+pub struct Download {
+    from: SocketAddr,
+    pub serial: u32,
+    pub flight: Flight,
+    /// The reply, encoded like any other.
+    bytes: Vec<u8>,
+}
+
+impl Download {
+    /// `waited` is the time since the request. Returns `None` for a length that no member sends.
+    pub fn new(
+        from: SocketAddr,
+        serial: u32,
+        total: usize,
+        waited: Ticks,
+        now: Ticks,
+    ) -> Option<Self> {
+        (total <= MAX_COMMAND_BYTES + usize::from(DATAGRAM_BYTES)).then(|| Self {
+            from,
+            serial,
+            flight: Flight::new(total.div_ceil(PART_BYTES), WINDOW, waited.min(LONGEST_GUESS), now),
+            bytes: vec![0; total],
+        })
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub fn progress(&self) -> (usize, usize) {
+        (part_range(self.flight.count(), self.bytes.len()).start, self.bytes.len())
+    }
+
+    pub fn add(&mut self, index: usize, piece: &[u8], now: Ticks) {
+        let range = part_range(index, self.bytes.len());
+        if range.len() == piece.len() {
+            self.bytes[range].copy_from_slice(piece);
+            self.flight.confirm([index], now);
+        }
+    }
+
+    pub fn poll(&mut self, now: Ticks) -> Option<(SocketAddr, Step, &[u8])> {
+        let index = saturate(self.flight.poll(now)?);
+        Some((self.from, Step::Fetch { serial: self.serial, index }, &[]))
+    }
+}
