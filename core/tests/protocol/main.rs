@@ -6,6 +6,8 @@ mod callers;
 mod envelope;
 mod flow_rules;
 mod levels;
+#[cfg(feature = "alloc")]
+mod long;
 mod narrow;
 mod node_entries;
 mod node_storage;

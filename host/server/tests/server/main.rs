@@ -8,3 +8,4 @@ mod members;
 mod readme;
 mod safety;
 mod session;
+mod sizes;
