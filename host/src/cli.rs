@@ -13,6 +13,8 @@ use crate::bench::{BenchArguments, FloorArguments};
 use crate::broker::BrokerArguments;
 use crate::client::{ANYWHERE, ClientArguments, OF_SET};
 use crate::cluster::ClusterArguments;
+use crate::config_file::check::ConfigArguments;
+use crate::config_file::options;
 use crate::environment;
 use crate::health::HealthArguments;
 #[cfg(target_os = "linux")]
@@ -28,14 +30,16 @@ use crate::node::NodeArguments;
 use crate::print::complain;
 use crate::recover::RecoverArguments;
 use crate::restore::RestoreArguments;
+use crate::setup::init::InitArguments;
+use crate::setup::join::JoinArguments;
 use crate::status::StatusArguments;
 
 /// A replicated key-value store, locks and service failover for small clusters
 ///
 /// coracle keeps data consistent across a few machines, using Raft over UDP, and keeps serving
 /// while a majority of them is up. Try it with `coracle cluster`. For a real cluster, run
-/// `coracle node` on each machine, then store keys with `coracle client` or run a service on one
-/// machine at a time with `coracle hold`.
+/// `coracle init` on one machine and `coracle join` on the others. Then store keys with
+/// `coracle client`, or run a service on one machine at a time with `coracle hold`.
 ///
 /// Without a key (see `coracle key`), use trusted networks only.
 #[derive(Parser)]
@@ -48,8 +52,12 @@ pub struct Cli {
     /// error for `cluster` and warn otherwise]
     #[arg(long, global = true, value_name = "LEVEL", display_order = 901)]
     pub log: Option<LevelFilter>,
+    /// Configuration file; see `coracle config` [default: CORACLE_CONFIG,
+    /// ~/.config/coracle/coracle.toml or /etc/coracle/coracle.toml]
+    #[arg(long, global = true, value_name = "FILE", display_order = 899)]
+    pub config_file: Option<PathBuf>,
     /// Key file for encrypting and authenticating datagrams; see `coracle key` [default:
-    /// CORACLE_KEY_FILE, or no encryption]
+    /// CORACLE_KEY_FILE, the configuration file's, or no encryption]
     #[arg(long, global = true, value_name = "FILE", display_order = 900)]
     pub key_file: Option<PathBuf>,
     /// Accept key and token files that all users can read, as Docker and Kubernetes mount them
@@ -85,9 +93,49 @@ pub enum Action {
     /// inject faults (kill, pause, partition, loss) and change the members (join, remove). `help`
     /// lists all commands. Input may come from a pipe. The nodes exit with the prompt.
     Cluster(ClusterArguments),
+    /// Create a cluster on this machine, and print an invitation for the others
+    ///
+    /// Writes a new key, the configuration file and the node's data. As root with systemd it also
+    /// starts the node as coracle.service; otherwise start it with `coracle node`.
+    ///
+    /// Standard output has only the invitation, which contains the key. It is safe to repeat this
+    /// command: a machine that is set up keeps its cluster, even if it has lost its data.
+    Init(InitArguments),
+    /// Add this machine to a cluster, as a server or a witness
+    ///
+    /// Reads an invitation from `coracle init` or `coracle invite`, and writes the key and the
+    /// configuration file. As root with systemd it also starts the node as coracle.service, and
+    /// waits until it is a member; otherwise start it with `coracle node`.
+    ///
+    /// It is safe to repeat this command. A machine that was wiped takes its old place if it has
+    /// the same name and address.
+    Join(JoinArguments),
+    /// Print an invitation for `coracle join`
+    ///
+    /// It contains the cluster's key, and is valid until that is rotated. Keep it secret.
+    Invite,
+    /// Check the configuration file
+    ///
+    /// `coracle init` and `coracle join` write it. The node and the other commands read it, and
+    /// flags and the environment override it:
+    ///
+    ///   version = 1
+    ///   name = "a"                 # this machine; omit it if it runs no node
+    ///   key-file = "cluster.key"   # paths are relative to this file
+    ///
+    ///   [node]                     # options of `coracle node`
+    ///   profile = "lan"
+    ///
+    ///   [machines]
+    ///   a = { id = 1, address = "10.0.0.1:9000" }
+    ///   w = { id = 3, address = "10.0.0.3:9000", witness = true }
+    #[command(verbatim_doc_comment)]
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the brackets are TOML's")]
+    Config(ConfigArguments),
     /// Run one node of a cluster
     ///
-    /// Name the nodes on the command line, in a file, or by local ports as in raft-homework:
+    /// After `coracle init` or `coracle join` it needs no options, and runs as a service. Otherwise
+    /// name the nodes on the command line, in a file, or by local ports as in raft-homework:
     ///
     ///   coracle node --id 1 --listen HOST:PORT --peer 2=HOST:PORT --peer 3=HOST:PORT
     ///   coracle node --config FILE 0
@@ -281,8 +329,12 @@ impl Cli {
     /// and 2 otherwise.
     pub fn read() -> Self {
         let words = environment::complete(Self::command, std::env::args_os().collect());
-        let words = words.unwrap_or_else(|why| refuse("node", why));
-        Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
+        let mut words = words.unwrap_or_else(|why| refuse("node", why));
+        let file = options::complete(&mut words).unwrap_or_else(|why| {
+            complain(format_args!("error: {why}"));
+            std::process::exit(1)
+        });
+        let mut cli = Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
             let error = naming_the_feature(error);
             let status = match subcommand(&words) {
                 Some((_, verb)) if verb == "client" && error.use_stderr() => 1,
@@ -290,7 +342,11 @@ impl Cli {
                 _ => error.exit_code(),
             };
             exit(&error, status)
-        })
+        });
+        if let Action::Node(node) = &mut cli.action {
+            node.file = file;
+        }
+        cli
     }
 }
 

@@ -4,9 +4,11 @@ use std::io;
 use std::process::ExitCode;
 
 use clap::Args;
+use coracle::NodeId;
 use coracle_store::Client;
 use coracle_store::health::{Health, Severity, check};
 
+use crate::config_file::adopted_names;
 use crate::key;
 use crate::print::{complain, delivered, print};
 use crate::servers::{ServersArguments, limit};
@@ -33,7 +35,12 @@ pub fn run(arguments: &HealthArguments) -> ExitCode {
         Err(error) => return arguments.fail(&error),
     };
     limit(&mut session, Some(arguments.timeout.into()));
-    arguments.report(&check(&mut Client::new(session), arguments.timeout.into()))
+    let mut health = check(&mut Client::new(session), arguments.timeout.into());
+    let mut names = adopted_names();
+    for member in &mut health.members {
+        member.name = names.remove(&NodeId(member.id));
+    }
+    arguments.report(&health)
 }
 
 impl HealthArguments {

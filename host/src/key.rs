@@ -14,6 +14,7 @@ use coracle::{Key, Server};
 use coracle_server::{Keyring, Session};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
+use crate::config_file::{self, ConfigFile};
 use crate::print::{hex, print};
 
 /// Arguments of `coracle key`.
@@ -53,10 +54,45 @@ enum Kind {
 /// # Errors
 /// If a file is named but unusable.
 pub fn take(file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
-    let _first = ALLOWS_READABLE.set(allow_readable || is_enabled(READABLE_VARIABLE)?);
+    set_readable(allow_readable)?;
     let file =
         file.or_else(|| env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from));
     file.map_or(Ok(()), load)
+}
+
+/// Takes the value of `--allow-readable-secrets`.
+///
+/// # Errors
+/// If its variable is invalid.
+pub fn set_readable(is_allowed: bool) -> io::Result<()> {
+    let _first = ALLOWS_READABLE.set(is_allowed || is_enabled(READABLE_VARIABLE)?);
+    Ok(())
+}
+
+/// Loads the configuration file's key, unless this process has keys already.
+///
+/// # Errors
+/// If the file is unusable.
+pub fn take_default(file: &Path) -> io::Result<()> {
+    if keys().is_none() {
+        let _first = KEYS.set(open_default(file)?);
+        let _first = FILE.set(file.to_owned());
+    }
+    Ok(())
+}
+
+/// Opens the configuration file's key.
+///
+/// # Errors
+/// If the file is unusable.
+pub fn open_default(file: &Path) -> io::Result<Keyring> {
+    open(file).map_err(|error| match fs::File::open(file) {
+        Err(denied) if denied.kind() == io::ErrorKind::PermissionDenied => io::Error::new(
+            denied.kind(),
+            format!("{error}; use sudo, or pass --key-file with a key that you can read"),
+        ),
+        Ok(_) | Err(_) => error,
+    })
 }
 
 /// Whether files with secrets may be readable by all users.
@@ -74,19 +110,20 @@ fn is_enabled(variable: &str) -> io::Result<bool> {
 }
 
 fn load(file: PathBuf) -> io::Result<()> {
-    let keys = if allows_readable_secrets() {
-        Keyring::open_readable(&file)?
-    } else {
-        Keyring::open(&file).map_err(|error| {
-            let hint = ", or in a container pass --allow-readable-secrets";
-            let is_mode =
-                error.kind() == io::ErrorKind::PermissionDenied && is_only_readable(&file);
-            io::Error::new(error.kind(), format!("{error}{}", if is_mode { hint } else { "" }))
-        })?
-    };
-    let _first = KEYS.set(keys);
+    let _first = KEYS.set(open(&file)?);
     let _first = FILE.set(file);
     Ok(())
+}
+
+fn open(file: &Path) -> io::Result<Keyring> {
+    if allows_readable_secrets() {
+        return Keyring::open_readable(file);
+    }
+    Keyring::open(file).map_err(|error| {
+        let hint = ", or in a container pass --allow-readable-secrets";
+        let is_mode = error.kind() == io::ErrorKind::PermissionDenied && is_only_readable(file);
+        io::Error::new(error.kind(), format!("{error}{}", if is_mode { hint } else { "" }))
+    })
 }
 
 /// Whether all users can read this file, but not write it.
@@ -150,6 +187,9 @@ pub fn session(servers: &[Server<SocketAddr>]) -> io::Result<Session> {
 /// # Errors
 /// If there is no key to derive from, or the output fails.
 pub fn run(arguments: &KeyArguments) -> io::Result<()> {
+    if !arguments.is_new() && keys().is_none() {
+        config_file::current()?.map_or(Ok(()), ConfigFile::adopt)?;
+    }
     let key = match arguments.kind {
         Kind::New => Some(new()?),
         Kind::Operator => first()?.operator(),
@@ -178,12 +218,13 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
 }
 
 /// Formats a key as a line of a key file.
-fn line(key: &Key) -> String {
+pub fn line(key: &Key) -> String {
     let (kind, secret) = parts(key);
     format!("{kind} {}", hex(secret.as_ref().map_or(&[], |secret| secret)))
 }
 
-fn new() -> io::Result<Key> {
+/// Draws a member key.
+pub fn new() -> io::Result<Key> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|error| io::Error::other(error.to_string()))?;
     Ok(Key::Member(secret))
@@ -220,7 +261,7 @@ fn parts(key: &Key) -> (&'static str, Option<[u8; 32]>) {
 }
 
 /// Restricts the output file, which a shell redirection creates world-readable.
-fn protect_output() -> io::Result<()> {
+pub fn protect_output() -> io::Result<()> {
     let output = io::stdout();
     if FileType::from_raw_mode(fstat(&output)?.st_mode) == FileType::RegularFile {
         fchmod(&output, Mode::RUSR | Mode::WUSR)?;

@@ -9,10 +9,12 @@ mod client;
 mod cluster;
 mod commands;
 mod config;
+mod config_file;
 mod console;
 mod counters;
 mod environment;
 mod faults;
+mod files;
 mod health;
 mod hold;
 mod holds;
@@ -26,6 +28,7 @@ mod lines;
 mod live;
 mod logging;
 mod machine;
+mod machines;
 mod manual;
 mod member;
 mod node;
@@ -36,31 +39,35 @@ mod prompt;
 mod recover;
 mod restore;
 mod servers;
+mod setup;
 mod signals;
 mod sizes;
 mod status;
+mod systemd;
 mod timing;
+mod toml_file;
 
 use std::io;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use log::LevelFilter;
 
 use cli::{Action, Cli};
+use config_file::ConfigFile;
 use print::failed;
 use prompt::Prompt;
 
 fn main() -> ExitCode {
-    let Cli { action, log, key_file, allow_readable_secrets } = Cli::read();
+    let Cli { action, log, config_file, key_file, allow_readable_secrets } = Cli::read();
+    config_file::choose(config_file);
     #[cfg(target_os = "linux")]
     if let Action::Guard(arguments) = &action {
         // A process can enter a namespace only while it has a single thread.
         return arguments.run();
     }
     logging::start(log, usual_level(&action));
-    if action.uses_keys()
-        && let Err(error) = key::take(key_file, allow_readable_secrets)
-    {
+    if let Err(error) = take_keys(&action, key_file, allow_readable_secrets) {
         let status = match &action {
             Action::Health(arguments) => arguments.fail(&error),
             _ => failed(format_args!("error: {error}")),
@@ -74,6 +81,17 @@ fn main() -> ExitCode {
     let status = run(action);
     logging::settle();
     status
+}
+
+fn take_keys(action: &Action, file: Option<PathBuf>, allow_readable: bool) -> io::Result<()> {
+    match action {
+        Action::Init(_) | Action::Join(_) | Action::Config(_) if file.is_some() => {
+            Err(io::Error::other("--key-file does not apply: the configuration file names the key"))
+        }
+        Action::Init(_) | Action::Join(_) | Action::Config(_) => key::set_readable(allow_readable),
+        _ if action.uses_keys() => key::take(file, allow_readable),
+        _ => Ok(()),
+    }
 }
 
 fn run(action: Action) -> ExitCode {
@@ -92,8 +110,16 @@ fn run(action: Action) -> ExitCode {
         Action::Floor(arguments) => end(bench::floor::run(&arguments)),
         Action::Node(arguments) => {
             let timing = arguments.check().unwrap_or_else(|why| cli::refuse("node", why));
-            end(node::run(&arguments, timing))
+            let adopted = arguments.file.map_or(Ok(()), ConfigFile::adopt);
+            end(adopted.and_then(|()| node::run(&arguments, timing)))
         }
+        Action::Init(arguments) => end(setup::init::run(&arguments)),
+        Action::Join(arguments) => {
+            arguments.check().unwrap_or_else(|why| cli::refuse("join", why));
+            end(setup::join::run(&arguments))
+        }
+        Action::Invite => end(setup::invitation::run()),
+        Action::Config(arguments) => config_file::check::run(&arguments),
         #[cfg(feature = "zeromq")]
         Action::ZeromqNode(arguments) => end(broker::run(&arguments)),
         Action::Client(arguments) => client::run(&arguments),
@@ -125,6 +151,10 @@ const fn usual_level(action: &Action) -> LevelFilter {
         #[cfg(feature = "zeromq")]
         Action::ZeromqNode(_) => LevelFilter::Warn,
         Action::Node(_)
+        | Action::Init(_)
+        | Action::Join(_)
+        | Action::Invite
+        | Action::Config(_)
         | Action::Client(_)
         | Action::Health(_)
         | Action::Hold(_)

@@ -90,12 +90,13 @@ fn page(man: &Man, command: &Command) -> io::Result<Vec<u8>> {
     Ok(page)
 }
 
-/// The files used by the packaged systemd unit (`host/package`).
-const FILES: [(&str, &str); 4] = [
-    ("/etc/coracle/nodes", "The nodes of the cluster. `systemctl start coracle@1` starts node1"),
+/// The files used by the packaged systemd units (`host/package`).
+const FILES: [(&str, &str); 5] = [
+    ("/etc/coracle/coracle.toml", "This machine's configuration; see coracle-config(1)"),
     ("/etc/coracle/cluster.key", "The cluster's key, identical on all of its machines"),
-    ("/etc/default/coracle", "Extra options for this machine's nodes"),
-    ("/var/lib/coracle", "The nodes' data, in one directory per node id"),
+    ("/var/lib/coracle/node", "The data of coracle.service"),
+    ("/etc/coracle/nodes", "The nodes of a cluster without coracle.toml; coracle@1 runs node1"),
+    ("/etc/default/coracle", "Extra options for the units coracle@N"),
 ];
 
 #[cfg(test)]

@@ -9,7 +9,9 @@ use clap::{Args, Subcommand};
 use coracle::{Change, NodeId};
 use coracle_server::{Failure, Listing, MemberList, Session};
 
+use crate::cli::refuse;
 use crate::config::parse_number;
+use crate::config_file::{adopted, adopted_names};
 use crate::key;
 use crate::print::{complain, failed, give, give_done};
 use crate::servers::{ServersArguments, limit};
@@ -58,9 +60,9 @@ enum MemberAction {
     /// up and taken the old member's role, removes the old member. Each step is printed. If one
     /// fails, run the same command again to continue.
     Replace {
-        /// Id of the member to remove
-        #[arg(value_name = "OLD", value_parser = parse_number)]
-        old: u32,
+        /// Id or machine name of the member to remove
+        #[arg(value_name = "OLD")]
+        old: String,
         /// Address at which the members can reach the new node
         #[arg(value_name = "HOST:PORT")]
         address: String,
@@ -81,9 +83,8 @@ enum MemberAction {
 
 #[derive(Args)]
 struct Named {
-    /// Id of the member
-    #[arg(value_parser = parse_number)]
-    id: u32,
+    /// Id or machine name of the member
+    id: String,
     /// Which servers to ask.
     #[command(flatten)]
     asking: Asking,
@@ -92,9 +93,9 @@ struct Named {
 /// `coracle transfer`.
 #[derive(Args)]
 pub struct TransferArguments {
-    /// Id of the next leader [default: the most up-to-date voter]
-    #[arg(long, value_name = "ID", value_parser = parse_number)]
-    to: Option<u32>,
+    /// Id or machine name of the next leader [default: the most up-to-date voter]
+    #[arg(long, value_name = "ID")]
+    to: Option<String>,
     /// Which servers to ask.
     #[command(flatten)]
     asking: Asking,
@@ -112,7 +113,7 @@ struct Asking {
 
 /// Shows or changes the members.
 pub fn run(arguments: &MemberArguments) -> ExitCode {
-    let (named, change, done) = match &arguments.action {
+    let (named, change, done): (_, fn(NodeId) -> Change, _) = match &arguments.action {
         MemberAction::List { json, asking } => {
             return show(asking, *json);
         }
@@ -120,17 +121,19 @@ pub fn run(arguments: &MemberArguments) -> ExitCode {
             return add(asking, address, (*learner, *witness));
         }
         MemberAction::Replace { old, address, catch_up, asking } => {
-            return replace(asking, (NodeId(*old), address), *catch_up);
+            return replace(asking, (old, address), *catch_up);
         }
-        MemberAction::Remove(named) => (named, Change::Remove(NodeId(named.id)), "removed"),
-        MemberAction::Promote(named) => (named, Change::Promote(NodeId(named.id)), "promoted"),
-        MemberAction::Demote(named) => (named, Change::Demote(NodeId(named.id)), "demoted"),
+        MemberAction::Remove(named) => (named, Change::Remove, "removed"),
+        MemberAction::Promote(named) => (named, Change::Promote, "promoted"),
+        MemberAction::Demote(named) => (named, Change::Demote, "demoted"),
     };
     report(&named.asking, |session| {
+        let id = id_of("member", &named.id);
+        let change = change(id);
         let version = session.change_members(change)?;
         let is_late = matches!(change, Change::Promote(id) if session.waits_for_vote(id));
         let then = if is_late { WHEN_IT_HAS_THE_LOG } else { "" };
-        Ok(format!("{done}: node {} (version {version}){then}", named.id))
+        Ok(format!("{done}: node {id} (version {version}){then}"))
     })
 }
 
@@ -142,7 +145,8 @@ fn show(asking: &Asking, json: bool) -> ExitCode {
         session.listing(asking.timeout.into()).map_err(Failure::why)
     });
     match listing {
-        Ok(listing) => {
+        Ok(mut listing) => {
+            listing.names = adopted_names();
             if !listing.is_current && !listing.list.members.is_empty() {
                 complain(MAY_BE_OLD);
             }
@@ -154,31 +158,48 @@ fn show(asking: &Asking, json: bool) -> ExitCode {
 
 /// Transfers leadership.
 pub fn transfer(arguments: &TransferArguments) -> ExitCode {
-    let to = arguments.to.map(NodeId);
-    report(&arguments.asking, |session| Ok(format!("node {} leads", session.transfer(to)?)))
+    report(&arguments.asking, |session| {
+        let to = arguments.to.as_deref().map(|to| id_of("transfer", to));
+        Ok(format!("node {} leads", session.transfer(to)?))
+    })
+}
+
+/// The id that a number or a machine's name stands for, once the servers are chosen. Exits on wrong
+/// usage.
+fn id_of(subcommand: &str, text: &str) -> NodeId {
+    // A machine may well be named `node1` and have another id.
+    let id = match adopted().filter(|_| text.parse::<u32>().is_err()) {
+        Some(file) => file.machine(text).map(|machine| machine.id),
+        None => parse_number(text),
+    };
+    NodeId(id.unwrap_or_else(|why| refuse(subcommand, why)))
 }
 
 fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -> ExitCode {
-    let newcomer = match Newcomer::meet(address, asking.timeout.into()) {
-        Ok(newcomer) => newcomer,
+    // The session comes first, since its servers determine the key.
+    let found = (asking.session())
+        .and_then(|session| Ok((Newcomer::meet(address, asking.timeout.into())?, session)));
+    let (newcomer, mut session) = match found {
+        Ok(found) => found,
         Err(why) => return nothing_happened(&why),
     };
-    report(asking, |session| {
-        newcomer.check_kind(is_witness).map_err(Failure::Refused)?;
-        let version = newcomer.add(session, !is_learner)?;
+    let checked = newcomer.check_kind(is_witness).map_err(Failure::Refused);
+    checked.and_then(|()| newcomer.add(&mut session, !is_learner)).map_or_else(ended, |version| {
         let then = match (is_learner, is_witness) {
             (true, _) => "",
             (false, true) => WHEN_IT_ANSWERS,
             (false, false) => WHEN_IT_HAS_THE_LOG,
         };
-        Ok(format!("added: node {} (version {version}){then}", newcomer.member.id))
+        give_done(&format!("added: node {} (version {version}){then}", newcomer.member.id))
     })
 }
 
-fn replace(asking: &Asking, (old, address): (NodeId, &str), catch_up: Span) -> ExitCode {
-    let found = Newcomer::meet(address, asking.timeout.into())
-        .and_then(|newcomer| Ok((newcomer, asking.session()?)));
-    let (newcomer, mut session) = match found {
+fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Span) -> ExitCode {
+    let found = asking.session().and_then(|session| {
+        let old = id_of("member", old);
+        Ok((old, Newcomer::meet(address, asking.timeout.into())?, session))
+    });
+    let (old, newcomer, mut session) = match found {
         Ok(found) => found,
         Err(why) => return nothing_happened(&why),
     };

@@ -4,7 +4,7 @@ mod arguments;
 #[cfg(feature = "http")]
 mod integer;
 
-pub use arguments::NodeArguments;
+pub use arguments::{HOMEWORK, NodeArguments, fits};
 
 use std::io::{self, ErrorKind, IsTerminal};
 use std::net::UdpSocket;
@@ -36,6 +36,7 @@ use crate::lines::{Line, in_utf8, read_line};
 #[cfg(feature = "http")]
 use crate::live;
 use crate::machine::machine;
+use crate::machines::cache;
 #[cfg(target_os = "linux")]
 use crate::notify::Notifier;
 use crate::print::complain;
@@ -178,6 +179,10 @@ fn open<M: ThreadMachine>(
         }
         server.open()
     })?;
+    if let Some(file) = arguments.file.filter(|file| arguments.data_dir() == Some(&*file.data_dir))
+    {
+        cache::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;
+    }
     Ok(Some(Opened {
         steps,
         faults,

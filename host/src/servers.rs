@@ -10,28 +10,27 @@ use coracle::Server;
 use coracle_server::Session;
 use coracle_server::address::{any_address, local_servers, look_up_servers};
 
+use crate::config_file::{self, ConfigFile, Machine};
+use crate::key;
+
 /// The `--servers` option.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ServersArguments {
-    /// Nodes to contact; one running node is enough [default: CORACLE_SERVERS, or local ports 50051
-    /// to 50055]
+    /// Nodes to contact, by address or machine name; one running node is enough [default:
+    /// CORACLE_SERVERS, those of the configuration file, or local ports 50051 to 50055]
     #[arg(long, visible_alias = "server", value_name = "HOST:PORT,...")]
     servers: Option<String>,
 }
 
 impl ServersArguments {
-    /// Resolves the servers.
+    /// Resolves the servers. If they are those of the configuration file, its key is loaded.
     ///
     /// # Errors
-    /// If an entry is empty, malformed, unresolvable or repeated.
+    /// If an entry is empty, malformed, unresolvable or repeated, or that file is invalid.
     pub fn look_up(&self) -> io::Result<Vec<Server<SocketAddr>>> {
-        if let Some(names) = &self.servers {
-            return look_up_servers("--servers", names);
-        }
-        match env::var(VARIABLE) {
-            Ok(names) => look_up_servers(VARIABLE, &names),
-            Err(env::VarError::NotPresent) => Ok(local_servers(PORTS)),
-            Err(error) => Err(Error::other(format!("{VARIABLE}: {error}"))),
+        match &self.servers {
+            Some(names) => look_up_given(names, |names| look_up_servers("--servers", names)),
+            None => look_up_default(ConfigFile::servers),
         }
     }
 
@@ -39,6 +38,55 @@ impl ServersArguments {
     pub fn repeated(&self) -> String {
         self.servers.as_ref().map_or_else(String::new, |it| format!(" --servers {}", plain(it)))
     }
+}
+
+/// Resolves the servers in the environment, or else those that `choose` takes from the
+/// configuration file, or else the local ports.
+///
+/// # Errors
+/// As [`ServersArguments::look_up`].
+pub fn look_up_default(
+    choose: fn(&ConfigFile) -> Vec<String>,
+) -> io::Result<Vec<Server<SocketAddr>>> {
+    match env::var(VARIABLE) {
+        Ok(names) => look_up_given(&names, |names| look_up_servers(VARIABLE, names)),
+        Err(env::VarError::NotPresent) => {
+            let Some(file) = config_file::current()? else { return Ok(local_servers(PORTS)) };
+            file.adopt()?;
+            look_up_servers(&file.path.display().to_string(), &choose(file).join(","))
+        }
+        Err(error) => Err(Error::other(format!("{VARIABLE}: {error}"))),
+    }
+}
+
+/// Resolves a list in which machines may be given by name. The configuration file's key is used
+/// only for its own machines, so that other clusters stay reachable from this one.
+///
+/// # Errors
+/// Those of `resolve`, or if the file is needed and invalid.
+pub fn look_up_given(
+    names: &str,
+    resolve: impl FnOnce(&str) -> io::Result<Vec<Server<SocketAddr>>>,
+) -> io::Result<Vec<Server<SocketAddr>>> {
+    let entries = plain(names);
+    // With a key and addresses, a command works even if the file is broken.
+    let is_complete = key::keys().is_some() && entries.split(',').all(|entry| entry.contains(':'));
+    let file = if is_complete { None } else { config_file::current()? };
+    let Some(file) = file else { return resolve(names) };
+    let machines = [file.machines(), file.listed.clone()].concat();
+    let find = |entry: &str| machines.iter().find(|it| it.has_name() && it.name == entry);
+    let expanded: Vec<&str> =
+        entries.split(',').map(|entry| find(entry).map_or(entry, |it| &it.address)).collect();
+    let list = expanded.join(",");
+    let servers = resolve(if list == entries { names } else { &list })?;
+    let is_given = |machine: &Machine| {
+        expanded.contains(&machine.address.as_str())
+            || servers.iter().any(|server| machine.address.parse() == Ok(server.address))
+    };
+    if machines.iter().any(is_given) {
+        file.adopt()?;
+    }
+    Ok(servers)
 }
 
 /// Resolves a single address. `origin` names its option or operand in errors.

@@ -12,16 +12,17 @@ use coracle_server::{Failure, Session};
 use coracle_store::health::store_problem;
 use coracle_store::{Client, Usage};
 
+use crate::config_file::adopted_names;
 use crate::key;
 use crate::print::{complain, failed, print};
-use crate::servers::{ServersArguments, limit, look_up_one};
+use crate::servers::{limit, look_up_default, look_up_given, look_up_one};
 use crate::timing::Span;
 
 /// `coracle status`.
 #[derive(Args)]
 pub struct StatusArguments {
-    /// Node to query, or the first of several to answer [default: CORACLE_SERVERS, or local ports
-    /// 50051 to 50055]
+    /// Node to query, by address or machine name, or the first of several to answer [default:
+    /// CORACLE_SERVERS, this machine's node, or local ports 50051 to 50055]
     #[arg(long, visible_alias = "servers", value_name = "HOST:PORT,...")]
     server: Option<String>,
     /// Print one JSON object on one line; times are in microseconds
@@ -44,9 +45,15 @@ pub struct StatusArguments {
 /// Prints a node's status.
 pub fn run(arguments: &StatusArguments) -> ExitCode {
     let servers = match &arguments.server {
-        Some(names) if names.trim().contains([',', ';', ' ']) => look_up_servers("--server", names),
-        Some(name) => look_up_one("--server", name).map(|address| vec![server(address)]),
-        None => ServersArguments::default().look_up(),
+        Some(names) => look_up_given(names, |names| {
+            if names.trim().contains([',', ';', ' ']) {
+                return look_up_servers("--server", names);
+            }
+            look_up_one("--server", names).map(|address| vec![server(address)])
+        }),
+        None => look_up_default(|file| {
+            file.own().map_or_else(|| file.servers(), |own| vec![own.address.clone()])
+        }),
     };
     let session = servers.and_then(|servers| key::session(&servers));
     let mut session = match session {
@@ -95,6 +102,7 @@ fn usage(session: &Session) -> Option<Usage> {
 
 fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silence> {
     let mut report = session.report().map_err(Silence::Node)?;
+    report.names = adopted_names();
     // The JSON is the node's own report, and polling it must not cost the cluster a read.
     if !arguments.json
         && report.status.leader.is_some()

@@ -5,6 +5,7 @@ mod members;
 mod text;
 pub(crate) mod warnings;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub struct Report {
     pub peers: Vec<PeerStatus>,
     /// The peers that are witnesses.
     pub witnesses: Vec<NodeId>,
+    /// The machines' names, for a caller that knows them.
+    pub names: BTreeMap<NodeId, String>,
     /// Warnings about the state machine.
     added: Vec<Warning>,
 }
@@ -39,7 +42,7 @@ impl Report {
     /// Creates a report from a node's answers.
     #[must_use]
     pub const fn new(status: Status, peers: Vec<PeerStatus>) -> Self {
-        Self { status, peers, witnesses: Vec::new(), added: Vec::new() }
+        Self { status, peers, witnesses: Vec::new(), names: BTreeMap::new(), added: Vec::new() }
     }
 
     /// The problems that keep the node from serving, or soon may. Older nodes report none.
@@ -115,6 +118,10 @@ impl fmt::Display for Report {
 #[derive(Serialize)]
 struct Form {
     id: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    #[serde(skip)]
+    names: BTreeMap<NodeId, String>,
     incarnation: String,
     epoch: Option<String>,
     role: String,
@@ -190,6 +197,8 @@ struct Part {
 #[derive(Serialize)]
 struct Peer {
     id: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     incarnation: Option<String>,
     /// Whether it has ever answered in this epoch.
     answered: bool,
@@ -211,9 +220,11 @@ struct Progress {
 }
 
 impl Form {
-    fn new(report @ Report { status, peers, witnesses, .. }: &Report) -> Self {
+    fn new(report @ Report { status, peers, names, .. }: &Report) -> Self {
         Self {
             id: status.member.id.0,
+            name: names.get(&status.member.id).cloned(),
+            names: names.clone(),
             incarnation: status.member.incarnation.to_string(),
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
             role: status.role.to_string(),
@@ -252,7 +263,7 @@ impl Form {
             }),
             copies: status.witness.map(Copies::from),
             warnings: report.warnings(),
-            peers: peers.iter().map(|peer| Peer::new(peer, status, witnesses)).collect(),
+            peers: peers.iter().map(|peer| Peer::new(peer, report)).collect(),
             counters: status.counters,
         }
     }
@@ -282,7 +293,7 @@ impl Fill {
 }
 
 impl Peer {
-    fn new(peer: &PeerStatus, status: &Status, witnesses: &[NodeId]) -> Self {
+    fn new(peer: &PeerStatus, Report { status, witnesses, names, .. }: &Report) -> Self {
         let incarnation = peer.member.incarnation;
         let progress = |progress: ProgressStatus| Progress {
             matched: progress.matched.0,
@@ -294,6 +305,7 @@ impl Peer {
         };
         Self {
             id: peer.member.id.0,
+            name: names.get(&peer.member.id).cloned(),
             incarnation: (incarnation.0 != 0).then(|| incarnation.to_string()),
             answered: peer.has_answered,
             heard: match peer.progress {

@@ -9,7 +9,7 @@ mod storage;
 mod witness;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
@@ -21,6 +21,7 @@ use num_bigint::BigInt;
 
 use crate::commands;
 use crate::config::{Config, parse_number};
+use crate::config_file::ConfigFile;
 use crate::faults::FaultArguments;
 #[cfg(feature = "http")]
 use crate::http::HttpArguments;
@@ -29,7 +30,8 @@ use crate::timing::TimingArguments;
 use integer::IntegerArguments;
 use joining::JoiningArguments;
 use limits::LimitArguments;
-use peers::{Peers, fits};
+use peers::Peers;
+pub use peers::fits;
 use storage::StorageArguments;
 use witness::WitnessArguments;
 
@@ -56,7 +58,8 @@ pub struct NodeArguments {
     /// include this node
     #[arg(long = "peer", value_name = "ID=HOST:PORT", requires = "id")]
     peers: Vec<Peers>,
-    /// File with one line per node, such as `node0: localhost:18812`
+    /// File with one line per node, such as `node0: localhost:18812`; for coracle.toml, see
+    /// --config-file
     #[arg(long, value_name = "FILE", requires = "number")]
     config: Option<PathBuf>,
     /// Number of this node in the --config file
@@ -126,6 +129,9 @@ pub struct NodeArguments {
     /// Fault injection for tests.
     #[command(flatten)]
     pub faults: Box<FaultArguments>,
+    /// The configuration file that these arguments were completed from.
+    #[arg(skip)]
+    pub file: Option<&'static ConfigFile>,
 }
 
 impl NodeArguments {
@@ -174,6 +180,11 @@ impl NodeArguments {
     /// Whether the node stores its state.
     pub const fn is_durable(&self) -> bool {
         self.storage.is_durable()
+    }
+
+    /// The directory in which the node stores its state.
+    pub fn data_dir(&self) -> Option<&Path> {
+        self.storage.data_dir.as_deref()
     }
 
     /// Applies all options except the list of nodes. `machine` constructs the state machine.
@@ -278,7 +289,8 @@ fn parse_other_port(text: &str) -> Result<u16, &'static str> {
     text.parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535")
 }
 
-const HOMEWORK: &str = "raft-homework";
+/// The heading of the exercise's options.
+pub const HOMEWORK: &str = "raft-homework";
 
 /// Leaves time to answer HTTP clients within five seconds.
 const HTTP_PATIENCE: Duration = Duration::from_secs(4);

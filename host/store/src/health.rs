@@ -64,6 +64,9 @@ pub enum Severity {
 pub struct Member {
     /// Its id.
     pub id: u32,
+    /// Its machine's name. [`check`] leaves that to the caller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// Its address in the member list.
     pub address: Option<SocketAddr>,
     /// Its part in the member list, such as `voter` or `learner`.

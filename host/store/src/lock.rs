@@ -14,6 +14,7 @@ mod driver;
 mod in_line;
 mod keys;
 mod lines;
+mod opening;
 mod question;
 mod state;
 #[cfg(test)]

@@ -36,6 +36,7 @@ mod replacing;
 mod scratch;
 mod scripts;
 mod sealed;
+mod setup;
 mod snapshots;
 mod status;
 mod store;

@@ -87,6 +87,7 @@ impl Process {
             .args(arguments.iter().map(AsRef::as_ref))
             .env_remove("RUST_LOG")
             .env_remove("CORACLE_SERVERS")
+            .env("CORACLE_CONFIG", "")
             .env("TMPDIR", temporary.path())
             .envs(environment.iter().copied())
             .stdin(Stdio::piped())

@@ -1,11 +1,13 @@
 //! The member list, as text and JSON.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use coracle::{Health, Member, NodeId, Term, Ticks};
 use serde::{Serialize, Serializer};
 
+use super::text::Beside;
 use crate::address::place;
 use crate::failure::Failure;
 use crate::inquiry::{Inquiries, Statuses};
@@ -21,6 +23,8 @@ pub struct Listing {
     /// Whether this is the current leader's list. If not, it may be old: a node that was cut off
     /// does not know of its removal.
     pub is_current: bool,
+    /// The machines' names, for a caller that knows them.
+    pub names: BTreeMap<NodeId, String>,
     /// The members' statuses.
     pub(crate) told: Statuses,
     /// Whether they were asked.
@@ -31,7 +35,13 @@ impl Listing {
     /// Creates a listing without the members' statuses.
     #[must_use]
     pub const fn new(list: MemberList) -> Self {
-        Self { list, is_current: false, told: Statuses::new(), is_asked: false }
+        Self {
+            list,
+            is_current: false,
+            names: BTreeMap::new(),
+            told: Statuses::new(),
+            is_asked: false,
+        }
     }
 
     /// Follows the list of node `from` to the leader's own, and asks its members for their status.
@@ -95,6 +105,8 @@ struct Form {
 #[derive(Serialize)]
 struct MemberForm {
     id: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     /// `None` until a member that missed the first start has joined.
     incarnation: Option<String>,
     part: String,
@@ -136,6 +148,7 @@ impl Listing {
         let told = self.health_of(member.member.id);
         MemberForm {
             id: member.member.id.0,
+            name: self.names.get(&member.member.id).cloned(),
             incarnation: (member.member.has_incarnation())
                 .then(|| member.member.incarnation.to_string()),
             part: member.part.to_string(),
@@ -175,6 +188,7 @@ impl fmt::Display for Listing {
             members
         {
             let address = address.map_or_else(String::new, |address| format!(" {address}"));
+            let name = Beside(self.names.get(&NodeId(id)));
             let absent = if incarnation.is_none() { ", absent from the first start" } else { "" };
             let forgets = if is_durable && stored == Some(false) { ", stores nothing" } else { "" };
             let sealed = match key.filter(|_| is_sealed) {
@@ -184,7 +198,7 @@ impl fmt::Display for Listing {
             };
             let witness = if witness { ", a witness" } else { "" };
             let silent = if answers == Some(false) { ", does not answer" } else { "" };
-            write!(f, "\n{id} {part}{address}{witness}{absent}{forgets}{sealed}{silent}")?;
+            write!(f, "\n{id} {part}{address}{name}{witness}{absent}{forgets}{sealed}{silent}")?;
         }
         Ok(())
     }

@@ -2,16 +2,26 @@
 
 use std::fmt::{self, Write};
 
-use coracle::Counters;
+use coracle::{Counters, NodeId};
 
 use super::{Fill, Form, Health, Log, Part, Peer, Progress, Upgrade};
 use crate::span::Span;
+
+/// A machine's name in parentheses after a space, or nothing.
+pub(super) struct Beside<'a>(pub Option<&'a String>);
+
+impl fmt::Display for Beside<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.map_or(Ok(()), |name| write!(f, " ({name})"))
+    }
+}
 
 impl fmt::Display for Form {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { id, incarnation, role, condition, term, .. } = self;
         let epoch = self.epoch.as_deref().unwrap_or("none yet");
-        writeln!(f, "node          {id}, incarnation {incarnation}")?;
+        let name = Beside(self.name.as_ref());
+        writeln!(f, "node          {id}{name}, incarnation {incarnation}")?;
         writeln!(f, "epoch         {epoch}")?;
         let is_witness = self.copies.is_some_and(|copies| copies.is_witness());
         let witness = if is_witness { ", a witness: it votes, and holds no data" } else { "" };
@@ -23,7 +33,13 @@ impl fmt::Display for Form {
             writeln!(f, "warning       {warning}")?;
         }
         match self.leader {
-            Some(leader) => writeln!(f, "leader        node {leader}")?,
+            Some(leader) => {
+                writeln!(
+                    f,
+                    "leader        node {leader}{}",
+                    Beside(self.names.get(&NodeId(leader)))
+                )?;
+            }
             None => {
                 let health = self.health.as_ref();
                 let since = health.map_or_else(String::new, |it| {
@@ -149,7 +165,7 @@ impl fmt::Display for Peer {
             );
         }
         let witness = if self.witness { "  a witness" } else { "" };
-        writeln!(f, "{}{witness}", line.trim_end())
+        writeln!(f, "{}{witness}{}", line.trim_end(), Beside(self.name.as_ref()))
     }
 }
 

@@ -14,7 +14,7 @@ pub struct StorageArguments {
     /// Each node needs its own directory. A node with an empty one is either new, or rejoins its
     /// cluster after losing its state.
     #[arg(long, value_name = "DIR", help_heading = None)]
-    data_dir: Option<PathBuf>,
+    pub data_dir: Option<PathBuf>,
     /// Action of a node without --data-dir when its cluster can never elect a leader again
     #[arg(long, value_name = "WHAT", value_enum, default_value_t, conflicts_with = "data_dir")]
     on_halt: OnHalt,

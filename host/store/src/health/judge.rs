@@ -97,6 +97,7 @@ impl Observed {
         let witness = member.is_witness();
         Member {
             id: member.member.id.0,
+            name: None,
             address: place(&member.address),
             part: member.part.to_string(),
             witness,

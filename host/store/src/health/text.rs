@@ -34,6 +34,7 @@ impl fmt::Display for Severity {
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {}", self.id)?;
+        self.name.iter().try_for_each(|name| write!(f, " ({name})"))?;
         self.address.iter().try_for_each(|address| write!(f, " at {address}"))?;
         write!(f, ": {}", self.state)?;
         if self.witness {

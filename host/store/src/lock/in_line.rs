@@ -395,7 +395,7 @@ const LOOKS: u32 = 20;
 /// The delay before retrying a refused marker.
 const REFUSED: Duration = Duration::from_secs(1);
 /// The date adds 2^20 to tokens per second, which is more than entries can.
-const DATE_BITS: u32 = 20;
+pub(super) const DATE_BITS: u32 = 20;
 /// The minimum growth of tokens in a new epoch that has kept the marker. The date normally adds
 /// more, so this matters only with wrong clocks. Holders rewrite the marker after half as many
 /// entries.

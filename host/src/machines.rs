@@ -1,0 +1,110 @@
+//! The machines of a cluster by name.
+//!
+//! The member list has only ids and addresses. Names are in the registry, a hidden key of the store.
+
+pub mod cache;
+
+use std::io;
+
+use coracle_server::MemberList;
+use coracle_server::address::place;
+use coracle_store::{Change, Client, StoreError};
+use serde::{Deserialize, Serialize};
+
+/// A machine that runs a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Machine {
+    /// Its name, or its id in digits if it has none.
+    pub name: String,
+    pub id: u32,
+    /// Where the others reach it, as `HOST:PORT`.
+    pub address: String,
+    pub witness: bool,
+}
+
+impl Machine {
+    /// Whether it has a name. A node that was started with flags has none.
+    pub fn has_name(&self) -> bool {
+        check_name(&self.name).is_ok()
+    }
+}
+
+/// Checks that a name is safe in files and messages, and cannot be taken for an id.
+///
+/// # Errors
+/// A message with the rule.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+        && !name.chars().all(|it| it.is_ascii_digit());
+    is_valid.then_some(()).ok_or_else(|| {
+        format!(
+            "{name:?} cannot be a machine's name: use up to {MAX_NAME_BYTES} letters, digits, - and _, \
+             start with a letter or digit, and not digits alone"
+        )
+    })
+}
+
+/// The machines that have joined or are about to. Removed ones stay until their name or address is
+/// taken, so that their ids are not used again.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Registry {
+    pub machines: Vec<Machine>,
+    /// The version of the key when it was read.
+    #[serde(skip)]
+    version: Option<u64>,
+}
+
+impl Registry {
+    /// Reads the registry without raising the cluster's level.
+    ///
+    /// # Errors
+    /// If the cluster does not answer, or the value is not understood.
+    pub fn read(client: &mut Client) -> io::Result<Self> {
+        let found = match client.read_at(KEY, 0) {
+            Ok(Some(found)) => found,
+            Ok(None) | Err(StoreError::OldMember) => return Ok(Self::default()),
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        let registry: Self = serde_json::from_slice(&found.value).map_err(|error| {
+            io::Error::other(format!("the cluster's list of names is not understood: {error}"))
+        })?;
+        Ok(Self { version: Some(found.version), ..registry })
+    }
+
+    /// Stores the registry. Returns `false` if it was changed since it was read.
+    ///
+    /// # Errors
+    /// If the cluster does not take the change.
+    pub fn write(&self, client: &mut Client) -> io::Result<bool> {
+        let change = match self.version {
+            Some(version) => Change::new().if_version(KEY, version),
+            None => Change::new().if_absent(KEY),
+        };
+        match client.change(&change.set(KEY, serde_json::to_vec(self)?)) {
+            Ok(_) => Ok(true),
+            Err(StoreError::Unmet { .. }) => Ok(false),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    /// The members of a list, with their names. One without an address is left out.
+    pub fn members(&self, list: &MemberList) -> Vec<Machine> {
+        let mut machines: Vec<Machine> = (list.members.iter())
+            .filter_map(|member| {
+                let id = member.member.id.0;
+                let known = self.machines.iter().find(|it| it.id == id && it.has_name());
+                let name = known.map_or_else(|| id.to_string(), |known| known.name.clone());
+                let address = place(&member.address)?.to_string();
+                Some(Machine { name, id, address, witness: member.is_witness() })
+            })
+            .collect();
+        // A member that lost its data is listed twice until it has caught up.
+        machines.dedup_by_key(|machine| machine.id);
+        machines
+    }
+}
+
+const KEY: &[u8] = b"\0machines";
+const MAX_NAME_BYTES: usize = 63;

@@ -1,0 +1,103 @@
+//! `coracle init`, `coracle join` and `coracle invite`: set machines up as members of a cluster.
+//!
+//! The configuration file is written last. Before that, an interrupted command starts over; after
+//! it, a repeated one only makes sure that the node runs.
+
+mod address;
+pub mod init;
+pub mod invitation;
+pub mod join;
+mod site;
+mod unit;
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::config_file::{ConfigFile, Machine};
+use crate::machines::check_name;
+use crate::timing::Span;
+
+pub use address::misleads;
+
+/// The options that `init` and `join` share.
+#[derive(Args)]
+struct MachineArguments {
+    /// Name of this machine [default: its host name]
+    #[arg(long, value_parser = parse_name)]
+    name: Option<String>,
+    /// Address at which the other machines reach this one; the default port is 9000 [default:
+    /// detected]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address::parse)]
+    address: Option<address::Wanted>,
+    /// Directory for the node's data [default: /var/lib/coracle/node; ~/.local/state/coracle/node
+    /// if not root]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Write the files, but do not enable or start the systemd unit
+    #[arg(long)]
+    no_start: bool,
+    /// How long to wait for the cluster, and for the node to become a member [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    timeout: Option<Span>,
+}
+
+impl MachineArguments {
+    fn name(&self) -> io::Result<String> {
+        if let Some(name) = &self.name {
+            return Ok(name.clone());
+        }
+        let fail = |why: String| io::Error::other(format!("{why}; pass --name NAME"));
+        let host = fs::read_to_string("/proc/sys/kernel/hostname")
+            .map_err(|error| fail(format!("the host name is not known: {error}")))?;
+        match host.trim().split('.').next().unwrap_or_default() {
+            "localhost" => Err(fail("the host name is localhost".to_owned())),
+            name => parse_name(name).map_err(fail),
+        }
+    }
+
+    fn timeout(&self) -> Duration {
+        self.timeout.map_or(TIMEOUT, Duration::from)
+    }
+
+    /// Checks that a repeated command asks for what the file has, and returns this machine.
+    fn check_same<'a>(&self, file: &'a ConfigFile) -> io::Result<&'a Machine> {
+        let path = file.path.display();
+        let own = file.own().ok_or_else(|| {
+            io::Error::other(format!("{path} exists, but has no `name`: move it away first"))
+        })?;
+        let data_dir = self.data_dir.as_ref().map(std::path::absolute).transpose()?;
+        let differing = if self.name.as_ref().is_some_and(|name| *name != own.name) {
+            format!("the name {}", own.name)
+        } else if self.address.as_ref().is_some_and(|wanted| !wanted.is(&own.address)) {
+            format!("the address {}", own.address)
+        } else if data_dir.is_some_and(|directory| directory != file.data_dir) {
+            format!("the data directory {}", file.data_dir.display())
+        } else {
+            return Ok(own);
+        };
+        Err(differs(file, &differing))
+    }
+}
+
+/// The error of a repeated command that contradicts the file.
+fn differs(file: &ConfigFile, what: &str) -> io::Error {
+    io::Error::other(format!(
+        "this machine is already set up with {what}; nothing was changed. {}",
+        start_over(file)
+    ))
+}
+
+fn start_over(file: &ConfigFile) -> String {
+    let (path, data) = (file.path.display(), file.data_dir.display());
+    format!("To start over, stop its node and delete {path} and {data}")
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    check_name(text).map(|()| text.to_owned())
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);

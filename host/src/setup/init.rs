@@ -1,0 +1,162 @@
+//! `coracle init`: creates a cluster with this machine as its only member.
+//!
+//! The cluster is formed here, once, and never by the node. So a node that loses its data cannot
+//! form a second one.
+
+use std::io::{self, ErrorKind};
+use std::net::UdpSocket;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use coracle_machines::store::Capacity;
+use coracle_server::address::server;
+use coracle_server::{Keyring, Server, Session};
+use coracle_store::Client;
+use num_bigint::BigInt;
+
+use super::address::{self, Bound};
+use super::invitation::Invitation;
+use super::site::{self, Site};
+use super::{MachineArguments, differs, start_over, unit};
+use crate::config_file::{ConfigFile, Machine};
+use crate::machine::machine;
+use crate::machines::Registry;
+use crate::print::complain;
+use crate::sizes::{STORE_BYTES, STORE_KEYS};
+use crate::timing::Profile;
+use crate::{files, key};
+
+/// Arguments of `coracle init`.
+#[derive(Args)]
+pub struct InitArguments {
+    #[command(flatten)]
+    machine: MachineArguments,
+    /// Timing preset for the network, which joining machines adopt [default: lan]
+    #[arg(long, value_enum)]
+    profile: Option<Profile>,
+    /// Do not print the invitation, as when the output is logged
+    #[arg(long)]
+    no_invitation: bool,
+    /// Create a cluster even if other machines still send to this address
+    #[arg(long)]
+    force: bool,
+}
+
+/// Sets this machine up, unless it is already, and prints an invitation.
+///
+/// # Errors
+/// They say what to do. The command can always be repeated.
+pub fn run(arguments: &InitArguments) -> io::Result<()> {
+    let site = Site::open()?;
+    let file = match site.existing()? {
+        Some(file) => check_again(arguments, &file).map(|()| file)?,
+        None => create(arguments, &site)?,
+    };
+    unit::start(&site, &file, &arguments.machine, false)?;
+    if arguments.no_invitation {
+        return Ok(());
+    }
+    let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
+    Invitation::of(&file, keys.as_ref())?.show()
+}
+
+fn check_again(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
+    let own = arguments.machine.check_same(file)?;
+    let profile = file.options.iter().find(|option| option.key == "profile");
+    let profile = profile.and_then(|option| option.value()).unwrap_or("lan");
+    if arguments.profile.is_some_and(|wanted| wanted.to_string() != profile) {
+        return Err(differs(file, &format!("the profile {profile}")));
+    }
+    complain(format_args!("This machine is already set up as {} at {}.", own.name, own.address));
+    if !site::holds_data(&file.data_dir)? {
+        complain(format_args!(
+            "warning: its data is gone, so its node waits for the other machines to take it back. \
+             If there are none, see `coracle restore`. {}",
+            start_over(file)
+        ));
+    }
+    Ok(())
+}
+
+fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
+    site.check_unused()?;
+    let (name, data_dir) = (arguments.machine.name()?, site.data_dir(&arguments.machine)?);
+    // It shows that the data is from an interrupted attempt, which no other machine has seen.
+    let pending = site.path.with_added_extension("init");
+    let is_resumed = match ConfigFile::read(&pending) {
+        Err(error) if error.kind() == ErrorKind::NotFound => false,
+        earlier => earlier?.data_dir == data_dir,
+    };
+    if !is_resumed {
+        site::check_empty(&data_dir)?;
+    }
+    let bound = arguments.machine.address.clone().unwrap_or_default().bind(address::only)?;
+    if !arguments.force {
+        check_silence(&bound.socket)?;
+    }
+    let own = Machine { name, id: 1, address: bound.text.clone(), witness: false };
+    let profile = arguments.profile.map(|profile| ("profile".to_owned(), profile.to_string()));
+    let draft = site.draft(&own.name, &data_dir, profile.as_slice(), std::slice::from_ref(&own))?;
+
+    let (account, key) = (site.account()?, key::new()?);
+    files::replace(&pending, &draft.text, 0o644, None)?;
+    site::hand_over(&data_dir, account)?;
+    form(&data_dir, bound, &own, &Keyring::new(&[key]))?;
+    site::hand_over(&data_dir, account)?;
+    site.write_key(&key, account)?;
+    files::rename(&pending, &site.path).map_err(files::named(&site.path))?;
+    complain(format_args!(
+        "Created a cluster with {} at {}, configured in {}.",
+        own.name,
+        own.address,
+        site.path.display()
+    ));
+    Ok(draft.file)
+}
+
+/// Listens for a cluster that still counts this address among its members. A machine that was
+/// reinstalled has no other trace of it.
+fn check_silence(socket: &UdpSocket) -> io::Result<()> {
+    socket.set_read_timeout(Some(LISTENING))?;
+    match socket.recv_from(&mut [0]) {
+        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(()),
+        Err(error) => Err(error),
+        Ok((_, from)) => Err(io::Error::other(format!(
+            "{from} sends to this address, so this machine seems to belong to a cluster; nothing was \
+             changed. To go back into it, run `coracle invite` there and `coracle join` here. To \
+             create a second cluster, pass --force"
+        ))),
+    }
+}
+
+/// Runs the first node until it has stored its cluster.
+fn form(data_dir: &Path, bound: Bound, own: &Machine, keys: &Keyring) -> io::Result<()> {
+    let store = machine(&BigInt::ZERO, Capacity { keys: STORE_KEYS, bytes: STORE_BYTES });
+    let node = Server::new(store).id(own.id).listen(bound.address.to_string()).socket(bound.socket);
+    let mut steps = node.data_dir(data_dir).keys(keys.clone()).open()?;
+    let member = steps.handle();
+    let prepare = || {
+        let mut client = Client::new(Session::sealed(&[server(bound.address)], keys)?);
+        client.session().limit(FORMING);
+        client.open_locks().map_err(io::Error::other)?;
+        let mut registry = Registry::read(&mut client)?;
+        registry.machines = vec![own.clone()];
+        // Nobody else has the key, so nobody else can have changed it.
+        registry.write(&mut client).map(drop)
+    };
+    thread::scope(|scope| {
+        let client = scope.spawn(|| {
+            let prepared = prepare();
+            member.leave("the cluster is formed");
+            prepared
+        });
+        steps.run()?;
+        client.join().unwrap_or_else(|_| Err(io::Error::other("the client has panicked")))
+    })
+}
+
+/// Longer than the heartbeats and election timeouts of the profiles `lan` and `wan`.
+const LISTENING: Duration = Duration::from_secs(2);
+const FORMING: Duration = Duration::from_secs(30);

@@ -1,0 +1,281 @@
+//! `coracle join`: makes this machine a member of the cluster that invited it.
+
+use std::io::{self, IsTerminal};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use coracle::{Change, NodeId};
+use coracle_server::address::{any_address, server};
+use coracle_server::{Keyring, Session};
+use coracle_store::Client;
+
+use super::address::{self, Bound};
+use super::invitation::Invitation;
+use super::site::{self, Site};
+use super::{MachineArguments, differs, unit};
+use crate::config_file::{ConfigFile, Machine};
+use crate::machines::{Registry, cache};
+use crate::print::complain;
+use crate::{files, key};
+
+/// Arguments of `coracle join`.
+#[derive(Args)]
+pub struct JoinArguments {
+    /// Join as a witness, which votes but holds no data
+    #[arg(long)]
+    witness: bool,
+    /// Read the invitation from this file [default: standard input]
+    #[arg(long, value_name = "FILE")]
+    invitation_file: Option<PathBuf>,
+    #[command(flatten)]
+    machine: MachineArguments,
+    /// Take the name or address of a machine that is gone, and remove that one from the cluster
+    #[arg(long)]
+    replace: bool,
+    /// Catches an invitation on the command line, which clap's error would repeat.
+    #[arg(hide = true)]
+    misplaced: Vec<String>,
+}
+
+impl JoinArguments {
+    /// Refuses an invitation on the command line.
+    pub fn check(&self) -> Result<(), String> {
+        let is_invitation = |path: &PathBuf| path.to_string_lossy().starts_with("coracle1-");
+        if self.misplaced.is_empty() && !self.invitation_file.as_ref().is_some_and(is_invitation) {
+            return Ok(());
+        }
+        Err("an invitation is secret, and every user can see a command line: run `coracle join` and \
+             paste it, or pass it on standard input or in --invitation-file FILE"
+            .to_owned())
+    }
+}
+
+/// Sets this machine up, unless it is already, and starts its node.
+///
+/// # Errors
+/// They say what to do. The command can always be repeated.
+pub fn run(arguments: &JoinArguments) -> io::Result<()> {
+    let site = Site::open()?;
+    let (file, restart) = match site.existing()? {
+        Some(file) => again(arguments, &site, &file).map(|restart| (file, restart))?,
+        None => (first(arguments, &site)?, false),
+    };
+    unit::start(&site, &file, &arguments.machine, restart)
+}
+
+/// Checks a repeated command. Returns whether the node has learnt of members that it needs.
+fn again(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Result<bool> {
+    let own = arguments.machine.check_same(file)?;
+    if own.witness != arguments.witness {
+        return Err(differs(
+            file,
+            if own.witness { "--witness" } else { "a server, not a witness" },
+        ));
+    }
+    let source = arguments.invitation_file.as_deref();
+    let is_offered = source.is_some() || !io::stdin().is_terminal();
+    let invitation = if is_offered { Invitation::read(source)? } else { None };
+    let mut restart = false;
+    if let Some(invitation) = invitation {
+        let keys = file.key_file.as_deref().map(key::open_default).transpose()?;
+        if !keys.is_some_and(|keys| keys.keys().contains(&invitation.key())) {
+            return Err(differs(file, "another key than this invitation's"));
+        }
+        // The cache went with the data, and the servers in the file may all have been replaced.
+        if cache::read(&file.data_dir).is_none() {
+            let (_, members) = survey(&mut connect(arguments, &invitation)?)?;
+            let account = site.account()?;
+            site::hand_over(&file.data_dir, account)?;
+            restart = cache::write(&file.data_dir, &members, account)?;
+        }
+    }
+    complain(format_args!("This machine is already set up as {} at {}.", own.name, own.address));
+    Ok(restart)
+}
+
+fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
+    site.check_unused()?;
+    let (name, data_dir) = (arguments.machine.name()?, site.data_dir(&arguments.machine)?);
+    site::check_empty(&data_dir)?;
+    let invitation = Invitation::read(arguments.invitation_file.as_deref())?.ok_or_else(|| {
+        io::Error::other("no invitation was given: `coracle invite` prints one on any member")
+    })?;
+    let mut client = connect(arguments, &invitation)?;
+    let (own, mut machines) = enrol(arguments, &name, &mut client)?;
+    machines.push(own.clone());
+    machines.sort_by_key(|machine| machine.id);
+    let draft = site.draft(&name, &data_dir, &invitation.options, &machines)?;
+
+    let account = site.account()?;
+    site::hand_over(&data_dir, account)?;
+    cache::write(&data_dir, &machines, account)?;
+    site.write_key(&invitation.key(), account)?;
+    files::replace(&site.path, &draft.text, 0o644, None)?;
+    let kind = if own.witness { "the witness " } else { "" };
+    let path = site.path.display();
+    complain(format_args!("Joining as {kind}{name} at {}, configured in {path}.", own.address));
+    Ok(draft.file)
+}
+
+fn connect(arguments: &JoinArguments, invitation: &Invitation) -> io::Result<Client> {
+    let servers: Vec<_> = invitation.servers.iter().copied().map(server).collect();
+    let mut session = Session::sealed(&servers, &Keyring::new(&[invitation.key()]))?;
+    session.limit(arguments.machine.timeout());
+    // An explicit timeout also waits for servers that are yet to start.
+    if arguments.machine.timeout.is_none() {
+        session.limit_refusals(PROBE);
+    }
+    Ok(Client::new(session))
+}
+
+/// Reads the registry and the current members.
+fn survey(client: &mut Client) -> io::Result<(Registry, Vec<Machine>)> {
+    let fail = |why: String| {
+        io::Error::other(format!(
+            "cannot ask the cluster: {why}. Check that a majority of its nodes is running, that \
+             firewalls let UDP through, and that the invitation is current"
+        ))
+    };
+    let registry = Registry::read(client).map_err(|error| fail(error.to_string()))?;
+    let listing = client.session().listing(PROBE).map_err(|failure| fail(failure.why()))?;
+    let members = registry.members(&listing.list);
+    Ok((registry, members))
+}
+
+/// Gets this machine an id and registers its name. Returns it and the other members.
+fn enrol(
+    arguments: &JoinArguments,
+    name: &str,
+    client: &mut Client,
+) -> io::Result<(Machine, Vec<Machine>)> {
+    for _ in 0..MAX_ATTEMPTS {
+        let (mut registry, mut members) = survey(client)?;
+        let Bound { text, address, .. } = choose_address(arguments, name, &members, client)?;
+        let mut own = Machine {
+            name: name.to_owned(),
+            id: 0,
+            address: address.to_string(),
+            witness: arguments.witness,
+        };
+        let rivals;
+        (own.id, rivals) = admit(&own, &registry.machines, &members)?;
+        for rival in &rivals {
+            check_gone(rival, &own, client.session(), arguments.replace)?;
+        }
+        for rival in rivals.iter().filter(|rival| members.contains(rival)) {
+            let removed = client.session().change_members(Change::Remove(NodeId(rival.id)));
+            removed.map_err(|why| io::Error::other(format!("removing {}: {why}", rival.name)))?;
+            complain(format_args!("Removed {} at {}.", rival.name, rival.address));
+        }
+        let is_other =
+            |it: &Machine| it.id != own.id && rivals.iter().all(|rival| rival.id != it.id);
+        registry.machines.retain(|it| is_other(it) && it.name != name);
+        registry.machines.push(own.clone());
+        if registry.write(client)? {
+            members.retain(is_other);
+            return Ok((Machine { address: text, ..own }, members));
+        }
+    }
+    Err(io::Error::other("other machines kept joining at the same time: try again"))
+}
+
+/// The address that was given, or else the one that this name had, or else that toward the cluster.
+fn choose_address(
+    arguments: &JoinArguments,
+    name: &str,
+    members: &[Machine],
+    client: &mut Client,
+) -> io::Result<Bound> {
+    let wanted = arguments.machine.address.clone().unwrap_or_default();
+    let earlier = members.iter().find(|it| it.name == name && wanted.is(&it.address));
+    if let Some(Ok(bound)) = earlier.map(|earlier| address::bind(&earlier.address)) {
+        return Ok(bound);
+    }
+    let other = client.session().servers().first().map(|server| server.address);
+    let other = other.ok_or_else(|| io::Error::other("the invitation names no server"))?;
+    let bound = wanted.bind(|| address::toward(other))?;
+    let kind = |it: SocketAddr| (it.is_ipv4(), it.ip().is_loopback());
+    if kind(bound.address) != kind(other) {
+        return Err(io::Error::other(format!(
+            "the server at {other} could not reach {}: pass another --address",
+            bound.address
+        )));
+    }
+    Ok(bound)
+}
+
+/// Chooses the id of `own`, and lists the machines that must be gone for it to join.
+///
+/// A member with the same name, address and kind is this machine before it was wiped, and passes
+/// on its id. Other ids are never used twice.
+fn admit(
+    own: &Machine,
+    registered: &[Machine],
+    members: &[Machine],
+) -> io::Result<(u32, Vec<Machine>)> {
+    let is_wiped = |it: &&Machine| **it == Machine { id: it.id, ..own.clone() };
+    if let Some(earlier) = members.iter().find(is_wiped) {
+        return Ok((earlier.id, Vec::new()));
+    }
+    let rivals = members.iter().filter(|it| it.name == own.name || it.address == own.address);
+    // At this address, it would be an earlier attempt of this machine.
+    let joining = registered.iter().filter(|it| {
+        it.name == own.name && it.address != own.address && members.iter().all(|m| m.id != it.id)
+    });
+    let last = registered.iter().chain(members).map(|it| it.id).max().unwrap_or(0);
+    let id = last.checked_add(1).ok_or_else(|| io::Error::other("the ids are used up"))?;
+    Ok((id, rivals.chain(joining).cloned().collect()))
+}
+
+/// Refuses to take the place of a machine that runs, or of any without `--replace`.
+fn check_gone(rival: &Machine, own: &Machine, session: &Session, replace: bool) -> io::Result<()> {
+    let Machine { name, id, address, witness } = rival;
+    let statuses = session.statuses_at([any_address(address)?], PROBE);
+    let kind = if *witness { "witness" } else { "server" };
+    let remedy = if statuses.iter().any(|(_, status)| status.member.id.0 == *id) {
+        "It is running, so pass another --name"
+    } else if replace {
+        return Ok(());
+    } else if *address == own.address {
+        "To join in its place, pass --replace"
+    } else {
+        "Pass another --name, or --replace if that machine is gone for good"
+    };
+    Err(io::Error::other(format!(
+        "the cluster already knows a {kind} {name} at {address}; nothing was changed. {remedy}"
+    )))
+}
+
+/// How long a node that runs may take to answer.
+const PROBE: Duration = Duration::from_secs(2);
+/// Each failed attempt means that another machine has registered.
+const MAX_ATTEMPTS: usize = coracle_server::limits::MAX_NODES;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn machine(name: &str, id: u32, port: u16) -> Machine {
+        Machine { name: name.to_owned(), id, address: format!("10.0.0.1:{port}"), witness: false }
+    }
+
+    #[test]
+    fn only_a_wiped_member_gets_an_id_that_was_used() {
+        let members = [machine("a", 1, 1), machine("b", 2, 2)];
+        let registered = [machine("a", 1, 1), machine("b", 2, 2), machine("left", 7, 7)];
+        let admit = |own| {
+            let (id, rivals) = admit(&own, &registered, &members).unwrap();
+            (id, rivals.iter().map(|rival| rival.id).collect::<Vec<_>>())
+        };
+        assert_eq!(admit(machine("b", 0, 2)), (2, vec![]));
+        assert_eq!(admit(machine("new", 0, 3)), (8, vec![]));
+        assert_eq!(admit(machine("left", 0, 7)), (8, vec![]));
+        assert_eq!(admit(machine("new", 0, 7)), (8, vec![]));
+        assert_eq!(admit(machine("left", 0, 3)), (8, vec![7]));
+        assert_eq!(admit(machine("b", 0, 3)), (8, vec![2]));
+        assert_eq!(admit(machine("b", 0, 1)), (8, vec![1, 2]));
+        assert_eq!(admit(Machine { witness: true, ..machine("b", 0, 2) }), (8, vec![2]));
+    }
+}

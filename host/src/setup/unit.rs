@@ -1,0 +1,172 @@
+//! Starts the node as a systemd unit, and waits until it is a member.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+use std::{env, io, thread};
+
+use coracle::{Condition, Part};
+use coracle_server::address::{any_address, look_up_servers, server};
+use coracle_server::{MemberList, Session};
+
+use super::site::Site;
+use super::{MachineArguments, start_over};
+use crate::config_file::{self, ConfigFile, Machine, SYSTEM_DATA, SYSTEM_FILE};
+use crate::key;
+use crate::print::complain;
+use crate::systemd::{self, Systemd, quote};
+
+/// Checks that the unit, which cannot see homes and temporary directories, finds its files.
+pub fn check_reachable(site: &Site, data_dir: &Path) -> io::Result<()> {
+    if site.systemd.is_none() || !site.is_system() {
+        return Ok(());
+    }
+    let program = env::current_exe()?;
+    let is_hidden = |path: &Path| HIDDEN.iter().any(|hidden| path.starts_with(hidden));
+    let (path, remedy) = if !is_packaged(site) && is_hidden(&program) {
+        (program.as_path(), "copy it to /usr/local/bin, and run it from there")
+    } else if is_hidden(data_dir) {
+        (data_dir, "choose another --data-dir")
+    } else {
+        return Ok(());
+    };
+    let path = path.display();
+    Err(io::Error::other(format!(
+        "the unit could not access {path}: {remedy}; nothing was changed"
+    )))
+}
+
+/// Creates the user and group `coracle`, as the package does.
+pub fn create_account() -> io::Result<()> {
+    systemd::run("systemd-sysusers", &["--inline", ACCOUNT.trim_end()]).map(drop)
+}
+
+/// Makes sure that the node runs and is a member. Without systemd it says how to start it.
+/// `restart` is for a node that may be running with outdated addresses.
+pub fn start(
+    site: &Site,
+    file: &ConfigFile,
+    arguments: &MachineArguments,
+    restart: bool,
+) -> io::Result<()> {
+    let Some(systemd) = &site.systemd else {
+        let named = config_file::named().filter(|path| !path.as_os_str().is_empty());
+        let flag = named.map(|_| format!(" --config-file {}", quote(&file.path)));
+        complain(format_args!(
+            "Start the node, and keep it running, with: coracle node{}",
+            flag.unwrap_or_default()
+        ));
+        return Ok(());
+    };
+    site.account()?;
+    install(site, systemd, file)?;
+    if arguments.no_start {
+        complain(format_args!("Start the node with: systemctl enable --now {UNIT}"));
+        return Ok(());
+    }
+    systemd.control(&["enable", UNIT])?;
+    systemd
+        .control(&[if restart { "restart" } else { "start" }, UNIT])
+        .map_err(|_| stopped(file))?;
+    let list = await_membership(systemd, file, arguments.timeout())?;
+    let voters = list.members.iter().filter(|member| member.part == Part::Voter).count();
+    complain(format_args!(
+        "The node runs as {UNIT}. {}",
+        match voters {
+            ..=1 => "It takes three voters to survive a failure.".to_owned(),
+            2 => "Two voters survive no failure: add a witness or a third server.".to_owned(),
+            _ => format!("The cluster has {voters} voters."),
+        }
+    ));
+    Ok(())
+}
+
+fn is_packaged(site: &Site) -> bool {
+    site.is_system() && Path::new("/usr/lib/systemd/system").join(UNIT).exists()
+}
+
+fn install(site: &Site, systemd: &Systemd, file: &ConfigFile) -> io::Result<()> {
+    // An operator may have edited or masked the unit.
+    if !is_packaged(site) && !systemd.has(UNIT) {
+        let text = TEXT
+            .replace("/usr/bin/coracle", &quote(&env::current_exe()?))
+            .replace(SYSTEM_FILE, &quote(&file.path));
+        // Another file's node runs as the user who set it up.
+        let (for_all, _) = text.split_once(CONFINED).unwrap_or_default();
+        systemd.install(UNIT, if site.is_system() { &text } else { for_all })?;
+    }
+    if site.is_system() && file.data_dir != Path::new(SYSTEM_DATA) {
+        let directory = quote(&file.data_dir);
+        let text = format!(
+            "[Unit]\nRequiresMountsFor={directory}\n\n[Service]\nReadWritePaths={directory}\n"
+        );
+        systemd.install(&format!("{UNIT}.d/data-dir.conf"), &text)?;
+    }
+    systemd.control(&["daemon-reload"]).map(drop)
+}
+
+fn await_membership(
+    systemd: &Systemd,
+    file: &ConfigFile,
+    timeout: Duration,
+) -> io::Result<MemberList> {
+    let Some(Machine { address, .. }) = file.own() else { return Err(stopped(file)) };
+    let own = [server(any_address(address)?)];
+    let mut own = match &file.key_file {
+        Some(path) => Session::sealed(&own, &key::open_default(path)?)?,
+        None => Session::new(&own)?,
+    };
+    own.limit(ATTEMPT);
+    let mut all = own.with_servers(&look_up_servers("servers", &file.servers().join(","))?)?;
+    let (started, mut is_told) = (Instant::now(), false);
+    loop {
+        let why = match membership(&mut own, &mut all) {
+            Ok(list) => return Ok(list),
+            Err(why) => why,
+        };
+        let state = systemd.control(&["show", "--value", "--property=ActiveState", UNIT])?;
+        if state == "failed" || state == "inactive" {
+            return Err(stopped(file));
+        }
+        if started.elapsed() >= timeout {
+            return Err(io::Error::other(format!(
+                "the node is not a member yet: {why}. It keeps trying, and this command can be \
+                 repeated. Check that a majority is up, that firewalls let UDP reach {address}, and \
+                 `journalctl -u {UNIT}`"
+            )));
+        }
+        if started.elapsed() >= QUIET && !std::mem::replace(&mut is_told, true) {
+            complain(format_args!("Waiting for the node to become a member: {why}."));
+        }
+        thread::sleep(PAUSE);
+    }
+}
+
+/// The member list once the node has its final role in it, or else what is missing.
+fn membership(own: &mut Session, all: &mut Session) -> Result<MemberList, String> {
+    let status = own.status(0).map_err(|_| "it does not answer")?;
+    if status.condition != Condition::Ready {
+        return Err(format!("it is {}", status.condition));
+    }
+    let list = all.members().map_err(|_| "no server answers")?;
+    let has_role = list.find(status.member).is_some_and(|member| member.part != Part::Recruit);
+    (has_role && list.is_settled()).then_some(list).ok_or_else(|| "it has no vote".to_owned())
+}
+
+fn stopped(file: &ConfigFile) -> io::Error {
+    io::Error::other(format!(
+        "the node has stopped, and `journalctl -u {UNIT}` says why. If it was removed from its \
+         cluster, it cannot come back. {}",
+        start_over(file)
+    ))
+}
+
+const UNIT: &str = "coracle.service";
+const TEXT: &str = include_str!("../../package/coracle.service");
+/// The first of the unit's last lines, which confine the node.
+const CONFINED: &str = "User=coracle\n";
+const ACCOUNT: &str = include_str!("../../package/sysusers.conf");
+const HIDDEN: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
+const ATTEMPT: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(100);
+/// A shorter wait is not worth a message.
+const QUIET: Duration = Duration::from_secs(10);

@@ -1,0 +1,59 @@
+//! TOML files, with errors that name the line and suggest the key that was meant.
+
+use std::fmt::Display;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+
+/// The text of a file.
+pub struct Source<'a> {
+    pub path: &'a Path,
+    pub text: &'a str,
+}
+
+impl Source<'_> {
+    /// Deserializes the text.
+    ///
+    /// # Errors
+    /// They have the form `PATH:LINE: reason`.
+    pub fn parse<T: DeserializeOwned>(&self) -> io::Result<T> {
+        toml::from_str(self.text)
+            .map_err(|error| self.error(error.span().unwrap_or(0..0), reworded(error.message())))
+    }
+
+    /// An error in these bytes of the text.
+    pub fn error(&self, span: Range<usize>, why: impl Display) -> io::Error {
+        let line = 1 + self.text.bytes().take(span.start).filter(|byte| *byte == b'\n').count();
+        io::Error::new(io::ErrorKind::InvalidData, format!("{}:{line}: {why}", self.path.display()))
+    }
+}
+
+/// The message for a key that is not one of `known`.
+pub fn unknown_key(key: &str, known: &[&str]) -> String {
+    match suggest(key, known.iter().copied()) {
+        Some(meant) => format!("unknown key `{key}`; did you mean `{meant}`?"),
+        None => format!("unknown key `{key}`; the keys here are {}", known.join(", ")),
+    }
+}
+
+/// The known word that a misspelt one most resembles, if any is close.
+pub fn suggest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let word = word.to_lowercase().replace('_', "-");
+    let scored = known.into_iter().map(|it| (strsim::jaro_winkler(&word, &it.to_lowercase()), it));
+    let best = scored.max_by(|one, other| one.0.total_cmp(&other.0));
+    best.filter(|(score, _)| *score >= LEAST_SIMILARITY).map(|(_, meant)| meant)
+}
+
+/// Restates serde's messages in TOML's terms. It lists the expected keys only in their text.
+fn reworded(message: &str) -> String {
+    let quoted: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
+    match quoted.as_slice() {
+        [key, known @ ..] if message.starts_with("unknown field") => unknown_key(key, known),
+        [key] if message.starts_with("missing field") => format!("the key `{key}` is missing"),
+        _ => message.trim_end().to_owned(),
+    }
+}
+
+const LEAST_SIMILARITY: f64 = 0.8;

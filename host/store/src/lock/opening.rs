@@ -1,0 +1,32 @@
+//! Opens the locks of a cluster that has no predecessor.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use coracle_server::Failure;
+
+use super::in_line::DATE_BITS;
+use super::keys::{MARKER, Marker};
+use crate::{Change, Client, StoreError};
+
+impl Client {
+    /// Lets a new cluster grant locks at once. Normally it first waits for
+    /// [`MAX_HOLD`](super::MAX_HOLD), until the locks of an earlier epoch have expired.
+    ///
+    /// **Call this only for a cluster that has just been created with a new key**, so that no holder
+    /// can have relied on an earlier one. It has no effect if locks have ever been granted from this
+    /// store, as after a recovery. Spans above `MAX_HOLD` still wait.
+    ///
+    /// # Errors
+    /// If the cluster does not take the change.
+    pub fn open_locks(&mut self) -> Result<(), StoreError> {
+        self.need_versions()?;
+        let no_epoch = || Failure::Refused("the cluster did not report its epoch".to_owned());
+        let epoch = self.epoch().ok_or_else(no_epoch)?;
+        let date = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let marker = Marker { epoch, base: date.as_secs().saturating_mul(1 << DATE_BITS) };
+        match self.change(&Change::new().if_absent(MARKER).set(MARKER, marker.encode())) {
+            Ok(_) | Err(StoreError::Unmet { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,365 @@
+//! `init`, `join` and the configuration file, without systemd. `tests/failover/install` has that.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use serde_json::Value;
+
+use crate::process::{Process, eventually, free_port};
+use crate::scratch::Folder;
+use crate::trio::{Ended, Trio};
+
+/// A machine: a directory for its files, a port, and its node.
+struct Machine {
+    node: Option<Process>,
+    folder: Folder,
+    name: &'static str,
+    address: String,
+}
+
+impl Machine {
+    fn new(name: &'static str) -> Self {
+        let address = format!("127.0.0.1:{}", free_port());
+        Self { node: None, folder: Folder::new(name), name, address }
+    }
+
+    /// The first machine, running, and its invitation.
+    fn first(name: &'static str) -> (Self, String) {
+        let mut machine = Self::new(name);
+        let invitation = succeeded(machine.set_up(&["init"], ""));
+        machine.start();
+        (machine, invitation)
+    }
+
+    /// A machine that has joined, and votes.
+    fn joined(name: &'static str, invitation: &str, options: &[&str]) -> Self {
+        let mut machine = Self::new(name);
+        machine.join(invitation, options);
+        machine
+    }
+
+    fn join(&mut self, invitation: &str, options: &[&str]) {
+        succeeded(self.set_up(&[&["join", "--timeout", "30s"], options].concat(), invitation));
+        self.start();
+        self.await_vote();
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.folder.path())
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn spawn(&self, words: &[&str]) -> Process {
+        Process::start_in(words, &[("CORACLE_CONFIG", &self.path("coracle.toml"))])
+    }
+
+    fn run(&self, words: &[&str], input: &str) -> Ended {
+        let mut process = self.spawn(words);
+        process.try_send(input);
+        process.end_input();
+        let code = process.status().code();
+        Ended { code, output: process.rest(), errors: process.errors() }
+    }
+
+    /// Runs `init` or `join` with this machine's name and address.
+    fn set_up(&self, words: &[&str], input: &str) -> Ended {
+        self.run(&[words, &["--name", self.name, "--address", &self.address]].concat(), input)
+    }
+
+    #[track_caller]
+    fn done(&self, words: &[&str]) -> String {
+        succeeded(self.run(words, ""))
+    }
+
+    fn start(&mut self) {
+        self.node = Some(self.spawn(&["node", "--log", "info"]));
+    }
+
+    fn json(&self, words: &[&str]) -> Value {
+        let output = self.run(&[words, &["--json"]].concat(), "").output;
+        serde_json::from_str(&output).unwrap_or_default()
+    }
+
+    /// Waits until the running incarnation of its node is a voter, and no change is under way.
+    #[track_caller]
+    fn await_vote(&self) {
+        let votes = eventually(|| {
+            let (status, list) = (self.json(&["status"]), self.json(&["member", "list"]));
+            let members = list["members"].as_array().cloned().unwrap_or_default();
+            list["committed"] == true
+                && members.iter().all(|member| member["part"] == "voter")
+                && members.iter().any(|member| member["incarnation"] == status["incarnation"])
+        });
+        assert!(votes, "{}", self.node.as_ref().unwrap().errors());
+    }
+
+    /// Waits until this machine knows exactly these members, as `id name`.
+    #[track_caller]
+    fn await_members(&self, expected: &str) {
+        let members = || {
+            let list = self.json(&["member", "list"])["members"].as_array().cloned();
+            let show = |it: &Value| format!("{} {}", it["id"], it["name"].as_str().unwrap_or("?"));
+            list.unwrap_or_default().iter().map(show).collect::<Vec<_>>().join(", ")
+        };
+        assert!(eventually(|| members() == expected), "{}", members());
+    }
+
+    fn lose_data(&mut self) {
+        self.node = None;
+        fs::remove_dir_all(self.path("data")).unwrap();
+    }
+
+    fn wipe(&mut self) {
+        self.node = None;
+        self.folder = Folder::new(self.name);
+    }
+}
+
+/// Two servers and a witness, and their invitation.
+fn cluster() -> ([Machine; 3], String) {
+    let (a, invitation) = Machine::first("a");
+    let b = Machine::joined("b", &invitation, &[]);
+    let w = Machine::joined("w", &invitation, &["--witness"]);
+    a.await_members("1 a, 2 b, 3 w");
+    ([a, b, w], invitation)
+}
+
+#[track_caller]
+fn succeeded(ended: Ended) -> String {
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    ended.output
+}
+
+#[track_caller]
+fn assert_refused(ended: &Ended, why: &str) {
+    assert!(ended.code == Some(1) && ended.errors.contains(why), "{ended:?}");
+}
+
+#[test]
+fn machines_find_each_other_by_name_without_flags() {
+    let ([mut a, b, w], _) = cluster();
+    let list = a.done(&["member", "list"]);
+    assert!(list.contains(&format!("\n3 voter {} (w), a witness, key ", w.address)), "{list}");
+    assert!(w.done(&["status"]).starts_with("node          3 (w), "));
+    assert!(a.done(&["status", "--server", "b"]).starts_with("node          2 (b), "));
+    assert_eq!(a.json(&["status", "--server", &b.address])["name"], "b");
+    assert!(a.run(&["health"], "").output.contains("\nnode 2 (b) at "));
+    let unknown = a.run(&["member", "remove", "c"], "");
+    assert!(unknown.code == Some(2) && unknown.errors.contains("are a, b, w"), "{unknown:?}");
+    assert!(eventually(|| {
+        a.run(&["transfer", "--to", "b"], "");
+        a.done(&["status"]).contains("\nleader        node 2 (b)\n")
+    }));
+    assert_eq!(a.done(&["client", "list"]), "", "the names are hidden");
+
+    // Its file lists only itself.
+    a.node = None;
+    a.done(&["client", "--timeout", "30s", "set", "k", "v"]);
+    assert_eq!(w.done(&["client", "--timeout", "30s", "--raw", "get", "k"]), "v");
+}
+
+#[test]
+fn a_new_cluster_grants_its_first_lock_at_once() {
+    let (a, _) = Machine::first("a");
+    a.await_vote();
+    let token = a.done(&["hold", "--try", "shop", "--", "sh", "-c", "echo $CORACLE_TOKEN"]);
+    // As in any cluster, so that tokens keep growing if this one is ever restored.
+    assert!(token.trim().parse::<u64>().unwrap() >> 20 > 1_700_000_000, "{token}");
+}
+
+#[test]
+fn the_key_stays_secret() {
+    let a = Machine::new("a");
+    fs::write(a.path("cluster.key"), "earlier").unwrap();
+    let ended = a.set_up(&["init", "--log", "trace"], "");
+    let (invitation, key) = (ended.output.trim_end(), a.read("cluster.key"));
+    assert!(invitation.starts_with("coracle1-") && !invitation.contains('\n'), "{ended:?}");
+    let secret = key.trim_end().strip_prefix("member ").unwrap();
+    for text in [&ended.errors, &a.read("coracle.toml"), &a.done(&["config", "check"])] {
+        assert!(!text.contains(invitation) && !text.contains(secret), "{text}");
+    }
+    let mode = |name| fs::metadata(a.path(name)).unwrap().permissions().mode() & 0o777;
+    assert_eq!([mode("cluster.key"), mode("data"), mode("coracle.toml")], [0o600, 0o700, 0o644]);
+    assert_eq!(a.read("cluster.key.old1"), "earlier");
+    assert_eq!(a.done(&["init", "--no-invitation"]), "");
+    for words in [&["join", invitation][..], &["join", "--invitation-file", invitation]] {
+        let ended = Machine::new("b").run(words, "");
+        assert!(ended.code == Some(2) && !ended.errors.contains(invitation), "{ended:?}");
+    }
+}
+
+#[test]
+fn the_first_machine_goes_back_into_its_cluster_after_losing_its_data() {
+    let ([mut a, b, _w], invitation) = cluster();
+    a.done(&["client", "set", "k", "v"]);
+    a.lose_data();
+    assert_eq!(a.done(&["init"]), invitation);
+    a.start();
+    a.await_vote();
+    a.await_members("1 a, 2 b, 3 w");
+    assert_eq!(a.json(&["status"])["epoch"], b.json(&["status"])["epoch"]);
+    assert_eq!(a.done(&["client", "--raw", "get", "k"]), "v");
+
+    // Now it has no trace of its cluster.
+    a.wipe();
+    assert_refused(&a.set_up(&["init"], ""), "seems to belong to a cluster");
+    a.join(&b.done(&["invite"]), &[]);
+    a.await_members("1 a, 2 b, 3 w");
+    assert_eq!(a.done(&["client", "--raw", "get", "k"]), "v");
+}
+
+#[test]
+fn a_lone_machine_that_lost_its_data_forms_no_cluster() {
+    let (mut a, _) = Machine::first("a");
+    a.lose_data();
+    assert!(a.run(&["init"], "").errors.contains("its data is gone"));
+    a.start();
+    a.node.as_ref().unwrap().expect_error("Node 1 waits to be added");
+    assert_eq!(a.json(&["status"])["condition"], "blank");
+}
+
+#[test]
+fn interrupted_and_repeated_commands_end_in_one_cluster() {
+    let mut a = Machine::new("a");
+    succeeded(a.set_up(&["init", "--force"], ""));
+    // As if it had ended before its last step.
+    fs::rename(a.path("coracle.toml"), a.path("coracle.toml.init")).unwrap();
+    let invitation = succeeded(a.set_up(&["init", "--force", "--profile", "wan"], ""));
+    assert_eq!(succeeded(a.set_up(&["init"], "")), invitation);
+    assert_refused(&a.run(&["init", "--name", "z"], ""), "already set up with the name a");
+    assert_refused(&a.run(&["init", "--profile", "lan"], ""), "with the profile wan");
+    a.start();
+
+    // A witness may come before the second server.
+    let mut w = Machine::new("w");
+    succeeded(w.set_up(&["join", "--witness", "--timeout", "30s"], &invitation));
+    fs::remove_file(w.path("coracle.toml")).unwrap();
+    w.join(&invitation, &["--witness"]);
+    let file = w.read("coracle.toml");
+    assert!(file.contains("\nprofile = \"wan\"\n"), "{file}");
+    succeeded(w.set_up(&["join", "--witness"], &invitation));
+    w.done(&["join", "--witness"]);
+    assert_refused(&w.set_up(&["join"], &invitation), "already set up with --witness");
+    let other = succeeded(Machine::new("other").set_up(&["init", "--force"], ""));
+    assert_refused(&w.set_up(&["join", "--witness"], &other), "another key");
+    assert_eq!(w.read("coracle.toml"), file);
+    a.await_members("1 a, 3 w");
+
+    a.node = None;
+    fs::remove_file(a.path("coracle.toml")).unwrap();
+    assert_refused(&a.set_up(&["init"], ""), "data is not empty");
+}
+
+#[test]
+fn machines_that_join_at_the_same_time_get_different_ids() {
+    let (a, invitation) = Machine::first("a");
+    let mut others = ["b", "c", "d"].map(Machine::new);
+    let invitation = &invitation;
+    std::thread::scope(|scope| {
+        for other in &mut others {
+            scope.spawn(move || other.join(invitation, &[]));
+        }
+    });
+    let mut ids = others.each_ref().map(|it| (it.json(&["status"])["id"].as_u64(), it.name));
+    ids.sort_unstable();
+    let [(_, second), (_, third), (_, fourth)] = ids;
+    a.await_members(&format!("1 a, 2 {second}, 3 {third}, 4 {fourth}"));
+}
+
+#[test]
+fn a_name_passes_to_another_machine_only_when_its_owner_is_gone() {
+    let ([mut a, mut b, mut w], invitation) = cluster();
+    let mut new = Machine::new("b");
+    assert_refused(&new.set_up(&["join", "--replace"], &invitation), "It is running");
+    b.node = None;
+    assert_refused(&new.set_up(&["join"], &invitation), "--replace if that machine is gone");
+    assert_eq!(fs::read_dir(new.folder.path()).unwrap().count(), 0);
+    new.join(&invitation, &["--replace"]);
+    a.await_members("1 a, 3 w, 4 b");
+    let checked = w.run(&["config", "check"], "");
+    assert_eq!(checked.code, Some(0), "{checked:?}");
+
+    // None of the servers in the witness's file is left.
+    let c = Machine::joined("c", &invitation, &[]);
+    c.done(&["member", "remove", "a"]);
+    a.node = None;
+    c.await_members("3 w, 4 b, 5 c");
+    w.lose_data();
+    w.join(&c.done(&["invite"]), &["--witness"]);
+    w.await_members("3 w, 4 b, 5 c");
+    assert!(w.run(&["config", "check"], "").errors.contains("a (node 1) is not a member"));
+}
+
+#[test]
+fn a_file_written_by_hand_starts_a_cluster_that_others_can_join() {
+    let mut a = Machine::new("a");
+    let text = format!(
+        "version = 1\nname = 'a'\nkey-file = 'key'\nmachines.a = {{ id = 7, address = '{}' }}",
+        a.address
+    );
+    fs::write(a.path("coracle.toml"), text).unwrap();
+    fs::write(a.path("key"), a.done(&["key", "new"])).unwrap();
+    fs::set_permissions(a.path("key"), fs::Permissions::from_mode(0o644)).unwrap();
+    assert_refused(&a.run(&["config", "check"], ""), "chmod 600");
+    fs::set_permissions(a.path("key"), fs::Permissions::from_mode(0o600)).unwrap();
+    a.node = Some(a.spawn(&["node", "--first-start"]));
+    assert!(eventually(|| fs::exists(a.path("data/.machines")).unwrap()));
+    let invitation = a.done(&["invite"]);
+    assert_refused(&Machine::new("a").set_up(&["join"], &invitation), "It is running");
+    Machine::joined("b", &invitation, &[]).await_members("7 a, 8 b");
+}
+
+#[test]
+fn flags_and_the_environment_override_the_file() {
+    let (mut a, _) = Machine::first("a");
+    let file = a.read("coracle.toml");
+    let with = |line: &str| file.replace("[node]\n", &format!("[node]\n{line}\n"));
+    fs::write(a.path("coracle.toml"), with("sessions = 7\npending = 9")).unwrap();
+    a.node = None;
+    let (path, flag) = (a.path("coracle.toml"), "--config-file");
+    a.node = Some(Process::start(&[flag, &path, "node", "--pending", "11"]));
+    a.await_vote();
+    let limits = &a.json(&["status"])["limits"];
+    assert_eq!([&limits["sessions"]["bound"], &limits["pending"]["bound"]], [7, 11]);
+
+    // The file's key is not used for another cluster.
+    let trio = Trio::start(&[]);
+    trio.done(&["set", "k", "elsewhere"]);
+    assert_eq!(a.done(&["client", "--servers", &trio.servers(), "--raw", "get", "k"]), "elsewhere");
+    let variables = [("CORACLE_CONFIG", path.as_str()), ("CORACLE_SERVERS", &trio.servers())];
+    assert_eq!(
+        crate::trio::run_in(&["client", "--raw", "get", "k"], &variables).output,
+        "elsewhere"
+    );
+
+    fs::write(&path, with("lease = true")).unwrap();
+    assert_refused(&a.run(&["config", "check"], ""), "--clock-drift");
+    fs::write(&path, with("sesions = 7")).unwrap();
+    for words in [&["config", "check"][..], &["node"], &["status"], &["client", "get"], &["init"]] {
+        assert_refused(
+            &a.run(words, ""),
+            ".toml:8: unknown key `sesions`; did you mean `sessions`?",
+        );
+    }
+    a.done(&["status", "--server", &a.address, "--key-file", &a.path("cluster.key")]);
+    let mut by_flags = a.spawn(&["node", "-m", &free_port().to_string(), "-o"]);
+    by_flags.send("");
+    assert!(by_flags.status().success(), "{}", by_flags.errors());
+}
+
+#[test]
+fn a_machine_with_a_list_of_nodes_keeps_its_key() {
+    let a = Machine::new("a");
+    fs::write(a.path("nodes"), "node1: 10.0.0.1:9000\n").unwrap();
+    fs::write(a.path("cluster.key"), "in use").unwrap();
+    for command in ["init", "join"] {
+        assert_refused(
+            &a.set_up(&[command], ""),
+            "nodes belongs to a node that was set up by hand",
+        );
+    }
+    assert_eq!(a.read("cluster.key"), "in use");
+}
