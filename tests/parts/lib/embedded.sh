@@ -6,6 +6,7 @@ readonly EMBEDDED=(
     'coracle'
     'coracle defmt'
     'coracle envelope,defmt'
+    'coracle-board'
     'coracle-c'
     'coracle-flash'
     'coracle-flash defmt'
