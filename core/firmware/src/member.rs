@@ -19,8 +19,9 @@ use static_cell::{ConstStaticCell, StaticCell};
 
 use crate::{
     lamp::{Change, Lamp},
-    network::{self, Buffer, DATAGRAM, Network},
+    network::{self, Network},
     settings,
+    sockets::{Buffer, DATAGRAM},
 };
 
 /// Signals the board to turn its lamp on or off.

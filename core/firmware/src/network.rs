@@ -3,34 +3,22 @@
 use core::{
     net::{Ipv4Addr, SocketAddrV4},
     ops::Range,
-    task::{Context, Waker},
 };
 
 use coracle::{
-    Address, Destination, ENVELOPE_BYTES, ENVELOPE_FRONT, Envelope, Key, MEETING_BYTES, NodeId,
-    Opened, Ticks,
+    Address, Destination, ENVELOPE_FRONT, Envelope, Key, MEETING_BYTES, NodeId, Opened, Ticks,
 };
 use defmt::unwrap;
 use embassy_futures::yield_now;
-use embassy_net::{
-    Config, IpAddress, Ipv4Cidr, Stack, StackResources, StaticConfigV4,
-    udp::{PacketMetadata, UdpSocket},
-};
+use embassy_net::{Config, Ipv4Cidr, Stack, StaticConfigV4};
 use heapless::Vec;
-use static_cell::{ConstStaticCell, StaticCell};
+use static_cell::ConstStaticCell;
 
-use crate::{member::ticks, settings};
-
-/// The largest datagram, small enough to avoid fragmentation.
-pub const DATAGRAM: u16 = 1200;
-
-/// A buffer for a sealed datagram.
-pub type Buffer = [u8; SEALED_BYTES];
-const SEALED_BYTES: usize = DATAGRAM as usize + ENVELOPE_BYTES;
-
-/// embassy-net's resources for one receiving socket and the sending ones.
-pub type Resources = StackResources<{ 2 + OTHERS }>;
-const OTHERS: usize = settings::MEMBERS.len() - 1;
+use crate::{
+    member::ticks,
+    settings,
+    sockets::{Buffer, Sockets},
+};
 
 /// The embassy-net configuration for this member.
 pub fn config(id: NodeId) -> Config {
@@ -43,12 +31,6 @@ pub fn card_address(id: NodeId) -> [u8; 6] {
     let [a, b, c, d] = own_address(id).ip().octets();
     // The 2 marks it as locally administered.
     [2, 0, a, b, c, d]
-}
-
-/// The seed for the network stack's random numbers.
-pub fn seed(random: &[u8; 32]) -> u64 {
-    let parts = random.as_chunks().0.iter();
-    parts.fold(0, |seed, part| seed ^ u64::from_le_bytes(*part))
 }
 
 /// The address and the port of this member.
@@ -77,8 +59,7 @@ fn read(stated: &Address) -> Option<SocketAddrV4> {
 
 /// A member's sockets and its envelope.
 pub struct Network {
-    arrivals: UdpSocket<'static>,
-    departures: Departures,
+    sockets: Sockets,
     /// Capacity for 4 members, and 4 clients per 100 heartbeats.
     envelope: Envelope<SocketAddrV4, 4, 4>,
     outgoing: &'static mut Buffer,
@@ -87,17 +68,11 @@ pub struct Network {
 impl Network {
     /// Opens the sockets. The salt must be freshly random on every boot.
     pub fn new(stack: Stack<'static>, id: NodeId, salt: [u8; 16]) -> Self {
-        static ARRIVALS: Room<4> = Room::new();
         static OUTGOING: ConstStaticCell<Buffer> = ConstStaticCell::new([0; _]);
 
-        let (places, bytes) = ARRIVALS.take();
-        // Of the sockets on one port, the first receives everything.
-        let mut arrivals = UdpSocket::new(stack, places, bytes, &mut [], &mut []);
-        unwrap!(arrivals.bind(settings::PORT));
         let envelope = Envelope::new(&[KEY], salt, Some(id), ticks(settings::HEARTBEAT));
         Self {
-            arrivals,
-            departures: Departures::new(stack, id),
+            sockets: Sockets::new(stack, settings::PORT),
             envelope: unwrap!(envelope.ok()),
             outgoing: OUTGOING.take(),
         }
@@ -111,12 +86,10 @@ impl Network {
     /// Waits for a datagram, and returns its source and its range in the buffer. Cancel-safe.
     pub async fn receive(&mut self, into: &mut Buffer) -> (SocketAddrV4, Range<usize>) {
         loop {
-            let Ok((length, from)) = self.arrivals.recv_from(into).await else { continue };
-            let IpAddress::Ipv4(ip) = from.endpoint.addr;
-            let from = SocketAddrV4::new(ip, from.endpoint.port);
+            let (from, length) = self.sockets.receive(into).await;
             match self.envelope.open(from, &mut into[..length]) {
                 Ok(Opened::Datagram(text)) => return (from, text),
-                Ok(Opened::Answer { length, .. }) => self.departures.send(from, &into[..length]),
+                Ok(Opened::Answer { length, .. }) => self.sockets.send(from, &into[..length]),
                 // A completed handshake, or a refused datagram.
                 Ok(Opened::Met(_)) | Err(_) => {}
             }
@@ -134,72 +107,14 @@ impl Network {
         let Some(at) = at else { return };
         let mut greeting = [0; MEETING_BYTES];
         if self.envelope.greet(to, &mut greeting) {
-            self.departures.send(at, &greeting);
+            self.sockets.send(at, &greeting);
         }
         self.outgoing[ENVELOPE_FRONT..][..datagram.len()].copy_from_slice(datagram);
         if let Some(sealed) = self.envelope.seal(to, self.outgoing, datagram.len()) {
-            self.departures.send(at, &self.outgoing[sealed]);
+            self.sockets.send(at, &self.outgoing[sealed]);
         }
         // Let the network task drain the socket.
         yield_now().await;
-    }
-}
-
-/// One socket per other member, and one for everyone else. A datagram to a board that is off blocks
-/// everything queued after it in its socket.
-struct Departures {
-    members: Vec<(SocketAddrV4, UdpSocket<'static>), OTHERS>,
-    everybody: UdpSocket<'static>,
-}
-
-impl Departures {
-    fn new(stack: Stack<'static>, id: NodeId) -> Self {
-        static MEMBERS: [Room<2>; OTHERS] = [const { Room::new() }; _];
-        static EVERYBODY: Room<2> = Room::new();
-
-        let open = |room: &'static Room<2>| {
-            let (places, bytes) = room.take();
-            let mut socket = UdpSocket::new(stack, &mut [], &mut [], places, bytes);
-            unwrap!(socket.bind(settings::PORT));
-            socket
-        };
-        let others = settings::MEMBERS.iter().filter(|(member, _)| *member != id);
-        let others = others.filter_map(|(member, _)| known(*member));
-        Self {
-            members: others.zip(MEMBERS.iter().map(open)).collect(),
-            everybody: open(&EVERYBODY),
-        }
-    }
-
-    /// Queues a datagram. A full socket means that its receiver is gone, so the queue is dropped.
-    fn send(&mut self, to: SocketAddrV4, datagram: &[u8]) {
-        let own = self.members.iter_mut().find(|(member, _)| *member == to);
-        let socket = own.map_or(&mut self.everybody, |(_, socket)| socket);
-        let mut context = Context::from_waker(Waker::noop());
-        if socket.poll_send_to(datagram, to, &mut context).is_pending() {
-            socket.close();
-            unwrap!(socket.bind(settings::PORT));
-            let _sent = socket.poll_send_to(datagram, to, &mut context);
-        }
-    }
-}
-
-/// Socket buffers for this many full-size datagrams.
-struct Room<const DATAGRAMS: usize> {
-    places: StaticCell<[PacketMetadata; DATAGRAMS]>,
-    /// All zeros, so that it takes no flash.
-    bytes: ConstStaticCell<[Buffer; DATAGRAMS]>,
-}
-
-impl<const DATAGRAMS: usize> Room<DATAGRAMS> {
-    const fn new() -> Self {
-        let bytes = ConstStaticCell::new([[0; SEALED_BYTES]; DATAGRAMS]);
-        Self { places: StaticCell::new(), bytes }
-    }
-
-    fn take(&'static self) -> (&'static mut [PacketMetadata], &'static mut [u8]) {
-        let places = self.places.init([PacketMetadata::EMPTY; DATAGRAMS]);
-        (places, self.bytes.take().as_flattened_mut())
     }
 }
 

@@ -35,11 +35,6 @@ impl Ethernet {
         Self { address: [a, b, c, d, e, f], frame: [0; FRAME_BYTES] }
     }
 
-    /// The card's MAC address.
-    pub const fn address(&self) -> [u8; 6] {
-        self.address
-    }
-
     fn has_received() -> bool {
         read(CARD + RECEIVED) & 0x00ff_0000 != 0
     }

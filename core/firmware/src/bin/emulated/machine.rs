@@ -12,10 +12,9 @@ use embassy_executor::raw::Executor;
 use embassy_time::driver_cmsdk::{
     init_cortex_m, on_interrupt_alarm, on_interrupt_timekeeping, regs::Registers,
 };
-use lamp::member::PRESSED;
 use static_cell::StaticCell;
 
-use crate::{ethernet, live};
+use crate::{ethernet, live, on_serial};
 
 /// A custom executor loop, since embassy's Cortex-M one makes the emulator spin.
 #[cortex_m_rt::entry]
@@ -30,7 +29,7 @@ fn main() -> ! {
         NVIC::unmask(SERIAL_LINE);
     }
     write(SERIAL + BAUD_DIVIDER, 16);
-    write(SERIAL + CONTROL, RECEIVE | RECEIVE_INTERRUPT);
+    write(SERIAL + CONTROL, SEND | RECEIVE | RECEIVE_INTERRUPT);
 
     let executor = EXECUTOR.init(Executor::new(null_mut()));
     executor.spawner().spawn(unwrap!(live(executor.spawner())));
@@ -65,12 +64,7 @@ unsafe fn DefaultHandler(number: i16) {
         Ok(SERIAL_LINE) => {
             write(SERIAL + INTERRUPTS, 1 << 1);
             while read(SERIAL + STATE) & HAS_RECEIVED != 0 {
-                match read(SERIAL).to_le_bytes()[0] {
-                    b'x' => loop {
-                        cortex_m::asm::nop();
-                    },
-                    _ => PRESSED.signal(()),
-                }
+                on_serial(read(SERIAL).to_le_bytes()[0]);
             }
         }
         // The watchdog raises one warning before it resets.
@@ -124,15 +118,16 @@ pub fn write(register: usize, value: u32) {
 
 const CLOCK_HZ: u32 = 25_000_000;
 const TIMERS: usize = 0x4000_0000;
-const SERIAL: usize = 0x4000_4000;
+pub const SERIAL: usize = 0x4000_4000;
 const WATCHDOG: usize = 0x4000_8000;
 
 /// Register offsets of the serial port and the watchdog.
-const STATE: usize = 0x04;
+pub const STATE: usize = 0x04;
 const CONTROL: usize = 0x08;
 const INTERRUPTS: usize = 0x0c;
 const BAUD_DIVIDER: usize = 0x10;
 
 const HAS_RECEIVED: u32 = 1 << 1;
+const SEND: u32 = 1;
 const RECEIVE: u32 = 1 << 1;
 const RECEIVE_INTERRUPT: u32 = 1 << 3;

@@ -13,9 +13,12 @@ use coracle::NodeId;
 use coracle_flash::Layout;
 use defmt::unwrap;
 use embassy_executor::Spawner;
-use lamp::{
-    member::{self, Board, LOG_BYTES, Member},
-    network::{self, Resources},
+use embassy_net::driver::{Driver, HardwareAddress};
+use firmware::{
+    arp::WithArp,
+    member::{self, Board, LOG_BYTES, Member, PRESSED},
+    network,
+    sockets::{self, Resources},
 };
 use semihosting::experimental::random::fill_bytes;
 use static_cell::StaticCell;
@@ -33,19 +36,32 @@ async fn live(spawner: Spawner) -> ! {
 
     machine::start_watchdog();
     let card = Ethernet::start();
-    let id = NodeId(card.address()[5].into());
+    let HardwareAddress::Ethernet([.., last]) = card.hardware_address() else {
+        defmt::unreachable!()
+    };
+    let id = NodeId(last.into());
     let mut seed = [0; 32];
     unwrap!(fill_bytes(&mut seed).ok());
     let resources = RESOURCES.init(Resources::new());
     let (stack, runner) =
-        embassy_net::new(card, network::config(id), resources, network::seed(&seed));
+        embassy_net::new(WithArp(card), network::config(id), resources, sockets::seed(&seed));
     spawner.spawn(unwrap!(carry(runner)));
 
     let board = Board { id, seed, flash: Kept::take(), layout: LAYOUT, place: &MEMBER };
     member::run(board, stack, machine::feed_watchdog).await
 }
 
+/// Called by the serial port's interrupt handler.
+fn on_serial(byte: u8) {
+    match byte {
+        b'x' => loop {
+            cortex_m::asm::nop();
+        },
+        _ => PRESSED.signal(()),
+    }
+}
+
 #[embassy_executor::task]
-async fn carry(mut network: embassy_net::Runner<'static, Ethernet>) -> ! {
+async fn carry(mut network: embassy_net::Runner<'static, WithArp<Ethernet>>) -> ! {
     network.run().await
 }

@@ -2,27 +2,29 @@
 #![no_std]
 #![no_main]
 
+mod clocks;
 mod flash;
 
 use coracle_flash::Layout;
 use defmt::unwrap;
 use embassy_executor::Spawner;
 use embassy_stm32::{
-    Config, bind_interrupts,
+    bind_interrupts,
     eth::{self, Ethernet, GenericPhy, PacketQueue, Sma},
     exti::{self, ExtiInput},
     gpio::{Level, Output, Pull, Speed},
     interrupt::typelevel::EXTI15_10,
     mode::Async,
     peripherals::{ETH, ETH_SMA, RNG},
-    rcc,
     rng::{self, Rng},
     wdg::IndependentWatchdog,
 };
 use embassy_time::Timer;
-use lamp::{
+use firmware::{
+    arp::WithArp,
     member::{self, Board, LIGHT, LOG_BYTES, Member, PRESSED},
-    network::{self, Resources},
+    network,
+    sockets::{self, Resources},
 };
 use static_cell::StaticCell;
 use {defmt_rtt as _, panic_probe as _};
@@ -35,7 +37,7 @@ bind_interrupts!(struct Interrupts {
     RNG => rng::InterruptHandler<RNG>;
 });
 
-type Card = Ethernet<'static, ETH, GenericPhy<Sma<'static, ETH_SMA>>>;
+type Card = WithArp<Ethernet<'static, ETH, GenericPhy<Sma<'static, ETH_SMA>>>>;
 
 /// Four pages, which take 1 to 4 s each to erase.
 const LAYOUT: Layout = Layout::new(0..512 << 10, LOG_BYTES);
@@ -46,7 +48,7 @@ async fn main(spawner: Spawner) -> ! {
     static RESOURCES: StaticCell<Resources> = StaticCell::new();
     static MEMBER: StaticCell<Member<SecondBank>> = StaticCell::new();
 
-    let pins = embassy_stm32::init(clocks());
+    let pins = embassy_stm32::init(clocks::config());
     // Allow for two page erases between feeds.
     let mut watchdog = IndependentWatchdog::new(pins.IWDG1, 16_000_000);
     watchdog.unleash();
@@ -72,7 +74,7 @@ async fn main(spawner: Spawner) -> ! {
     );
     let resources = RESOURCES.init(Resources::new());
     let (stack, runner) =
-        embassy_net::new(card, network::config(id), resources, network::seed(&seed));
+        embassy_net::new(WithArp(card), network::config(id), resources, sockets::seed(&seed));
     spawner.spawn(unwrap!(carry(runner)));
     spawner.spawn(unwrap!(light(Output::new(pins.PB0, Level::Low, Speed::Low))));
     spawner.spawn(unwrap!(press(ExtiInput::new(pins.PC13, pins.EXTI13, Pull::Down, Interrupts))));
@@ -102,26 +104,4 @@ async fn press(mut button: ExtiInput<'static, Async>) -> ! {
         // Debounce.
         Timer::after_millis(200).await;
     }
-}
-
-/// 400 MHz from the internal oscillator.
-fn clocks() -> Config {
-    let mut config = Config::default();
-    config.rcc.pll1 = Some(rcc::Pll {
-        source: rcc::PllSource::HSI,
-        prediv: rcc::PllPreDiv::DIV4,
-        mul: rcc::PllMul::MUL50,
-        fracn: None,
-        divp: Some(rcc::PllDiv::DIV2),
-        divq: None,
-        divr: None,
-    });
-    config.rcc.sys = rcc::Sysclk::PLL1_P;
-    config.rcc.ahb_pre = rcc::AHBPrescaler::DIV2;
-    config.rcc.apb1_pre = rcc::APBPrescaler::DIV2;
-    config.rcc.apb2_pre = rcc::APBPrescaler::DIV2;
-    config.rcc.apb3_pre = rcc::APBPrescaler::DIV2;
-    config.rcc.apb4_pre = rcc::APBPrescaler::DIV2;
-    config.rcc.voltage_scale = rcc::VoltageScale::Scale1;
-    config
 }

@@ -2,41 +2,31 @@
 #![no_std]
 #![no_main]
 
-use core::hint::black_box;
+mod radio;
+mod seed;
 
 use coracle_flash::Layout;
-use cyw43::{
-    A4, Aligned, Control, JoinOptions, NetDriver, PowerManagementMode, SpiBus, aligned_bytes,
-};
-use cyw43_pio::{DEFAULT_CLOCK_DIVIDER, PioSpi};
+use cyw43::{Control, JoinOptions, NetDriver};
 use defmt::{info, panic, unwrap, warn};
 use embassy_executor::Spawner;
 use embassy_futures::select::{Either, select};
 use embassy_net::Stack;
 use embassy_rp::{
-    Peri, bind_interrupts,
+    Peri,
     bootsel::is_bootsel_pressed,
-    clocks::RoscRng,
-    dma::{self, Channel},
     flash::{Blocking, Flash},
-    gpio::{Level, Output},
-    peripherals::{BOOTSEL, DMA_CH0, FLASH, PIO0},
-    pio::{self, Pio},
+    peripherals::{BOOTSEL, FLASH},
     watchdog::Watchdog,
 };
 use embassy_time::{Duration, Timer};
-use lamp::{
+use firmware::{
+    arp::WithArp,
     member::{self, Board, LIGHT, LOG_BYTES, Member, PRESSED},
-    network::{self, Resources},
-    settings,
+    network, settings,
+    sockets::{self, Resources},
 };
 use static_cell::StaticCell;
 use {defmt_rtt as _, panic_probe as _};
-
-bind_interrupts!(struct Interrupts {
-    DMA_IRQ_0 => dma::InterruptHandler<DMA_CH0>;
-    PIO0_IRQ_0 => pio::InterruptHandler<PIO0>;
-});
 
 type Kept = Flash<'static, FLASH, Blocking, FLASH_BYTES>;
 const FLASH_BYTES: usize = 2 << 20;
@@ -49,53 +39,29 @@ const LAYOUT: Layout = Layout {
     memory_bytes: LOG_BYTES,
 };
 
-/// The Wi-Fi chip's firmware, board settings and regulatory data.
-static PROGRAM: &Aligned<A4, [u8]> = aligned_bytes!(concat!(env!("OUT_DIR"), "/43439A0.bin"));
-static CHIP: &Aligned<A4, [u8]> = aligned_bytes!(concat!(env!("OUT_DIR"), "/nvram_rp2040.bin"));
-static COUNTRIES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/43439A0_clm.bin"));
-
 #[embassy_executor::main]
 async fn main(spawner: Spawner) -> ! {
-    static STATE: StaticCell<cyw43::State> = StaticCell::new();
     static RESOURCES: StaticCell<Resources> = StaticCell::new();
     static MEMBER: StaticCell<Member<Kept>> = StaticCell::new();
 
     let pins = embassy_rp::init(Default::default());
-    // Hide the value from the compiler, which would otherwise drop the rest as dead code.
-    if black_box(PROGRAM).is_empty() {
-        panic!("this image was built without the Wi-Fi chip's firmware: see docs/embed/boards.md");
-    }
-    let mut pio = Pio::new(pins.PIO0, Interrupts);
-    let bus = PioSpi::new(
-        &mut pio.common,
-        pio.sm0,
-        DEFAULT_CLOCK_DIVIDER,
-        pio.irq0,
-        Output::new(pins.PIN_25, Level::High),
-        pins.PIN_24,
-        pins.PIN_29,
-        Channel::new(pins.DMA_CH0, Interrupts),
-    );
-    let power = Output::new(pins.PIN_23, Level::Low);
-    let (card, mut control, chip) =
-        cyw43::new(STATE.init(cyw43::State::new()), power, bus, PROGRAM, CHIP).await;
-    spawner.spawn(unwrap!(run_chip(chip)));
-    control.init(COUNTRIES).await;
-    // Otherwise the chip sleeps between beacons, and datagrams take 100 ms or more.
-    control.set_power_management(PowerManagementMode::None).await;
+    let mut flash = Kept::new_blocking(pins.FLASH);
+    let mut unique = [0; 8];
+    unwrap!(flash.blocking_unique_id(&mut unique));
+    let (id, seed) = (const { network::own_id() }, seed::draw(unique));
 
-    let (id, seed) = (const { network::own_id() }, seed());
+    let wires = (pins.PIN_23, pins.PIN_24, pins.PIN_25, pins.PIN_29);
+    let (card, control) = radio::start(spawner, pins.PIO0, pins.DMA_CH0, wires).await;
     let resources = RESOURCES.init(Resources::new());
     let (stack, runner) =
-        embassy_net::new(card, network::config(id), resources, network::seed(&seed));
+        embassy_net::new(WithArp(card), network::config(id), resources, sockets::seed(&seed));
     spawner.spawn(unwrap!(carry(runner)));
     spawner.spawn(unwrap!(join_and_light(control, stack)));
     spawner.spawn(unwrap!(press(pins.BOOTSEL)));
 
     let mut watchdog = Watchdog::new(pins.WATCHDOG);
     watchdog.start(PATIENCE);
-    let board =
-        Board { id, seed, flash: Flash::new_blocking(pins.FLASH), layout: LAYOUT, place: &MEMBER };
+    let board = Board { id, seed, flash, layout: LAYOUT, place: &MEMBER };
     member::run(board, stack, || watchdog.feed(PATIENCE)).await
 }
 
@@ -103,14 +69,7 @@ async fn main(spawner: Spawner) -> ! {
 const PATIENCE: Duration = Duration::from_secs(8);
 
 #[embassy_executor::task]
-async fn run_chip(
-    chip: cyw43::Runner<'static, SpiBus<Output<'static>, PioSpi<'static, PIO0, 0>>>,
-) -> ! {
-    chip.run().await
-}
-
-#[embassy_executor::task]
-async fn carry(mut network: embassy_net::Runner<'static, NetDriver<'static>>) -> ! {
+async fn carry(mut network: embassy_net::Runner<'static, WithArp<NetDriver<'static>>>) -> ! {
     network.run().await
 }
 
@@ -148,14 +107,4 @@ async fn press(mut button: Peri<'static, BOOTSEL>) -> ! {
         was_pressed = is_pressed;
         Timer::after_millis(50).await;
     }
-}
-
-/// Draws a seed from the ring oscillator. Adjacent bits are correlated, so each byte mixes 16
-/// samples.
-fn seed() -> [u8; 32] {
-    let mut seed = [0_u8; 32];
-    for _round in 0..16 {
-        seed = seed.map(|byte| byte.rotate_left(3) ^ RoscRng::next_u8());
-    }
-    seed
 }
