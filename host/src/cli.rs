@@ -9,6 +9,7 @@ use log::LevelFilter;
 
 use crate::backup::BackupArguments;
 use crate::bench::{BenchArguments, FloorArguments};
+use crate::board::BoardArguments;
 #[cfg(feature = "zeromq")]
 use crate::broker::BrokerArguments;
 use crate::client::{ANYWHERE, ClientArguments, OF_SET};
@@ -71,6 +72,7 @@ impl Action {
     pub const fn uses_keys(&self) -> bool {
         match self {
             Self::Key(arguments) => !arguments.is_new(),
+            Self::Board(arguments) => arguments.uses_keys(),
             _ => !matches!(
                 self,
                 Self::Holds(_)
@@ -291,6 +293,14 @@ pub enum Action {
     /// Exit status: 0 done; 1 refused, and nothing happened; 3 outcome unknown, or a replacement
     /// done in part; 4 done, but the answer could not be written.
     Member(MemberArguments),
+    /// Set up a microcontroller as a witness, over its serial port
+    ///
+    /// The board must run coracle's witness firmware. That firmware has so far run only in an
+    /// emulator, not on a physical board.
+    ///
+    /// Exit status: 0 done; 1 refused, and nothing happened; 3 done in part; 4 done, but the answer
+    /// could not be written.
+    Board(BoardArguments),
     /// Transfer leadership to another node
     ///
     /// The leader brings the node up to date, and the node is elected without waiting for a

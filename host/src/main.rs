@@ -2,6 +2,7 @@
 
 mod backup;
 mod bench;
+mod board;
 #[cfg(feature = "zeromq")]
 mod broker;
 mod cli;
@@ -134,6 +135,7 @@ fn run(action: Action) -> ExitCode {
         Action::Restore(arguments) => restore::run(&arguments),
         Action::Status(arguments) => status::run(&arguments),
         Action::Member(arguments) => member::run(&arguments),
+        Action::Board(arguments) => board::run(&arguments),
         Action::Transfer(arguments) => member::transfer(&arguments),
         Action::Completions(arguments) => manual::complete(&arguments),
         Action::Manual(arguments) => end(manual::write(&arguments)),
@@ -167,6 +169,7 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Restore(_)
         | Action::Status(_)
         | Action::Member(_)
+        | Action::Board(_)
         | Action::Transfer(_)
         | Action::Bench(_)
         | Action::Completions(_)

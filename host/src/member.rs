@@ -1,6 +1,6 @@
 //! `coracle member` and `coracle transfer`: the members of a cluster, and its leader.
 
-mod adding;
+pub mod adding;
 
 use std::io;
 use std::process::ExitCode;

@@ -1,0 +1,254 @@
+//! `coracle board setup`.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::num::{NonZeroU16, NonZeroU32};
+use std::time::Duration;
+
+use clap::Args;
+use coracle::{NodeId, Part};
+use coracle_server::address::address_like;
+use coracle_server::{Failure, Session};
+use rustix::termios::{self, LocalModes, OptionalActions};
+
+use super::plan::{self, Plan, Wish};
+use super::port::{Port, Status};
+use super::{Device, Stopped, keys_line};
+use crate::key;
+use crate::member::adding::{self, Newcomer, Unfinished};
+use crate::print::complain;
+use crate::servers::ServersArguments;
+use crate::timing::{Profile, Span, SpanRange, TimingArguments};
+
+#[derive(Args)]
+pub struct SetupArguments {
+    #[command(flatten)]
+    device: Device,
+    #[command(flatten)]
+    servers: ServersArguments,
+    /// Wi-Fi network to join; its password is asked for, or read from standard input
+    #[arg(long, value_name = "NAME")]
+    wifi: Option<String>,
+    /// Fixed IPv4 address, such as 10.0.0.3/24, or dhcp [default: dhcp]
+    #[arg(long, value_name = "IP/PREFIX")]
+    address: Option<String>,
+    /// Router to servers on other networks, with a fixed address
+    #[arg(long, value_name = "IP", requires = "address")]
+    gateway: Option<Ipv4Addr>,
+    /// The board's UDP port [default: 9000]
+    #[arg(long)]
+    port: Option<NonZeroU16>,
+    /// The board's member id [default: the next free one]
+    #[arg(long)]
+    id: Option<NonZeroU32>,
+    /// Take the place of this witness, such as a dead board; both servers must be up
+    #[arg(long, value_name = "ID")]
+    replace: Option<u32>,
+    /// Form a new cluster with this server, instead of joining one; repeat it for each server
+    #[arg(long, value_name = "ID=HOST:PORT", requires = "id", conflicts_with_all = ["replace", "servers"])]
+    peer: Vec<String>,
+    /// The servers' timing preset [default: lan]
+    #[arg(long, value_enum)]
+    profile: Option<Profile>,
+    /// The servers' heartbeat interval [default: from --profile]
+    #[arg(long, value_name = "TIME", value_parser = str::parse::<Span>)]
+    heartbeat: Option<Span>,
+    /// The servers' election timeouts [default: from --profile or --heartbeat]
+    #[arg(long, value_name = "MIN..MAX")]
+    election: Option<SpanRange>,
+    /// Minimum interval between flash writes while a server is down; it limits wear, and delays
+    /// commands by as much [default: 0s]
+    #[arg(long, value_name = "TIME", value_parser = str::parse::<Span>)]
+    write_pause: Option<Span>,
+    /// Time allowed for the board to get online, and again to get its vote
+    #[arg(long, value_name = "TIME", default_value = "45s")]
+    timeout: Span,
+}
+
+pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
+    let (keys, mut commands) = (keys_line()?, arguments.commands()?);
+    let mut port = Port::open(&arguments.device.path)?;
+    let limit = arguments.timeout.into();
+    let board = port.wait(limit, |board| board.get("state") != Some("restarting"))?;
+    check(&board, arguments, keys.is_some())?;
+    commands.push(keys.unwrap_or_else(|| "keys plain".to_owned()));
+
+    let wish = Wish {
+        id: arguments.id.map(|id| NodeId(id.get())),
+        replaces: arguments.replace.map(NodeId),
+    };
+    let (plan, session) = if let Some(id) = wish.id.filter(|_| !arguments.peer.is_empty()) {
+        let servers = arguments.peer.iter().map(|it| peer(it)).collect::<Result<_, _>>()?;
+        commands.push("join no".to_owned());
+        (Plan { id, is_listed: false, replaces: None, servers }, None)
+    } else {
+        let (plan, session) = survey(&arguments.servers, &board, wish)?;
+        commands.extend((!plan.is_listed).then(|| "join yes".to_owned()));
+        (plan, Some(session))
+    };
+    let servers = plan.servers.iter().map(|(id, address)| format!(" {id}={address}"));
+    commands.extend([format!("id {}", plan.id), format!("members{}", servers.collect::<String>())]);
+    if let Some(name) = &arguments.wifi {
+        commands.extend([format!("wifi {name}"), format!("password {}", read_password(name)?)]);
+    }
+    port.save(&commands)?;
+    complain(format_args!("saved: the board is node {}", plan.id));
+
+    finish(&mut port, &plan, session, limit).map_err(|why| {
+        Stopped::InPart(format!(
+            "the settings are saved, but {why}; run the command again to continue"
+        ))
+    })
+}
+
+impl SetupArguments {
+    /// The console commands for the options that were given.
+    fn commands(&self) -> Result<Vec<String>, String> {
+        let mut commands = Vec::new();
+        if let Some(address) = &self.address {
+            let gateway = self.gateway.map(|ip| format!(" {ip}")).unwrap_or_default();
+            commands.push(format!("address {address}{gateway}"));
+        }
+        commands.extend(self.port.map(|port| format!("port {port}")));
+        let milliseconds = |microseconds: u64| microseconds.div_ceil(1000);
+        commands.extend(self.write_pause.map(|pause| format!("pause {}", milliseconds(pause.0))));
+        let Self { profile, heartbeat, election, .. } = *self;
+        if profile.is_some() || heartbeat.is_some() || election.is_some() {
+            let profile = profile.unwrap_or_default();
+            let timing = TimingArguments { profile, heartbeat, election }.timing()?;
+            let spans = [timing.heartbeat, timing.election_min, timing.election_max];
+            let [heartbeat, min, max] = spans.map(|span| milliseconds(span.0));
+            commands.push(format!("timing {heartbeat} {min} {max}"));
+        }
+        Ok(commands)
+    }
+}
+
+fn check(board: &Status, arguments: &SetupArguments, has_keys: bool) -> Result<(), String> {
+    if let Some(fault) = board.get("fault") {
+        return Err(format!("the board has stopped: {fault} (see `coracle board erase`)"));
+    }
+    if !has_keys && board.get("keys").is_some_and(|names| names != "plain") {
+        return Err("the board has a key, which it would lose: pass --key-file".to_owned());
+    }
+    match (board.has("wifi"), &arguments.wifi) {
+        (false, Some(_)) => Err("the board has no Wi-Fi: leave out --wifi".to_owned()),
+        (true, None) if board.get("id").is_none() => {
+            Err("the board needs a Wi-Fi network: pass --wifi NAME".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn peer(text: &str) -> Result<(NodeId, SocketAddr), String> {
+    let parts = text.split_once('=').and_then(|(id, name)| Some((id.parse().ok()?, name)));
+    let (id, name) = parts.ok_or_else(|| format!("--peer {text}: write ID=HOST:PORT"))?;
+    let address = address_like(name, (Ipv4Addr::UNSPECIFIED, 0).into());
+    Ok((NodeId(id), address.map_err(|error| error.to_string())?))
+}
+
+/// Asks the cluster for its members, and plans the board's place among them.
+fn survey(
+    servers: &ServersArguments,
+    board: &Status,
+    wish: Wish,
+) -> Result<(Plan, Session), String> {
+    let session = servers.look_up().and_then(|servers| key::session(&servers));
+    let mut session = session.map_err(|error| error.to_string())?;
+    session.limit(REQUEST_LIMIT);
+    let hint = |why: &str| format!("{why}; to form a new cluster, pass --id and --peer");
+    let list = session.members().map_err(|failure| hint(&failure.why()))?;
+    if list.members.is_empty() {
+        return Err(hint("the servers have not formed a cluster yet"));
+    }
+    let plan = plan::make(&list, board, wish)?;
+    session.check_knows_witnesses(&list).map_err(Failure::why)?;
+    Ok((plan, session))
+}
+
+/// Waits until the board is online, and gives it its vote.
+fn finish(
+    port: &mut Port,
+    plan: &Plan,
+    session: Option<Session>,
+    limit: Duration,
+) -> Result<String, String> {
+    let (board, address) = await_network(port, limit)?;
+    let id = plan.id;
+    let Some(mut session) = session else {
+        return Ok(format!("ready: start the servers with --peer {id}={address}"));
+    };
+    let newcomer = Newcomer::meet_at(address, REQUEST_LIMIT)
+        .map_err(|error| format!("the board cannot be reached from this machine: {error}"))?;
+    if Some(newcomer.member) != plan::identity(&board) {
+        return Err(format!("another node answers at {address}: choose another --address"));
+    }
+    if let Some(old) = plan.replaces {
+        complain(adding::replace(&mut session, old, &newcomer, limit).map_err(
+            |why| match why {
+                Unfinished::Failed(failure) => failure.why(),
+                Unfinished::InPart(why) => why,
+            },
+        )?);
+    } else if !plan.is_listed {
+        let version = newcomer.add(&mut session, true).map_err(Failure::why)?;
+        complain(format_args!("added: node {id} (version {version})"));
+    }
+    newcomer.await_part(&mut session, Part::Voter, limit)?;
+    if port.wait(limit, |board| board.get("leader").is_some())?.get("leader").is_none() {
+        return Err(format!("the board hears no leader: let the servers reach {address} over UDP"));
+    }
+    Ok(format!("ready: node {id} at {address} is a witness, and votes"))
+}
+
+/// Waits for the board's address, and reports each state on the way.
+fn await_network(port: &mut Port, limit: Duration) -> Result<(Status, SocketAddr), String> {
+    let address_of = |board: &Status| {
+        board.get("incarnation").filter(|_| board.get("link") == Some("up"))?;
+        Some(SocketAddr::new(board.get("ip")?.parse().ok()?, board.get("port")?.parse().ok()?))
+    };
+    let mut obstacle = String::new();
+    let board = port.wait(limit, |board| {
+        let now = match (board.get("fault"), board.get("link").unwrap_or_default()) {
+            _ if address_of(board).is_some() => return true,
+            (Some(fault), _) => fault,
+            (None, "up") if board.get("ip").is_some() => "it is restarting",
+            (None, "up") => "no DHCP server has answered",
+            (None, "down") if board.has("wifi") => "it has not joined the Wi-Fi network",
+            (None, "down") => "its Ethernet link is down",
+            (None, problem) => problem,
+        };
+        if obstacle != now {
+            complain(format_args!("waiting for the board: {now}"));
+            now.clone_into(&mut obstacle);
+        }
+        false
+    })?;
+    let address = address_of(&board).ok_or_else(|| format!("the board is offline: {obstacle}"))?;
+    Ok((board, address))
+}
+
+/// Reads a line from standard input, without echo on a terminal.
+fn read_password(network: &str) -> Result<String, String> {
+    let read = || -> io::Result<Option<String>> {
+        let input = io::stdin();
+        if !input.is_terminal() {
+            return input.lines().next().transpose();
+        }
+        let usual = termios::tcgetattr(&input)?;
+        let mut hidden = usual.clone();
+        hidden.local_modes -= LocalModes::ECHO;
+        hidden.local_modes |= LocalModes::ECHONL;
+        termios::tcsetattr(&input, OptionalActions::Now, &hidden)?;
+        let line = write!(io::stderr(), "Password of {network:?} (empty if it is open): ")
+            .and_then(|()| io::stdin().lines().next().transpose());
+        termios::tcsetattr(&input, OptionalActions::Now, &usual)?;
+        line
+    };
+    let line = read().map_err(|error| format!("cannot read the Wi-Fi password: {error}"))?;
+    line.ok_or_else(|| {
+        "standard input has no Wi-Fi password: an open network needs an empty line".to_owned()
+    })
+}
+
+const REQUEST_LIMIT: Duration = Duration::from_secs(5);
