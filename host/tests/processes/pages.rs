@@ -34,7 +34,7 @@ const PAGES: [&str; 16] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 35] = [
+const LONG: [(&str, &str); 36] = [
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
     ("cargo doc -p coracle-server --open", "rustdoc"),
@@ -59,6 +59,7 @@ const LONG: [(&str, &str); 35] = [
     ("tests/failover/profiles --write", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
+    ("tests/run configured", "configured"),
     ("tests/run daemons", "daemons"),
     ("tests/run exhaustive", "exhaustive"),
     ("tests/run footprint", "footprint"),
