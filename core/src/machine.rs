@@ -87,6 +87,12 @@ pub trait StateMachine {
         true
     }
 
+    /// Whether this node, as leader, can decide on a command yet. If not, the client is told to
+    /// retry. It is called before [`admits`](Self::admits), and the same rules apply.
+    fn is_ready_for(&mut self, _command: &Self::Command<'_>) -> bool {
+        true
+    }
+
     /// Whether a client's command, or an errand, must wait for the
     /// [required copies](crate::Node::need_copies). Return false only if losing it together with
     /// the only copy is harmless. It applies to machines with an [`Era`].

@@ -114,6 +114,11 @@ pub struct Node<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const 
     stale: StaleCredentials,
     /// The wall clock in seconds since 1970, for its status.
     date: Option<NonZeroU64>,
+    /// The host's findings about the state machine, for the status.
+    #[cfg(feature = "alloc")]
+    diverged_from: Option<NodeId>,
+    #[cfg(feature = "alloc")]
+    has_bad_snapshot: bool,
     /// The storage error, until it is reported.
     failure: Option<<P::Storage as Storage>::Error>,
 }
@@ -259,6 +264,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             key: 0,
             stale: StaleCredentials::default(),
             date: None,
+            #[cfg(feature = "alloc")]
+            diverged_from: None,
+            #[cfg(feature = "alloc")]
+            has_bad_snapshot: false,
             failure: None,
         }
     }
@@ -315,6 +324,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Reports the wall clock in its status, in seconds since 1970; zero if it is unknown.
     pub const fn report_date(&mut self, seconds: u64) {
         self.date = NonZeroU64::new(seconds);
+    }
+
+    /// Reports in its status a member whose state differs, and whether its last snapshot could not
+    /// be restored.
+    #[cfg(feature = "alloc")]
+    pub const fn report_machine(&mut self, diverged_from: Option<NodeId>, has_bad_snapshot: bool) {
+        (self.diverged_from, self.has_bad_snapshot) = (diverged_from, has_bad_snapshot);
     }
 
     /// Advances time by `elapsed` ticks.
@@ -568,6 +584,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             other_cluster: self.raft.other_cluster(),
             rolled_back: self.raft.rolled_back(),
             date: self.date.map(NonZeroU64::get),
+            #[cfg(feature = "alloc")]
+            diverged_from: self.diverged_from,
+            #[cfg(feature = "alloc")]
+            has_bad_snapshot: self.has_bad_snapshot,
         });
         status.upgrade = self.upgrade();
         status

@@ -194,6 +194,16 @@ pub struct Health {
     /// See [`Raft::rolled_back`](crate::Raft::rolled_back). On the wire this follows `other_cluster`.
     #[serde(skip)]
     pub rolled_back: Option<NodeId>,
+    /// A member whose state differed from this node's at the same index. On the wire this follows
+    /// [`StaleCredentials::certificate_expires`].
+    #[cfg(feature = "alloc")]
+    #[serde(skip)]
+    pub diverged_from: Option<NodeId>,
+    /// Whether its last snapshot was discarded because it could not be restored. On the wire this
+    /// follows `diverged_from`.
+    #[cfg(feature = "alloc")]
+    #[serde(skip)]
+    pub has_bad_snapshot: bool,
 }
 
 /// Credentials whose file has changed but cannot be loaded, so the node still uses the old ones.
@@ -238,7 +248,9 @@ impl Status {
         (health.stale, health.date) = host.unwrap_or_default();
         #[cfg(feature = "alloc")]
         {
-            health.stale.certificate_expires = next(_later).0.filter(|seconds| *seconds > 0);
+            let (expires, more) = next(_later);
+            health.stale.certificate_expires = expires.filter(|seconds| *seconds > 0);
+            (health.diverged_from, health.has_bad_snapshot) = next(more).0.unwrap_or_default();
         }
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }

@@ -57,6 +57,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ) -> Result<u8, Work<P>> {
         let malformed = Work::Refused(Refusal::Malformed);
         let Some(level) = P::Machine::level_of(command) else { return Err(malformed) };
+        if self.raft.role() == RoleName::Leader && !self.machine.is_ready_for(command) {
+            return Err(Work::Busy);
+        }
         if self.raft.role() == RoleName::Leader && !self.machine.admits(command) {
             return Err(malformed);
         }

@@ -87,7 +87,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let expires = health.0.and_then(|it| it.stale.certificate_expires);
                 let payload = (&status, health, upgrade, witness, crowding, host, alarms);
                 #[cfg(feature = "alloc")]
-                let payload = (payload, Trailing(expires));
+                let payload = {
+                    let machine = status.health.map(|it| (it.diverged_from, it.has_bad_snapshot));
+                    let machine = machine.filter(|it| *with_health && *it != (None, false));
+                    (payload, Trailing(expires.or(machine.map(|_| 0))), Trailing(machine))
+                };
                 return self.write_payload(asker, STATUS, &[], &payload, buffer);
             }
             Work::Members => return self.write_members(asker, buffer),
