@@ -49,6 +49,15 @@ pub trait Environment {
     /// [`Member::resolved`](crate::Member::resolved).
     fn start_lookup(&mut self, name: &str);
 
+    /// Runs a long computation beside the member. By default it runs at once, as suits a simulator.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    fn spawn(&mut self, _name: &str, task: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+        task();
+        Ok(())
+    }
+
     /// The wall clock.
     fn date(&self) -> SystemTime;
 

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use coracle::{StateMachine, Status};
@@ -14,7 +15,8 @@ use mio::Waker;
 
 use crate::event_loop::wake;
 use crate::failure::Failure;
-use crate::pending::Pending;
+use crate::fault::caught;
+use crate::pending::{OWN_THREAD, Pending, Promise};
 use crate::platform::{HostNode, ThreadMachine};
 use crate::request::{self, Request};
 use crate::submission::{Kind, Submission, Submitted};
@@ -46,8 +48,9 @@ pub enum End {
 }
 
 /// The end of a member, for those that wait for it.
-#[derive(Default)]
 pub struct Ending {
+    /// The member's thread, which created this.
+    thread: ThreadId,
     told: Mutex<Option<Result<End, String>>>,
     changed: Condvar,
 }
@@ -79,6 +82,9 @@ impl<M: ThreadMachine> Handle<M> {
     /// # Errors
     /// [`Failure`] says whether nothing happened or the outcome is unknown.
     pub fn command(&self, command: &M::Command<'_>) -> Result<M::Response, Failure> {
+        if self.is_own_thread() {
+            return Err(Failure::Refused(OWN_THREAD.to_owned()));
+        }
         self.begin_command(command).wait()
     }
 
@@ -88,15 +94,14 @@ impl<M: ThreadMachine> Handle<M> {
     /// exceptions are a command that has timed out, which may take effect later, and a leader that is an
     /// older version or a board.
     pub fn begin_command(&self, command: &M::Command<'_>) -> Pending<M::Response> {
-        let (promise, pending) = Pending::new(Failure::Unknown);
-        match postcard::to_extend(command, Vec::new()) {
+        let (promise, pending) = self.pending(Failure::Unknown);
+        let level = M::level_of(command);
+        match submitted::encode::<M>(command) {
             Ok(bytes) => self.ask(Request::Submit(
                 Submission::of(Kind::Ordered, bytes),
-                Box::new(|ending| promise.keep(submitted::response(ending))),
+                Box::new(move |ending| promise.keep(submitted::response(ending, level))),
             )),
-            Err(error) => {
-                promise.keep(Err(Failure::Refused(format!("the command cannot be sent: {error}"))));
-            }
+            Err(failure) => promise.keep(Err(failure)),
         }
         pending
     }
@@ -104,7 +109,7 @@ impl<M: ThreadMachine> Handle<M> {
     /// Starts a command that is given as bytes. It is not ordered with others, so a long one holds up no
     /// short one. A failure of the [`Pending`] itself means that nothing happened, or the member has ended.
     pub fn submit(&self, submission: Submission) -> Pending<Submitted<M::Response>> {
-        let (promise, pending) = Pending::new(Failure::Unknown);
+        let (promise, pending) = self.pending(Failure::Unknown);
         let done = Box::new(|ending: request::Ending<'_>| promise.keep(submitted::command(ending)));
         self.ask(Request::Submit(submission, done));
         pending
@@ -117,7 +122,7 @@ impl<M: ThreadMachine> Handle<M> {
         limit: Duration,
         query: Vec<u8>,
     ) -> Pending<Submitted<Vec<u8>>> {
-        let (promise, pending) = Pending::new(Failure::Refused);
+        let (promise, pending) = self.pending(Failure::Refused);
         let done = Box::new(|ending: request::Ending<'_>| promise.keep(submitted::renewal(ending)));
         self.ask(Request::Submit(Submission::of(Kind::Renewal, query).within(limit), done));
         pending
@@ -180,8 +185,10 @@ impl<M: ThreadMachine> Handle<M> {
         limit: Option<Duration>,
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
     ) -> Pending<T> {
-        let (promise, pending) = Pending::new(Failure::Refused);
-        self.ask(Request::Read(Box::new(|node| promise.keep(node.map(look))), limit));
+        let (promise, pending) = self.pending(Failure::Refused);
+        let panicked = |why| Failure::Refused(format!("the read has panicked: {why}"));
+        let look = move |node: &HostNode<M>| caught(|| look(node)).map_err(panicked);
+        self.ask(Request::Read(Box::new(|node| promise.keep(node.and_then(look))), limit));
         pending
     }
 
@@ -211,7 +218,7 @@ impl<M: ThreadMachine> Handle<M> {
         &self,
         look: impl FnOnce(&HostNode<M>) -> T + Send + 'static,
     ) -> Pending<T> {
-        let (promise, pending) = Pending::new(Failure::Refused);
+        let (promise, pending) = self.pending(Failure::Refused);
         self.ask(Request::Look(Box::new(|node| promise.keep(Ok(look(node))))));
         pending
     }
@@ -259,6 +266,9 @@ impl<M: ThreadMachine> Handle<M> {
     /// Why it could not continue: its storage has failed, its cluster has refused to add it, or its
     /// state machine has panicked.
     pub fn wait(&self) -> io::Result<End> {
+        if self.is_own_thread() {
+            return Err(io::Error::other(OWN_THREAD));
+        }
         let mut told = self.ending.lock();
         loop {
             if let Some(end) = &*told {
@@ -272,6 +282,19 @@ impl<M: ThreadMachine> Handle<M> {
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.ending.lock().is_none()
+    }
+
+    pub(crate) fn thread(&self) -> ThreadId {
+        self.ending.thread
+    }
+
+    /// Whether waiting for the member would keep it from running.
+    fn is_own_thread(&self) -> bool {
+        self.thread() == thread::current().id() && self.is_running()
+    }
+
+    pub(crate) fn pending<T>(&self, broken: fn(String) -> Failure) -> (Promise<T>, Pending<T>) {
+        Pending::on(self.thread(), broken)
     }
 
     /// A request to a member that has ended is dropped, and its `Pending` fails.
@@ -306,6 +329,12 @@ impl<M: ThreadMachine> Drop for Guard<M> {
         if self.requests.send(Request::Leave(reason)).is_ok() {
             wake(&self.waker);
         }
+    }
+}
+
+impl Default for Ending {
+    fn default() -> Self {
+        Self { thread: thread::current().id(), told: Mutex::default(), changed: Condvar::new() }
     }
 }
 

@@ -17,15 +17,18 @@ use std::time::Duration;
 
 use coracle::message::{Admin, AdminAnswer};
 use coracle::{
-    Change, ChangeError, ClientEvent, ClientId, Epoch, Index, NodeId, Outcome, Status, Ticks,
+    Change, ChangeError, ClientEvent, ClientId, Epoch, Index, NodeId, Outcome, StartError, Status,
+    Ticks,
 };
 use log::debug;
 use rand_chacha::ChaCha8Rng;
+use serde::de::DeserializeOwned;
 
 use crate::address::{numeric, server};
-use crate::failure::{Failure, ended, not_started, unrelated};
+use crate::failure::{Failure, ended, is_not_understood, not_started, not_understood, unrelated};
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostClient, forked_client};
+use crate::probe::{Probe, Probed};
 use crate::session::{MemberList, Timeout, member_list};
 
 /// The statuses of the members that answered.
@@ -100,6 +103,8 @@ enum Answer {
     Members(Listed),
     Changed(Result<Index, ChangeError>),
     Addresses(io::Result<Vec<SocketAddr>>),
+    Answered(Vec<u8>),
+    NotUnderstood,
     None(NoAnswer),
     /// The deadline of a sleep or a lookup has passed.
     Elapsed,
@@ -232,15 +237,44 @@ impl Inquiries {
         may_repeat: bool,
         limit: Ticks,
     ) -> impl Future<Output = Answer> + use<> {
+        let start = |client: &mut HostClient| match admin {
+            Some(admin) => client.admin(None, admin),
+            None => client.status(None),
+        };
+        self.send(servers, &start, may_repeat, limit)
+    }
+
+    /// Starts to probe any of these servers.
+    pub fn probe<T: DeserializeOwned>(
+        &self,
+        servers: &[SocketAddr],
+        probe: Probe<'_>,
+        limit: Ticks,
+    ) -> impl Future<Output = Probed<T>> + use<T> {
+        let answer = self.send(servers, &|client| client.query(&probe.encode()), false, limit);
+        async move {
+            match answer.await {
+                Answer::Answered(bytes) => {
+                    postcard::from_bytes(&bytes).map_or(Probed::Unsupported, Probed::Answer)
+                }
+                Answer::NotUnderstood => Probed::Unsupported,
+                _ => Probed::Silent,
+            }
+        }
+    }
+
+    fn send(
+        &self,
+        servers: &[SocketAddr],
+        start: &dyn Fn(&mut HostClient) -> Result<(), StartError>,
+        may_repeat: bool,
+        limit: Ticks,
+    ) -> impl Future<Output = Answer> + use<> {
         let servers: Vec<_> = servers.iter().copied().map(server).collect();
         let client = forked_client(&servers, &mut self.0.borrow_mut().random);
         let client = client.map_err(|error| Failure::Refused(error.to_string()));
         let started = client.and_then(|mut client| {
-            let started = match admin {
-                Some(admin) => client.admin(None, admin),
-                None => client.status(None),
-            };
-            started.map_err(not_started)?;
+            start(&mut client).map_err(not_started)?;
             Ok(self.start(Subject::Request(client, may_repeat), limit))
         });
         async move {
@@ -402,12 +436,18 @@ impl Answer {
             (Outcome::Status(status), _) => Self::Status(Box::new(*status)),
             (Outcome::Admin(AdminAnswer::Changed(version)), _) => Self::Changed(Ok(*version)),
             (Outcome::Admin(AdminAnswer::NotChanged(error)), _) => Self::Changed(Err(*error)),
+            (Outcome::Answered { answer, .. }, _) => Self::Answered(answer.to_vec()),
+            (other, None) if is_not_understood(other) => Self::NotUnderstood,
             (other, None) => Self::None(NoAnswer::Failed(ended(other))),
         }
     }
 
     fn into_reason(self) -> NoAnswer {
-        if let Self::None(why) = self { why } else { NoAnswer::Failed(unrelated()) }
+        match self {
+            Self::None(why) => why,
+            Self::NotUnderstood => NoAnswer::Failed(not_understood()),
+            _ => NoAnswer::Failed(unrelated()),
+        }
     }
 }
 

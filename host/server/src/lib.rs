@@ -79,18 +79,24 @@
 
 pub mod address;
 mod clock;
+mod digest;
 mod entries;
 mod environment;
 mod event_loop;
 mod failure;
+mod fault;
 mod filter;
 mod handle;
+mod hash;
 mod inquiry;
 mod keyring;
 pub mod limits;
+mod list;
 mod member;
+mod name;
 mod pending;
 mod platform;
+mod probe;
 mod reload;
 mod report;
 mod request;
@@ -99,6 +105,7 @@ mod seal;
 mod sealing;
 mod seen;
 mod server;
+pub mod service;
 mod session;
 mod settings;
 pub mod snapshot;
@@ -114,6 +121,7 @@ mod timer;
 mod traffic;
 mod transfer;
 mod unsent;
+mod verifier;
 mod view;
 mod witness;
 pub mod words;
@@ -137,6 +145,7 @@ pub use seal::FastChecksum;
 pub use sealing::{Addressee, ClientSealing, Sealing, Transmit};
 pub use seen::Seen;
 pub use server::Server;
+pub use service::{Remote, Service, ServiceHandle};
 pub use session::{
     Cause, InEpoch, MemberList, Session, Transport, decode_token, found_error, system_clock,
 };

@@ -2,10 +2,13 @@
 
 mod chores;
 mod commands;
+mod comparison;
 mod contacts;
 mod downloads;
 mod forward;
 mod full_disk;
+mod gate;
+mod guards;
 mod joining;
 mod journal;
 mod leaving;
@@ -20,6 +23,7 @@ mod removal;
 mod requests;
 mod start_over;
 mod uploads;
+mod vetting;
 mod waiting;
 mod witnesses;
 
@@ -53,6 +57,9 @@ use commands::Commands;
 use contacts::Contacts;
 use downloads::Downloads;
 use forward::Forwarder;
+pub(crate) use gate::open as open_gate;
+pub(crate) use guards::Checks;
+use guards::Guards;
 use journal::Journal;
 use leaving::Leaving;
 use membership::Membership;
@@ -90,6 +97,7 @@ pub struct Member<M: ThreadMachine> {
     downloads: Downloads,
     waiting: Waiting<M>,
     chores: Chores,
+    guards: Guards<M>,
     inquiries: Inquiries,
     /// When the chores run again if the member is awake then, and when it must wake up for them.
     chores_at: Ticks,
@@ -119,6 +127,7 @@ pub struct Application<M> {
     pub questions: Option<Box<dyn Questions<M>>>,
     pub describe: Describe,
     pub observer: Option<Observer>,
+    pub checks: Checks<M>,
 }
 
 /// Creates a state machine in its initial state.
@@ -132,10 +141,12 @@ impl<M: ThreadMachine> Member<M> {
         mut environment: Box<dyn Environment>,
         mut random: ChaCha8Rng,
     ) -> io::Result<Self> {
-        let Application { machine, constructor, questions, describe, observer } = application;
+        let Application { machine, constructor, questions, describe, observer, checks } =
+            application;
         let port = Port::new(roster.id, &settings, observer, &mut random)?;
         info!("Node {} started on port {}", roster.id, roster.listen.port());
         let inquiries = Inquiries::new(ChaCha8Rng::from_rng(&mut random));
+        let guards = Guards::new(checks, &settings, &inquiries)?;
         let moving = Moving::new(&settings, &roster, environment.network(), &inquiries)?;
         let node =
             settings.node(&roster, moving.address(), machine, &mut *environment, &mut random)?;
@@ -153,6 +164,7 @@ impl<M: ThreadMachine> Member<M> {
             downloads: Downloads::new(random.next_u32()),
             waiting: Waiting::new(questions),
             chores: Chores::new(&settings, &roster, &node, moving, &inquiries),
+            guards,
             inquiries,
             chores_at: Ticks(0),
             chores_due: Ticks(0),
@@ -242,7 +254,9 @@ impl<M: ThreadMachine> Member<M> {
         self.set_time(now);
         let Some(datagram) = self.port.open(from, datagram, now, out) else { return };
         if let Some(id) = self.node.raft().sender(datagram) {
-            if self.is_starting() {
+            if self.is_starting()
+                || self.guards.vetting.is_some() && self.is_unvetted(from, datagram)
+            {
                 return;
             }
             if self.contacts.hear(&self.node, id, from, datagram, now) {

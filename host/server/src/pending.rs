@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::thread::{self, ThreadId};
 
 use crate::failure::Failure;
 
@@ -15,6 +16,9 @@ use crate::failure::Failure;
 #[must_use = "its outcome tells whether it took effect"]
 pub struct Pending<T> {
     shared: Arc<Shared<T>>,
+    /// The thread that delivers the outcome, and so cannot wait for it.
+    owner: Option<ThreadId>,
+    broken: fn(String) -> Failure,
 }
 
 /// The sending side, held by the member's loop.
@@ -48,19 +52,47 @@ impl<T> Pending<T> {
     pub(crate) fn new(broken: fn(String) -> Failure) -> (Promise<T>, Self) {
         let shared =
             Arc::new(Shared { state: Mutex::new(State::Open(None)), ended: Condvar::new() });
-        (Promise { shared: Arc::clone(&shared), broken: Some(broken) }, Self { shared })
+        let promise = Promise { shared: Arc::clone(&shared), broken: Some(broken) };
+        (promise, Self { shared, owner: None, broken })
+    }
+
+    /// Like [`new`](Self::new), for an outcome that depends on this thread.
+    pub(crate) fn on(owner: ThreadId, broken: fn(String) -> Failure) -> (Promise<T>, Self) {
+        let (promise, pending) = Self::new(broken);
+        (promise, Self { owner: Some(owner), ..pending })
+    }
+
+    pub(crate) fn ready(outcome: Result<T, Failure>) -> Self {
+        let (promise, pending) = Self::new(Failure::Refused);
+        promise.keep(outcome);
+        pending
+    }
+
+    /// Converts the outcome, on the thread that delivers it.
+    pub(crate) fn map<U: Send + 'static>(
+        self,
+        convert: impl FnOnce(Result<T, Failure>) -> Result<U, Failure> + Send + 'static,
+    ) -> Pending<U> {
+        let (promise, pending) = Pending::new(self.broken);
+        let pending = Pending { owner: self.owner, ..pending };
+        self.then(|outcome| promise.keep(convert(outcome)));
+        pending
     }
 
     /// Waits for the outcome.
     ///
     /// # Errors
-    /// [`Failure`] says whether nothing happened or the outcome is unknown.
+    /// [`Failure`] says whether nothing happened or the outcome is unknown. On the member's own
+    /// thread this fails at once, and the operation continues.
     pub fn wait(self) -> Result<T, Failure> {
         let mut state = self.shared.lock();
         loop {
             match std::mem::replace(&mut *state, State::Over) {
                 State::Ended(outcome) => return outcome,
                 _ => *state = State::Blocked,
+            }
+            if self.owner == Some(thread::current().id()) {
+                return Err((self.broken)(OWN_THREAD.to_owned()));
             }
             state = self.shared.ended.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -109,6 +141,11 @@ impl<T> Promise<T> {
         self.tell(outcome);
     }
 
+    /// Whether nobody can get the outcome any more.
+    pub fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.shared) == 1 && matches!(*self.shared.lock(), State::Open(_))
+    }
+
     fn tell(&mut self, outcome: Result<T, Failure>) {
         self.broken = None;
         let mut state = self.shared.lock();
@@ -151,12 +188,14 @@ impl<T> Shared<T> {
 
 /// The reason for a missing outcome.
 pub const HAS_ENDED: &str = "the member has ended";
+/// The reason that a callback cannot block.
+pub const OWN_THREAD: &str = "the member's own thread, which runs its callbacks, cannot wait for the \
+    member: use `Pending::then`, or another thread";
 
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::channel;
     use std::task::Wake;
-    use std::thread;
 
     use super::*;
 

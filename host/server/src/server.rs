@@ -1,10 +1,11 @@
 //! The builder of a member.
 
 use std::io;
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use coracle::{Lease, NodeId, TableLimits, Ticks, Timing};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
+use crate::digest::{self, Frozen};
 use crate::entries::{self, Describe};
 use crate::environment::{Environment, Network};
 use crate::event_loop::{EventLoop, bind};
@@ -19,13 +21,17 @@ use crate::filter::Filter;
 use crate::handle::Handle;
 use crate::keyring::Keyring;
 use crate::limits::MAX_COMMAND_BYTES;
-use crate::member::{Application, Member, Questions};
+use crate::list;
+use crate::member::{Application, Checks, Member, Questions};
+use crate::name::Name;
 use crate::platform::{HostNode, ThreadMachine, random};
+use crate::probe::Digest;
 use crate::roster::Roster;
 use crate::seen::Seen;
 use crate::settings::{Joining, Settings};
 use crate::steps::Steps;
 use crate::system::SystemNetwork;
+use crate::verifier::Verifier;
 use crate::witness::Witness;
 
 /// A builder for a member: its state machine, id, addresses and options.
@@ -35,14 +41,15 @@ use crate::witness::Witness;
 /// same names and defaults, and its help describes them in detail.
 #[must_use = "a member runs once it is started"]
 pub struct Server<M: ThreadMachine> {
-    application: Application<M>,
+    pub(crate) application: Application<M>,
     id: Option<NodeId>,
     listen: String,
     peers: Vec<(NodeId, String)>,
+    members: Option<String>,
     roster: Option<Roster>,
     socket: Option<UdpSocket>,
     filter: Option<Box<dyn Filter + Send>>,
-    settings: Settings,
+    pub(crate) settings: Settings,
 }
 
 impl Server<Witness> {
@@ -70,10 +77,12 @@ impl<M: ThreadMachine> Server<M> {
                 questions: None,
                 describe: entries::length,
                 observer: None,
+                checks: Checks { digest: None, gate: None },
             },
             id: None,
             listen: String::new(),
             peers: Vec::new(),
+            members: None,
             roster: None,
             socket: None,
             filter: None,
@@ -96,6 +105,21 @@ impl<M: ThreadMachine> Server<M> {
     /// Adds another member and its address, as `HOST:PORT`.
     pub fn peer(mut self, id: u32, address: impl Into<String>) -> Self {
         self.peers.push((NodeId(id), address.into()));
+        self
+    }
+
+    /// All members, including this one, as `ID=HOST:PORT,...`. Without ids they are numbered from 1.
+    /// It listens on its own entry, unless [`listen`](Self::listen) is set.
+    pub fn members(mut self, list: impl Into<String>) -> Self {
+        self.members = Some(list.into());
+        self
+    }
+
+    /// Names the state machine, with 1 to 64 bytes. The member then refuses nodes and commands that
+    /// have another name or none: see [`Session::named`](crate::Session::named). Witnesses, status
+    /// requests and operators need no name.
+    pub fn name(mut self, name: &str) -> Self {
+        self.settings.name = Some(Name::new(name));
         self
     }
 
@@ -257,8 +281,47 @@ impl<M: ThreadMachine> Server<M> {
     ///
     /// A member that finds that it was restored from an earlier copy, or cloned, must join again as a blank one.
     /// With a constructor it does so at once. Without, it ends with an error and does so at its next start.
+    ///
+    /// The member also restores each new snapshot into such a machine, in the background. If that fails it
+    /// keeps its log, and raises the alarm `bad_snapshot`.
     pub fn constructor(mut self, machine: impl Fn() -> M + Send + 'static) -> Self {
+        let shared = Arc::new(Mutex::new(machine));
+        let machine = move || shared.lock().unwrap_or_else(PoisonError::into_inner)();
+        self.settings.verifier =
+            Some(Verifier::new(machine.clone(), self.settings.bad_snapshot.clone()));
         self.application.constructor = Some(Box::new(machine));
+        self
+    }
+
+    /// Keeps snapshots without restoring them first, which saves two copies of the state in memory.
+    pub const fn trust_snapshots(mut self) -> Self {
+        self.settings.trusts_snapshots = true;
+        self
+    }
+
+    /// Compares a checksum of the members' snapshots at this interval, or less often if that takes
+    /// long. If two differ, they log an error and raise the alarm `diverged`. An unchanged state is not
+    /// read again.
+    ///
+    /// Equal states must give equal bytes, in every version of the program. Otherwise use
+    /// [`compare_digests`](Self::compare_digests).
+    pub fn compare_snapshots(mut self, interval: Duration) -> Self {
+        self.application.checks.digest = Some((Box::new(digest::of_snapshot::<M>), interval));
+        self
+    }
+
+    /// Like [`compare_snapshots`](Self::compare_snapshots), with your own digest, such as
+    /// [`service::digest`](crate::service::digest) of a serde value. It runs on the member's thread.
+    pub fn compare_digests(
+        mut self,
+        interval: Duration,
+        digest: impl Fn(&M) -> u64 + Send + 'static,
+    ) -> Self {
+        let freeze = move |machine: &M| -> Frozen {
+            let digest = Digest { value: digest(machine), ..Digest::default() };
+            Box::new(move || Some(digest))
+        };
+        self.application.checks.digest = Some((Box::new(freeze), interval));
         self
     }
 
@@ -295,6 +358,11 @@ impl<M: ThreadMachine> Server<M> {
     /// If an address does not resolve or stays in use, the directory is unusable, options conflict,
     /// or the cluster to join does not answer.
     pub fn start(self) -> io::Result<Handle<M>> {
+        self.spawn().map(|(handle, _)| handle)
+    }
+
+    /// Like [`start`](Self::start), but also returns the address that it listens on.
+    pub(crate) fn spawn(self) -> io::Result<(Handle<M>, SocketAddr)> {
         let (tell, told) = sync_channel(1);
         let name = self.id.or(self.roster.as_ref().map(|roster| roster.id)).unwrap_or_default();
         // The node, including its state machine, is built on the stack.
@@ -309,7 +377,7 @@ impl<M: ThreadMachine> Server<M> {
                 // The caller of `start` waits for this.
                 Err(error) => return drop(tell.send(Err(error))),
             };
-            drop(tell.send(Ok(handle)));
+            drop(tell.send(Ok((handle, steps.listen()))));
             if let Err(error) = steps.run() {
                 log::error!("Node {name} has ended: {error}");
             }
@@ -358,9 +426,29 @@ impl<M: ThreadMachine> Server<M> {
     fn take_roster(&mut self, network: &dyn Network) -> io::Result<Roster> {
         match (self.roster.take(), self.id) {
             (Some(roster), _) => Ok(roster),
-            (None, Some(id)) => Roster::resolve(id, &self.listen, &self.peers, network),
+            (None, Some(id)) => {
+                self.take_members(id)?;
+                Roster::resolve(id, &self.listen, &self.peers, network)
+            }
             (None, None) => Err(io::Error::other("the member has no id")),
         }
+    }
+
+    /// Turns the list of members into the own address and the peers.
+    fn take_members(&mut self, id: NodeId) -> io::Result<()> {
+        let Some(members) = self.members.take() else { return Ok(()) };
+        let (own, others): (Vec<_>, Vec<_>) =
+            list::parse(&members)?.into_iter().partition(|(other, _)| *other == id);
+        let Some((_, own)) = own.into_iter().next() else {
+            return Err(io::Error::other(format!(
+                "the members {members:?} do not include node {id}"
+            )));
+        };
+        if self.listen.is_empty() {
+            self.listen = own;
+        }
+        self.peers.extend(others);
+        Ok(())
     }
 }
 

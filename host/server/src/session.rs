@@ -6,6 +6,7 @@ mod epochs;
 mod following;
 mod inquiry;
 mod link;
+mod names;
 mod operation;
 mod reading;
 mod refusals;
@@ -86,6 +87,8 @@ pub struct Session {
     epoch: Option<Epoch>,
     /// The operation under way is a command that must not be sent in another epoch.
     bound_to: Option<Epoch>,
+    /// Whether the servers are known to run the state machine that this session is for.
+    is_name_checked: bool,
 }
 
 type Progress = Box<dyn FnMut(usize, usize) + Send + Sync + UnwindSafe + RefUnwindSafe>;
@@ -141,6 +144,7 @@ impl Session {
             world: None,
             epoch: None,
             bound_to: None,
+            is_name_checked: false,
         })
     }
 
@@ -171,6 +175,7 @@ impl Session {
         let world = self.world;
         let (limits, refusal_limit) = (self.limits, self.refusal_limit);
         let mut new = Self::with_transport(servers, self.link.keys(), self.link.transport.open()?)?;
+        new.link.name.clone_from(&self.link.name);
         self.pass_members_to(&mut new.following);
         Ok(Self { limits, refusal_limit, inherited, world, ..new })
     }
@@ -216,7 +221,7 @@ impl Session {
     ) -> Result<(EntryId, R), Failure> {
         self.inherited = None;
         self.client.command(command.as_ref()).map_err(not_started)?;
-        self.finish(self.limits.write, applied)
+        self.finish(self.limits.write, applied).map_err(|failure| self.explain(failure))
     }
 
     /// Like [`change`](Self::change), but returns `None` if the node does not understand the

@@ -16,12 +16,15 @@ use rand_core::SeedableRng;
 
 use crate::address::{Own, encode, known_servers};
 use crate::environment::{Environment, Network};
+use crate::fault::Fault;
 use crate::keyring::Keyring;
 use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, RESPONSE_BYTES};
+use crate::name::Name;
 use crate::platform::{CLUSTER, HostNode, Memory};
 use crate::roster::Roster;
 use crate::seal::FastChecksum;
 use crate::storage::{self, HostStorage};
+use crate::verifier::Verifier;
 
 type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
 
@@ -55,6 +58,11 @@ pub struct Settings {
     pub never_leads: bool,
     /// Whether it discards its data after halting.
     pub starts_over: bool,
+    pub name: Option<Name>,
+    pub verifier: Option<Verifier>,
+    pub trusts_snapshots: bool,
+    /// Why the last snapshot was discarded, if it was.
+    pub bad_snapshot: Fault,
 }
 
 /// How a member enters its cluster.
@@ -98,6 +106,10 @@ impl Default for Settings {
             is_witness: false,
             never_leads: false,
             starts_over: false,
+            name: None,
+            verifier: None,
+            trusts_snapshots: false,
+            bad_snapshot: Fault::default(),
         }
     }
 }
@@ -116,6 +128,20 @@ impl Settings {
             Joining::Asks { members, .. } => Some(members.clone()),
             Joining::Forms | Joining::Waits => None,
         }
+    }
+
+    /// The name of its state machine. A witness has none.
+    pub fn name(&self) -> Option<&Name> {
+        self.name.as_ref().filter(|_| !self.is_witness)
+    }
+
+    /// Creates a node that never runs, to restore a snapshot into.
+    pub fn scratch_node<M: StateMachine>(machine: M) -> io::Result<Box<HostNode<M>>> {
+        let settings = Self::default();
+        let options = settings.options(&Roster::of_ports(1, &[]), None);
+        let (memory, random) = (memory(64 << 10, 256), ChaCha8Rng::seed_from_u64(0));
+        let raft = raft(&options, &[], memory, random, &Recovered::default())?;
+        Ok(settings.assemble(raft, HostStorage::memory(0), machine))
     }
 
     /// Creates the node, blank or from its directory. Others reach it at `own`.
@@ -152,6 +178,7 @@ impl Settings {
             node.listen_before_forming(listening_time(self.timing));
         }
         node.need_copies(self.least_copies);
+        node.storage_mut().verify_with(self.verifier.clone().filter(|_| !self.trusts_snapshots));
         if self.never_leads {
             node.never_lead();
         }

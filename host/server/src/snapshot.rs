@@ -1,5 +1,5 @@
-//! Snapshots for state machines whose state is a serde value. A large state can be written in the
-//! background with [`Later`].
+//! Snapshots for state machines whose state is a serde value. Write a large one with
+//! [`write_later`], so that the member keeps running.
 
 use coracle::{BadSnapshot, Full, Sink, Source};
 use postcard::ser_flavors::{Flavor, Size};
@@ -20,11 +20,33 @@ pub fn write(value: &impl Serialize, sink: &mut impl Sink) -> Result<(), Full> {
     postcard::serialize_with_flavor(value, writer).map_err(|_| Full)
 }
 
+/// Like [`write()`], but on another thread if the sink allows it. Nothing may be written after it.
+///
+/// Pass a copy of the state that is cheap to make, such as an `Arc` or a persistent collection.
+///
+/// # Errors
+/// `Full` if the sink is full.
+pub fn write_later(
+    value: impl Serialize + Send + Sync + 'static,
+    sink: &mut impl Sink,
+) -> Result<(), Full> {
+    let later = Later::new(move |mut sink| write(&value, &mut sink));
+    if sink.defer(&later) { Ok(()) } else { later.write_to(sink) }
+}
+
 /// Reads a value that [`write()`] wrote.
 ///
 /// # Errors
 /// `BadSnapshot` if the bytes do not decode to a `T`.
 pub fn read<T: DeserializeOwned>(source: &mut impl Source) -> Result<T, BadSnapshot> {
+    match postcard::take_from_bytes(&read_bytes(source)?) {
+        Ok((value, [])) => Ok(value),
+        Ok(_) | Err(_) => Err(BadSnapshot),
+    }
+}
+
+/// Reads a length, and that many bytes.
+pub(crate) fn read_bytes(source: &mut impl Source) -> Result<Vec<u8>, BadSnapshot> {
     let mut length = [0; 8];
     source.read(&mut length)?;
     let mut left = usize::try_from(u64::from_le_bytes(length)).map_err(|_| BadSnapshot)?;
@@ -36,10 +58,7 @@ pub fn read<T: DeserializeOwned>(source: &mut impl Source) -> Result<T, BadSnaps
         source.read(bytes.get_mut(start..).unwrap_or_default())?;
         left -= part;
     }
-    match postcard::take_from_bytes(&bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok(_) | Err(_) => Err(BadSnapshot),
-    }
+    Ok(bytes)
 }
 
 /// Buffers small writes to a sink.

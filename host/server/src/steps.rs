@@ -68,6 +68,10 @@ impl<M: ThreadMachine> Steps<M> {
         Handle::new(self.requests.clone(), self.event_loop.waker(), is_woken, ending)
     }
 
+    pub(crate) const fn listen(&self) -> std::net::SocketAddr {
+        self.member.roster().listen
+    }
+
     /// The member's Raft node.
     pub const fn node(&self) -> &HostNode<M> {
         self.member.node()

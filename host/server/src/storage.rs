@@ -14,8 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{
-    Contents, HardState, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot, SnapshotName,
-    Source, Staging, Storage, Ticks, VolatileSnapshots, Write,
+    Contents, HardState, Persisted, Place, Receipt, SaveOutcome, Saving, Sink, Snapshot,
+    SnapshotName, Source, Staging, Storage, Ticks, VolatileSnapshots, Write,
 };
 use coracle_disk::{
     Ballot, Directory, Disk, DiskError, Files, Identity, Kept, News, Options, Recovered, Stepper,
@@ -26,6 +26,7 @@ use rand_core::Rng;
 
 use crate::limits::DATAGRAM_BYTES;
 use crate::traffic::Traffic;
+use crate::verifier::{self, Verifier};
 
 use clock::{Clock, elapsed};
 use memory::Snapshots;
@@ -50,6 +51,7 @@ pub enum HostStorage {
 /// Snapshots in memory, and when the current one started.
 pub struct Background {
     snapshots: Snapshots,
+    verifier: Option<Verifier>,
     clock: Clock,
     saving: Stopwatch,
 }
@@ -65,6 +67,7 @@ struct Stopwatch {
 /// A disk, and when its current snapshot started.
 pub struct Timed {
     disk: Disk<Metered>,
+    verifier: Option<Verifier>,
     clock: Clock,
     saving: Stopwatch,
     /// When the install of a leader's snapshot started.
@@ -90,7 +93,12 @@ impl HostStorage {
     pub fn background(bytes: usize, wake: impl Fn() + Send + Sync + 'static) -> Self {
         let snapshots = Snapshots::new(bytes, wake);
         let saving = Stopwatch { is_real: true, started: None };
-        Self::Background(Box::new(Background { snapshots, clock: Clock::default(), saving }))
+        Self::Background(Box::new(Background {
+            snapshots,
+            verifier: None,
+            clock: Clock::default(),
+            saving,
+        }))
     }
 
     /// Like [`background`](Self::background), but starts no thread: `spawn` receives each task that
@@ -104,7 +112,12 @@ impl HostStorage {
             Ok(())
         });
         let saving = Stopwatch { is_real: false, started: None };
-        Self::Background(Box::new(Background { snapshots, clock: Clock::Member(Ticks(0)), saving }))
+        Self::Background(Box::new(Background {
+            snapshots,
+            verifier: None,
+            clock: Clock::Member(Ticks(0)),
+            saving,
+        }))
     }
 
     /// Opens a directory, and returns its contents. Another thread calls `wake` whenever a write
@@ -157,6 +170,7 @@ impl HostStorage {
         }
         let timed = Timed {
             disk,
+            verifier: None,
             clock: Clock::default(),
             saving: Stopwatch { is_real, started: None },
             installing: None,
@@ -252,6 +266,17 @@ impl HostStorage {
     }
 }
 
+impl HostStorage {
+    /// Has each of the node's own snapshots restored before it is kept.
+    pub(crate) fn verify_with(&mut self, verifier: Option<Verifier>) {
+        match self {
+            Self::Memory(_) | Self::Witness(_) => {}
+            Self::Background(background) => background.verifier = verifier,
+            Self::Disk(timed) => timed.verifier = verifier,
+        }
+    }
+}
+
 impl Background {
     fn take_news(&mut self) -> io::Result<News> {
         let saved = self.snapshots.take_saved()?;
@@ -262,6 +287,8 @@ impl Background {
     }
 
     fn save(&mut self, contents: Contents<'_>) -> Saving {
+        let contents =
+            &|sink: &mut dyn Sink| verifier::write(self.verifier.as_ref(), contents, sink);
         self.saving.start(self.clock, || self.snapshots.save(contents))
     }
 }
@@ -345,6 +372,8 @@ impl Timed {
         snapshot: &Snapshot<'_>,
         contents: Contents<'_>,
     ) -> Result<Saving, DiskError> {
+        let contents =
+            &|sink: &mut dyn Sink| verifier::write(self.verifier.as_ref(), contents, sink);
         self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))
     }
 }

@@ -62,6 +62,10 @@ impl<M: ThreadMachine> Environment for System<M> {
         }
     }
 
+    fn spawn(&mut self, name: &str, task: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+        thread::Builder::new().name(name.to_owned()).spawn(task).map(drop)
+    }
+
     fn date(&self) -> SystemTime {
         SystemTime::now()
     }

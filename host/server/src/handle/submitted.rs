@@ -1,14 +1,41 @@
 //! Converts the ending of a submission into the result that its caller expects.
 
-use coracle::{EntryId, Outcome, Term};
+use std::fmt::Display;
+
+use coracle::{EntryId, Outcome, StateMachine, Term};
 use serde::de::DeserializeOwned;
 
-use crate::failure::{FORMED_ANEW, Failure, applied, ended, is_not_understood};
+use crate::failure::{FORMED_ANEW, Failure, applied, by_fate, ended, is_not_understood};
 use crate::request::Ending;
 use crate::submission::Submitted;
 
-pub fn response<R: DeserializeOwned>(ending: Ending<'_>) -> Result<R, Failure> {
+/// Encodes a command, unless no member could decode it.
+pub fn encode<M: StateMachine>(command: &M::Command<'_>) -> Result<Vec<u8>, Failure> {
+    let refused = |why: &dyn Display| {
+        Failure::Refused(format!(
+            "the command cannot be sent ({why}): a `StateMachine` uses postcard, which cannot handle \
+             `#[serde(tag)]`, `untagged`, `flatten`, `skip_serializing_if` or `serde_json::Value`; a \
+             `Service` can"
+        ))
+    };
+    let bytes = postcard::to_extend(command, Vec::new()).map_err(|error| refused(&error))?;
+    let left = postcard::take_from_bytes::<M::Command<'_>>(&bytes).map(|(_, rest)| rest.len());
+    match left {
+        Ok(0) => Ok(bytes),
+        Ok(left) => Err(refused(&format_args!("decoding it leaves {left} bytes"))),
+        Err(postcard::Error::WontImplement) => Err(refused(&"it needs a self-describing format")),
+        Err(error) => Err(refused(&error)),
+    }
+}
+
+/// `level` is that of the command.
+pub fn response<R: DeserializeOwned>(ending: Ending<'_>, level: Option<u8>) -> Result<R, Failure> {
     match ending {
+        Ending::Outcome(_, outcome @ Outcome::Refused { fate, .. })
+            if is_not_understood(outcome) =>
+        {
+            Err(by_fate(*fate, not_admitted(level)))
+        }
         Ending::Outcome(_, outcome) => applied(*outcome).map(|(_, response)| response),
         Ending::TooLong(refusal) => Err(Failure::Refused(refusal.to_string())),
         Ending::OtherEpoch => Err(Failure::Refused(FORMED_ANEW.to_owned())),
@@ -42,6 +69,24 @@ pub fn renewal(ending: Ending<'_>) -> Result<Submitted<Vec<u8>>, Failure> {
         Ending::Outcome(_, outcome) => Err(ended(outcome).without_effect()),
         Ending::TooLong(refusal) => Ok(Submitted::TooLong { limit: refusal.limit }),
         Ending::Failed(failure, _) => Err(failure.without_effect()),
+    }
+}
+
+/// The reasons for which a leader refuses a command that this member can decode.
+fn not_admitted(level: Option<u8>) -> String {
+    match level {
+        None => {
+            "the command has no level, so only the state machine itself may propose it".to_owned()
+        }
+        Some(level @ 2..) => format!(
+            "the command has level {level}, and either some member does not support that yet, which \
+             `coracle status` names, or the leader's state machine does not admit it"
+        ),
+        Some(_) => {
+            "the leader does not know the command because it runs an earlier version, or its \
+            state machine does not admit it"
+                .to_owned()
+        }
     }
 }
 

@@ -93,7 +93,7 @@ impl<M: ThreadMachine> Member<M> {
             self.view = View::of(&self.node);
             self.watchers.iter_mut().for_each(|watcher| watcher(&self.view));
         }
-        self.chores_due = self.contacts.deadline();
+        self.chores_due = if self.update_guards() { now } else { self.contacts.deadline() };
         self.send_inquiries(out);
         let due = [self.journal.deadline(), self.inquiries.deadline()];
         self.chores_due = due.into_iter().flatten().fold(self.chores_due, Ticks::min);

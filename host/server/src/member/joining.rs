@@ -8,9 +8,11 @@ use log::{info, warn};
 
 use super::contacts::Contacts;
 use super::moving::Moving;
+use super::vetting::check_cluster;
 use crate::address::{encode, reached_from, server_names};
 use crate::environment::Network;
 use crate::inquiry::{Inquiries, Listed, NoAnswer, Statuses, Task};
+use crate::name::Name;
 use crate::platform::HostNode;
 use crate::session::{MemberList, change_error, check_knows_witnesses, may_follow_success};
 use crate::settings::{self, Settings};
@@ -52,8 +54,13 @@ impl Joining {
                 idle
             }
             settings::Joining::Asks { members, is_voter } => {
-                let survey =
-                    take_survey(inquiries.clone(), members.clone(), listen, raft.is_witness());
+                let survey = take_survey(
+                    inquiries.clone(),
+                    members.clone(),
+                    listen,
+                    raft.is_witness(),
+                    settings.name().cloned(),
+                );
                 let (names, survey) = (members.clone(), Task::new(survey));
                 Self { names, is_voter: *is_voter, survey, ..idle }
             }
@@ -143,11 +150,16 @@ async fn take_survey(
     names: String,
     listen: SocketAddr,
     is_witness: bool,
+    name: Option<Name>,
 ) -> io::Result<Survey> {
     let servers = resolve_servers(&inquiries, &names, listen).await;
     let servers = servers
         .map_err(|error| io::Error::new(error.kind(), format!("the members to join: {error}")))?;
     let list = inquiries.members(&servers, ATTEMPT).await.map(|it| it.list);
+    if list.is_ok() && !is_witness {
+        let checked = check_cluster(&inquiries, &servers, name.as_ref()).await;
+        checked.map_err(|why| io::Error::other(format!("cannot join {names}: {why}")))?;
+    }
     let told = match &list {
         Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
             // A lone server that listens on all interfaces has no address in the list.

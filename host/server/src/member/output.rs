@@ -76,7 +76,11 @@ impl<M: ThreadMachine> Member<M> {
                     self.send_outgoing_reply(at, length, out);
                 }
                 Some(Event::Reads(reads)) => self.reads.finish(reads, &self.node),
-                Some(Event::Applied { .. }) => {}
+                Some(Event::Applied { .. }) => {
+                    if let Some(comparison) = &mut self.guards.comparison {
+                        comparison.on_applied(&self.node, &mut *self.environment);
+                    }
+                }
                 Some(Event::LeftEpoch { epoch }) => self.on_left(epoch),
                 Some(Event::Restored { last }) => self.on_restored(last.index),
                 None => return Ok(()),

@@ -10,6 +10,7 @@ use rand_core::Rng;
 
 use crate::environment::Outbox;
 use crate::filter::Way;
+use crate::name::Name;
 use crate::sealing::{Addressee, ClientSealing, MemberSealing};
 use crate::seen::{Observer, Seen};
 use crate::settings::Settings;
@@ -21,6 +22,7 @@ pub struct Port {
     envelopes: Option<Box<Envelopes>>,
     strangers: Strangers,
     observer: Option<Observer>,
+    name: Option<Name>,
 }
 
 /// A member has two identities at one address. It inquires as an operator, because a handshake under
@@ -50,7 +52,12 @@ impl Port {
             })),
             None => None,
         };
-        Ok(Self { envelopes, strangers: Strangers::default(), observer })
+        Ok(Self {
+            envelopes,
+            strangers: Strangers::default(),
+            observer,
+            name: settings.name().cloned(),
+        })
     }
 
     /// The name of the key that seals, or zero.
@@ -85,7 +92,10 @@ impl Port {
                 datagram.len()
             }
         };
-        let content = datagram.get(..length)?;
+        let content = datagram.get_mut(..length)?;
+        if let Some(toggled) = self.name.as_ref().and_then(|name| name.toggle(content)) {
+            content.copy_from_slice(&toggled);
+        }
         self.observe(Way::In, from.remote, content);
         Some(content)
     }
@@ -93,6 +103,8 @@ impl Port {
     /// Sends a datagram as a member. It waits for the handshake with its receiver, if there was none.
     pub fn send(&mut self, to: Addressee, datagram: &[u8], now: Ticks, out: &mut dyn Outbox) {
         self.observe(Way::Out, to.at.remote, datagram);
+        let toggled = self.name.as_ref().and_then(|name| name.toggle(datagram));
+        let datagram = toggled.as_deref().unwrap_or(datagram);
         match &mut self.envelopes {
             Some(it) => it.member.send(to, datagram, now, &mut |to, bytes| out.send(to, bytes)),
             None => out.send(to.at, datagram),

@@ -79,6 +79,9 @@ impl<M: ThreadMachine> Member<M> {
         request: &ClientRequest<'_>,
         out: &mut dyn Outbox,
     ) {
+        if self.intercepts(from, request, out) {
+            return;
+        }
         self.refresh_status();
         self.membership.on_request(&self.node, &request.request);
         if let Extension::Step(step, bytes) = Extension::read(&request.request)

@@ -22,7 +22,7 @@ pub struct Warning {
 
 impl Warning {
     /// The first ones are those of [`KINDS`](Self::KINDS).
-    const ALL: [&str; 11] = [
+    const ALL: [&str; 13] = [
         "no_leader",
         "disk_slow",
         "disk_hangs",
@@ -34,6 +34,8 @@ impl Warning {
         "stale_credentials",
         "other_cluster",
         "rolled_back",
+        "diverged",
+        "bad_snapshot",
     ];
 
     /// The kinds of the first release.
@@ -58,9 +60,19 @@ pub fn of(status: &Status) -> Vec<Warning> {
     let leaderless = (status.leader.is_none() && is_member).then_some(health.leaderless_for.0);
     let late = status.upgrade.and_then(old_member);
     let copies = status.witness.and_then(|witness| Copies::from(witness).warning());
-    let warnings = disk(&health).into_iter().chain(leaderless.and_then(no_leader));
+    // A discarded snapshot counts as one that found no space.
+    let is_mistaken = |it: &Warning| health.has_bad_snapshot && it.kind == "disk_full";
+    let warnings = disk(&health)
+        .filter(|it| !is_mistaken(it))
+        .into_iter()
+        .chain(leaderless.and_then(no_leader));
     let warnings = warnings.chain(copies).chain(late).chain(status.crowding.and_then(no_room));
-    let alarms = [health.other_cluster.map(other_cluster), health.rolled_back.map(rolled_back)];
+    let alarms = [
+        health.other_cluster.map(other_cluster),
+        health.rolled_back.map(rolled_back),
+        health.diverged_from.map(diverged),
+        health.has_bad_snapshot.then(bad_snapshot),
+    ];
     warnings.chain(stale_credentials(health.stale)).chain(alarms.into_iter().flatten()).collect()
 }
 
@@ -79,6 +91,21 @@ pub(crate) fn rolled_back(id: NodeId) -> Warning {
          restart it with an empty directory, or stop the clone"
     );
     Warning { kind: "rolled_back", r#for: None, text }
+}
+
+pub(crate) fn diverged(id: NodeId) -> Warning {
+    let text = format!(
+        "its state differs from node {id}'s after the same commands, so the state machine is not \
+         deterministic: fix it, and then restart the members whose state is wrong with an empty directory, \
+         one at a time"
+    );
+    Warning { kind: "diverged", r#for: None, text }
+}
+
+fn bad_snapshot() -> Warning {
+    let text = "its last snapshot could not be restored, so it keeps its log and refuses commands once that \
+        is full: the node's log says why; fix the program and restart it";
+    Warning { kind: "bad_snapshot", r#for: None, text: text.to_owned() }
 }
 
 fn stale_credentials(stale: StaleCredentials) -> Option<Warning> {
@@ -105,7 +132,7 @@ fn no_room(Crowding { last, .. }: Crowding) -> Option<Warning> {
     Some(Warning { kind: "no_room", r#for: None, text })
 }
 
-fn old_member(Upgrade { level, waits_for, .. }: Upgrade) -> Option<Warning> {
+pub(crate) fn old_member(Upgrade { level, waits_for, .. }: Upgrade) -> Option<Warning> {
     let text = format!(
         "clients ask for commands of level {}, and node {} has not said that it knows them: start it \
          with the version that this node has",

@@ -12,6 +12,7 @@ use rand_core::{Rng, SeedableRng};
 use super::Transport;
 use crate::keyring::Keyring;
 use crate::limits::DATAGRAM_BYTES;
+use crate::name::Name;
 use crate::platform::{self, HostClient};
 use crate::sealing::{Addressee, ClientSealing};
 use crate::socket::Endpoint;
@@ -20,6 +21,8 @@ use crate::socket::Endpoint;
 pub struct Link {
     pub transport: Box<dyn Transport>,
     pub random: ChaCha8Rng,
+    /// The state machine that commands and queries are for.
+    pub name: Option<Name>,
     sealing: Option<(ClientSealing, Keyring)>,
     started: Duration,
     /// When to check the key file next.
@@ -50,6 +53,7 @@ impl Link {
         Ok(Self {
             transport,
             random,
+            name: None,
             sealing: sealing.transpose()?,
             started,
             reload_at: started,
@@ -81,6 +85,8 @@ impl Link {
     }
 
     pub fn send(&mut self, to: SocketAddr, datagram: &[u8]) {
+        let toggled = self.name.as_ref().and_then(|name| name.toggle(datagram));
+        let datagram = toggled.as_deref().unwrap_or(datagram);
         if self.sealing.is_none() {
             return self.transport.send(to, datagram);
         }

@@ -78,6 +78,13 @@ impl Session {
                     let index = match outcome {
                         Outcome::Applied { entry, .. } => entry.index,
                         Outcome::Answered { index, .. } => index,
+                        Outcome::Refused {
+                            refusal: refusal @ message::Refusal::Malformed,
+                            fate,
+                        } => {
+                            self.check_refusal(fate)?;
+                            return take(Outcome::Refused { refusal, fate });
+                        }
                         _ => {
                             let is_refused = matches!(
                                 outcome,

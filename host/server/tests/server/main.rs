@@ -7,5 +7,6 @@ mod long;
 mod members;
 mod readme;
 mod safety;
+mod service;
 mod session;
 mod sizes;

@@ -1,0 +1,179 @@
+//! Protects a state machine from other programs, from other versions, and from its own mistakes.
+
+use std::io;
+use std::time::Duration;
+
+use coracle::message::{Admin, Answer, Refusal, Want};
+use coracle::wire::ClientRoute;
+use coracle::{Change, ClientRequest, RoleName, Ticks};
+use log::{error, warn};
+
+use super::Member;
+use super::comparison::Comparison;
+use super::gate::{Action, Gate};
+use super::vetting::{Standing, Vetting};
+use crate::address::place;
+use crate::digest::Freeze;
+use crate::environment::Outbox;
+use crate::inquiry::Inquiries;
+use crate::limits::DATAGRAM_BYTES;
+use crate::name::Name;
+use crate::platform::{CLUSTER, ThreadMachine};
+use crate::probe::{self, Probe, Sampled};
+use crate::settings::Settings;
+use crate::socket::Endpoint;
+use crate::transfer::Echo;
+
+/// The guards that a program has asked for.
+pub struct Checks<M> {
+    /// How the state's digest is taken, and how often.
+    pub digest: Option<(Freeze<M>, Duration)>,
+    pub gate: Option<OpenGate<M>>,
+}
+
+type OpenGate<M> = fn(Inquiries) -> Box<dyn Gate<M>>;
+
+pub struct Guards<M> {
+    /// Present if the machine has a name.
+    pub vetting: Option<Box<Vetting>>,
+    pub comparison: Option<Box<Comparison<M>>>,
+    gate: Option<Box<dyn Gate<M>>>,
+    has_bad_snapshot: bool,
+}
+
+impl<M: ThreadMachine> Guards<M> {
+    pub fn new(checks: Checks<M>, settings: &Settings, inquiries: &Inquiries) -> io::Result<Self> {
+        settings.name().map_or(Ok(()), Name::check).map_err(io::Error::other)?;
+        let vetting = |name: &Name| Box::new(Vetting::new(name.clone(), inquiries.clone()));
+        let comparison = |(freeze, interval): (Freeze<M>, Duration)| {
+            let interval = u64::try_from(interval.as_micros()).map_or(Ticks::NEVER, Ticks);
+            Box::new(Comparison::new(freeze, interval, inquiries.clone()))
+        };
+        Ok(Self {
+            vetting: settings.name().map(vetting),
+            comparison: checks.digest.map(comparison),
+            gate: checks.gate.map(|open| open(inquiries.clone())),
+            has_bad_snapshot: false,
+        })
+    }
+}
+
+impl<M: ThreadMachine> Member<M> {
+    /// Advances the guards. Returns whether they have left the node something to do.
+    pub(super) fn update_guards(&mut self) -> bool {
+        let Self { guards, node, contacts, environment, .. } = self;
+        let (now, id) = (self.now, self.roster.id);
+        guards.vetting.iter_mut().for_each(|vetting| vetting.update(now));
+        let diverged_from = guards.comparison.as_mut().and_then(|comparison| {
+            comparison.update(node, contacts, &mut **environment, now);
+            comparison.diverged_from()
+        });
+        let fault = self.settings.bad_snapshot.get();
+        match (std::mem::replace(&mut guards.has_bad_snapshot, fault.is_some()), &fault) {
+            (false, Some(why)) => error!(
+                "Node {id} discards its snapshot, which could not be restored, and keeps its log: {why}"
+            ),
+            (true, None) => warn!("Node {id} clears its alarm bad_snapshot"),
+            (false, None) | (true, Some(_)) => {}
+        }
+        node.report_machine(diverged_from, fault.is_some());
+        match guards.gate.as_mut().and_then(|gate| gate.update(node, contacts, now)) {
+            Some(Action::Submit(request)) => self.on_request(now, request),
+            Some(Action::Proposed) => {}
+            None => return false,
+        }
+        true
+    }
+
+    /// Whether a member's datagram must be dropped, because its sender may run another state machine.
+    pub(super) fn is_unvetted(&mut self, from: Endpoint, datagram: &[u8]) -> bool {
+        let Some(vetting) = &mut self.guards.vetting else { return false };
+        let standing = vetting.of_sender(&self.node, from.remote, datagram, self.now);
+        if standing == Standing::Asked {
+            self.run_chores_now();
+        }
+        standing != Standing::Accepted
+    }
+
+    /// Answers a probe, or refuses a request that is meant for another state machine. Returns whether
+    /// it did.
+    pub(super) fn intercepts(
+        &mut self,
+        from: Endpoint,
+        request: &ClientRequest<'_>,
+        out: &mut dyn Outbox,
+    ) -> bool {
+        let is_foreign = request.route.cluster != CLUSTER;
+        let answer = match (request.request.want, &mut self.guards.vetting) {
+            (_, Some(_)) if is_foreign => Answer::Refused(Refusal::Malformed),
+            // A witness forwards it, like any query.
+            (Want::Query { query }, _) if !is_foreign && !self.settings.is_witness => {
+                let Some(probe) = Probe::decode(query) else { return false };
+                let (index, answer) = (self.node.raft().applied(), self.answer(probe));
+                self.reply(from, request, Answer::Answered { index, answer: &answer }, out);
+                return true;
+            }
+            (
+                Want::Admin(Admin::Change(Change::Add { member, sizes, address, .. })),
+                Some(vetting),
+            ) if self.node.raft().role() == RoleName::Leader && !sizes.is_witness() => {
+                let at = place(&address).unwrap_or(from.remote);
+                match vetting.of_member(&self.node, member, at, self.now) {
+                    Standing::Accepted => return false,
+                    Standing::Refused => Answer::Refused(Refusal::Malformed),
+                    Standing::Asked => {
+                        self.run_chores_now();
+                        Answer::Busy
+                    }
+                }
+            }
+            _ => return false,
+        };
+        self.reply(from, request, answer, out);
+        true
+    }
+
+    #[cold]
+    fn answer(&mut self, probe: Probe<'_>) -> Vec<u8> {
+        let Self { guards, node, environment, .. } = self;
+        match probe {
+            Probe::Name => probe::append(Vec::new(), &self.settings.name().map(Name::as_str)),
+            Probe::Digest { epoch, index, leader } => {
+                let comparison = guards.comparison.as_mut();
+                let progress = comparison
+                    .map(|it| it.on_probe(node, (epoch, index), leader, &mut **environment));
+                probe::append(Vec::new(), &progress.unwrap_or(probe::Progress::Missed))
+            }
+            Probe::Sample { checksum, length, offset, part } => {
+                let sampled = match &mut guards.gate {
+                    Some(gate) => gate.on_sample(checksum, length, offset, part),
+                    None => Sampled::Fails("it does not run a `Service`".to_owned()),
+                };
+                probe::append(Vec::new(), &sampled)
+            }
+        }
+    }
+
+    /// Like the node, this never sends more than it has received.
+    #[cold]
+    fn reply(
+        &mut self,
+        to: Endpoint,
+        request: &ClientRequest<'_>,
+        answer: Answer<'_>,
+        out: &mut dyn Outbox,
+    ) {
+        let epoch = self.node.raft().hard_state().epoch;
+        let route = ClientRoute { cluster: CLUSTER, epoch, ..request.route };
+        let echo = Echo { route, number: request.number, from: self.roster.id };
+        let longer = Answer::Refused(Refusal::AnswerLongerThanRequest(DATAGRAM_BYTES.into()));
+        let mut buffer = [0; DATAGRAM_BYTES as usize];
+        for answer in [answer, longer] {
+            if let Some(reply) =
+                echo.write(answer, &mut buffer).filter(|it| it.len() <= request.length)
+            {
+                return self.send_reply(to, reply, out);
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! A replicated service from ordinary Rust types: see [`Service`].
+
+mod builder;
+pub(crate) mod encoding;
+mod envelope;
+mod fingerprint;
+mod handle;
+mod leadership;
+mod remote;
+mod replica;
+
+use std::path::Path;
+
+use coracle::EntryId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub use builder::Builder;
+pub(crate) use envelope::Content;
+#[doc(hidden)] // The types of `Replica` as a state machine.
+pub use envelope::{Envelope, Reply};
+pub use handle::ServiceHandle;
+pub use leadership::Leadership;
+pub use remote::Remote;
+pub use replica::Replica;
+
+use crate::failure::Failure;
+use crate::hash::hash_bytes;
+
+/// A state that every member holds, and the commands that change it.
+///
+/// Start it with [`Server::service`](crate::Server::service), and reach it from other processes
+/// with [`Remote`]. The crate's front page has an example.
+///
+/// The state is cloned on the member's thread for each snapshot and digest, and encoded on another.
+/// Keep large values in an `Arc`, or in persistent collections, so that cloning takes much less than
+/// an election timeout.
+///
+/// Commands, responses and the state are stored as MessagePack with their field and variant names.
+/// It cannot tell `Some(None)`, `Some(())` or `Some(Value::Null)` from `None`, and serde cannot read a
+/// `u128` inside `tag`, `untagged` or `flatten`. A command or a snapshot that would not read back
+/// as it was written is refused, with the reason.
+///
+/// # Upgrades
+///
+/// Add variants and fields freely, and give each new field a `#[serde(default)]`. The leader refuses
+/// a command until every member can decode all of it. Never change what an existing command does:
+/// members apply it at different times, with different versions.
+pub trait Service: Clone + Serialize + DeserializeOwned + Send + 'static {
+    /// Tells this service's members, clients and directories from those of others. It has 1 to 64
+    /// bytes, and must never change.
+    const NAME: &'static str;
+
+    /// A request to change the state.
+    type Command: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The result of a command.
+    type Response: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Applies a command. It must do the same on every member, so it must not use clocks, random
+    /// numbers, I/O or the order of a `HashMap`. A panic ends the member: return an error instead.
+    fn apply(&mut self, command: Self::Command) -> Self::Response;
+
+    /// The number by which members compare their states: by default the [`digest`] of all of it.
+    ///
+    /// Override it if equal states can serialize differently, as with a set that is written as a list
+    /// in any order.
+    fn digest(&self) -> u64 {
+        digest(self)
+    }
+}
+
+/// Hashes a value, with the same result on every platform.
+///
+/// The order of entries does not count in any map, nor in a `HashSet` or `BinaryHeap`. It counts in
+/// all other sequences.
+pub fn digest(value: &impl Serialize) -> u64 {
+    fingerprint::ordered(value).map_or_else(|why| hash_bytes(why.as_bytes()), |it| it.digest)
+}
+
+/// Writes a state as a snapshot would, and returns what a restarted member would read.
+///
+/// # Errors
+/// Why it cannot be written, or does not read back as it was.
+pub fn round_trip<S: Service>(state: &S) -> Result<S, String> {
+    encoding::encode_verified(state).map(|encoded| encoded.decoded)
+}
+
+/// Like [`recover`](crate::recover), for a service with this initial state.
+///
+/// # Errors
+/// As that function.
+pub fn recover<S: Service>(path: impl AsRef<Path>, initial: S) -> Result<EntryId, Failure> {
+    let replica = Replica::new(initial);
+    let faults = replica.faults().clone();
+    crate::recover(path, replica).map_err(|failure| {
+        match (faults.stop.get().or(faults.snapshot.get()), failure) {
+            (Some(why), Failure::Refused(_)) => Failure::Refused(why),
+            (_, failure) => failure,
+        }
+    })
+}

@@ -1,0 +1,98 @@
+//! The builder of a service's member.
+
+use std::io;
+use std::net::UdpSocket;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::Service;
+use super::handle::ServiceHandle;
+use super::replica::{Faults, Replica};
+use crate::keyring::Keyring;
+use crate::member::open_gate;
+use crate::server::Server;
+
+/// Builds a member of a [`Service`]. It needs an [`id`](Self::id), and either
+/// [`members`](Self::members), or [`listen`](Self::listen) and [`join`](Self::join).
+#[must_use = "a member runs once it is started"]
+pub struct Builder<S: Service> {
+    server: Server<Replica<S>>,
+    faults: Faults,
+}
+
+impl<S: Service> Server<Replica<S>> {
+    /// A member of a service. The initial state must be the same on all members, and must never change.
+    pub fn service(initial: S) -> Builder<S> {
+        let replica = Replica::new(initial.clone());
+        let faults = replica.faults().clone();
+        let shared = faults.clone();
+        let mut server = Self::new(replica)
+            .name(S::NAME)
+            .constructor(move || Replica::with_faults(initial.clone(), shared.clone()))
+            // A replica verifies its own, and more strictly.
+            .trust_snapshots();
+        server.settings.bad_snapshot = faults.snapshot.clone();
+        server.application.checks.gate = Some(open_gate::<S>);
+        Builder { server, faults }.compare_every(COMPARE_INTERVAL)
+    }
+}
+
+/// Defines options that are those of [`Server`].
+macro_rules! options {
+    ($($name:ident($($argument:ident: $type:ty),*);)*) => {$(
+        #[doc = concat!("See [`Server::", stringify!($name), "`].")]
+        pub fn $name(self, $($argument: $type),*) -> Self {
+            self.with(|server| server.$name($($argument),*))
+        }
+    )*};
+}
+
+impl<S: Service> Builder<S> {
+    options! {
+        id(id: u32);
+        members(list: impl Into<String>);
+        listen(address: impl Into<String>);
+        peer(id: u32, address: impl Into<String>);
+        advertise(address: impl Into<String>);
+        socket(socket: UdpSocket);
+        data_dir(path: impl Into<PathBuf>);
+        first_start();
+        join(members: impl Into<String>, is_voter: bool);
+        wait_to_be_added();
+        keys(keys: Keyring);
+        priority(priority: u8);
+        never_lead();
+        heartbeat(span: Duration);
+        patience(span: Duration);
+        log(bytes: usize, entries: usize);
+    }
+
+    /// Sets how often the members [compare their states](Server::compare_snapshots): every 5 seconds
+    /// by default, and less often if a digest takes long.
+    pub fn compare_every(mut self, interval: Duration) -> Self {
+        self.server.application.checks.digest = Some((Box::new(Replica::freeze), interval));
+        self
+    }
+
+    /// Sets any other option of a [`Server`].
+    pub fn with(self, set: impl FnOnce(Server<Replica<S>>) -> Server<Replica<S>>) -> Self {
+        Self { server: set(self.server), ..self }
+    }
+
+    /// The underlying builder, for [`Server::open`] and [`Server::member`].
+    pub fn into_server(self) -> Server<Replica<S>> {
+        self.server
+    }
+
+    /// Starts the member on its own thread. It need not have met the others yet: operations wait for them.
+    ///
+    /// # Errors
+    /// As [`Server::start`].
+    pub fn start(self) -> io::Result<ServiceHandle<S>> {
+        let (keys, stop) = (self.server.settings.keys.clone(), self.faults.stop);
+        let (handle, listen) = self.server.spawn().map_err(|error| stop.explain(error))?;
+        Ok(ServiceHandle::new(handle, listen, keys, stop))
+    }
+}
+
+const COMPARE_INTERVAL: Duration = Duration::from_secs(5);

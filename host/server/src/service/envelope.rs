@@ -1,0 +1,87 @@
+//! A service's entries in the log, and the replies to them.
+
+use coracle::NodeId;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::{Service, encoding};
+use crate::failure::Failure;
+
+/// A command of a [`Replica`](super::Replica).
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Envelope<'a> {
+    #[serde(deserialize_with = "magic")]
+    magic: [u8; 2],
+    #[serde(borrow)]
+    pub(crate) content: Content<'a>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Content<'a> {
+    /// One of the service's commands, and its shape as the sender saw it.
+    Command {
+        shape: [u8; 8],
+        #[serde(borrow, with = "serde_bytes")]
+        bytes: &'a [u8],
+    },
+    /// A member runs this build of this service.
+    Started { name: &'a str, member: NodeId, build: u64 },
+    /// Commands of this shape are refused from here on, or no longer.
+    Verdict {
+        shape: u64,
+        #[serde(borrow)]
+        refusal: Option<&'a str>,
+    },
+}
+
+/// The response of a [`Replica`](super::Replica).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Reply {
+    /// The command was applied, with this response.
+    Applied(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// The command was applied, but its response cannot be encoded.
+    Unencodable(String),
+    /// The command was not applied.
+    Refused(String),
+}
+
+impl<'a> Envelope<'a> {
+    pub(crate) const fn new(content: Content<'a>) -> Self {
+        Self { magic: MAGIC, content }
+    }
+}
+
+/// Encodes a command, and passes its envelope to `send`.
+pub fn wrap<S: Service, T>(
+    command: &S::Command,
+    send: impl FnOnce(&Envelope<'_>) -> T,
+) -> Result<T, Failure> {
+    let encoded = encoding::encode_verified(command)
+        .map_err(|why| Failure::Refused(format!("the command cannot be sent, because {why}")))?;
+    let shape = encoded.shape.to_le_bytes();
+    Ok(send(&Envelope::new(Content::Command { shape, bytes: &encoded.bytes })))
+}
+
+impl Reply {
+    pub(crate) fn response<S: Service>(self) -> Result<S::Response, Failure> {
+        let lost = |verb, why| {
+            Failure::Unknown(format!(
+                "the command took effect, but its response cannot be {verb}: {why}"
+            ))
+        };
+        match self {
+            Self::Applied(bytes) => encoding::decode(&bytes).map_err(|why| lost("decoded", why)),
+            Self::Unencodable(why) => Err(lost("encoded", why)),
+            Self::Refused(why) => Err(Failure::Refused(why)),
+        }
+    }
+}
+
+fn magic<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[u8; 2], D::Error> {
+    let magic = <[u8; 2]>::deserialize(deserializer)?;
+    (magic == MAGIC).then_some(magic).ok_or_else(|| D::Error::custom("not a service's entry"))
+}
+
+/// Variant 16,383 of an enum, so that other state machines cannot decode a service's log.
+const MAGIC: [u8; 2] = [0xff, 0x7f];

@@ -1,0 +1,226 @@
+//! How a program uses its member of a service.
+
+use std::fmt;
+use std::io;
+use std::net::SocketAddr;
+use std::thread;
+
+use coracle::{Change, LogSize, NodeId, RoleName, Sizes, Status};
+
+use super::envelope::wrap;
+use super::leadership::{Leadership, Views};
+use super::{Replica, Service};
+use crate::address::{any_address, encode, from_here, place, server};
+use crate::failure::Failure;
+use crate::fault::Fault;
+use crate::handle::{End, Handle};
+use crate::keyring::Keyring;
+use crate::limits::DATAGRAM_BYTES;
+use crate::name::Called;
+use crate::pending::Pending;
+use crate::session::Session;
+use crate::view::View;
+
+/// A running member of a [`Service`]. Its clones are the same member, which ends with the last one.
+///
+/// Operations start at once and return a [`Pending`]: `.await` it in any runtime, or block with
+/// [`wait`](Pending::wait). They fail after 10 seconds, or [`patience`](super::Builder::patience).
+#[derive(Clone)]
+pub struct ServiceHandle<S: Service> {
+    handle: Handle<Replica<S>>,
+    views: Views,
+    own: SocketAddr,
+    keys: Option<Keyring>,
+    stop: Fault,
+}
+
+impl<S: Service> ServiceHandle<S> {
+    pub(super) fn new(
+        handle: Handle<Replica<S>>,
+        listen: SocketAddr,
+        keys: Option<Keyring>,
+        stop: Fault,
+    ) -> Self {
+        Self { views: Views::of(&handle), handle, own: from_here(listen), keys, stop }
+    }
+
+    /// Applies a command once on every member, and returns the response. It works on any member, and
+    /// commands take effect in the order of these calls.
+    pub fn command(&self, command: S::Command) -> Pending<S::Response> {
+        match wrap::<S, _>(&command, |envelope| self.handle.begin_command(envelope)) {
+            Ok(pending) => pending.map(|reply| reply?.response::<S>()),
+            Err(failure) => Pending::ready(Err(failure)),
+        }
+    }
+
+    /// Calls a function with this member's state, once that includes every command that finished before
+    /// this call. It runs on the member's thread, so it must be quick. If it panics, the read fails.
+    pub fn read<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Pending<T> {
+        self.handle.begin_read(|replica| look(replica.state()))
+    }
+
+    /// The member's state, limits and counters. [`Report::warnings`](crate::Report::warnings) derives
+    /// its alarms from that.
+    pub fn status(&self) -> Pending<Status> {
+        self.handle.begin_status()
+    }
+
+    /// The cluster as this member sees it.
+    pub fn view(&self) -> Pending<View> {
+        self.views.until(|view| Some(view.clone()))
+    }
+
+    /// Waits until this member sees another leader than `known`, and returns it; `None` means no leader.
+    /// This has no time limit.
+    pub fn leader_change(&self, known: Option<u32>) -> Pending<Option<u32>> {
+        self.views.until(move |view| Some(view.leader.map(|id| id.0)).filter(|it| *it != known))
+    }
+
+    /// Waits until this member leads. This has no time limit.
+    pub fn leadership(&self) -> Pending<Leadership> {
+        self.views.leadership()
+    }
+
+    /// Runs a task only while this member leads. It is dropped when the leadership ends, and started
+    /// again with the next one. Returns its result if it finishes.
+    ///
+    /// A leader that is cut off notices only after an election timeout, so two tasks can overlap. Let
+    /// a command decide whatever must happen only once.
+    ///
+    /// # Errors
+    /// If the member has ended.
+    pub async fn while_leading<F: Future>(
+        &self,
+        mut task: impl FnMut() -> F,
+    ) -> Result<F::Output, Failure> {
+        loop {
+            let leadership = self.leadership().await?;
+            if let Some(output) = leadership.run(task()).await {
+                return Ok(output);
+            }
+        }
+    }
+
+    /// Hands the leadership to this member, or to the most up-to-date one, and returns the new leader.
+    pub fn transfer(&self, to: Option<u32>) -> Pending<u32> {
+        self.operate(move |session| session.transfer(to.map(NodeId)).map(|id| id.0))
+    }
+
+    /// Adds the node at this address, which [waits to be added](super::Builder::wait_to_be_added). A
+    /// voter gets its vote once it has caught up.
+    pub fn add_member(&self, address: impl Into<String>, is_voter: bool) -> Pending<()> {
+        let address = address.into();
+        self.operate(move |session| {
+            let address = any_address(&address).map_err(refused)?;
+            let mut newcomer = session.with_servers(&[server(address)]).map_err(refused)?;
+            let status = newcomer.status_of_any().map_err(Failure::without_effect)?;
+            let id = status.member.id;
+            if status.role != RoleName::Blank {
+                return Err(refused(format!(
+                    "node {id} at {address} belongs to a cluster already"
+                )));
+            }
+            let list = session.members()?;
+            list.check_place(id, address).map_err(Failure::Refused)?;
+            let sizes = if status.witness.is_some_and(|it| it.is_witness) {
+                session.check_knows_witnesses(&list)?;
+                Sizes::witness(DATAGRAM_BYTES)
+            } else {
+                if let Some(name) = newcomer.ask_name().filter(|it| it.as_deref() != Some(S::NAME))
+                {
+                    let (theirs, ours) = (Called(name.as_deref()), Called(Some(S::NAME)));
+                    return Err(refused(format!(
+                        "node {id} runs {theirs}, and this cluster {ours}"
+                    )));
+                }
+                let (bytes, entries) = (status.log_capacity, status.limits.log_entries.bound);
+                Sizes {
+                    datagram: DATAGRAM_BYTES,
+                    log: LogSize::new(bytes as usize, entries as usize),
+                }
+            };
+            let (member, address) = (status.member, encode(address));
+            session.change_members(Change::Add { member, sizes, address, is_voter }).map(drop)
+        })
+    }
+
+    /// Removes a member, which then ends.
+    pub fn remove_member(&self, id: u32) -> Pending<()> {
+        self.change_members(Change::Remove(NodeId(id)))
+    }
+
+    /// Gives a member a vote, or takes it away.
+    pub fn set_voter(&self, id: u32, is_voter: bool) -> Pending<()> {
+        let change = if is_voter { Change::Promote } else { Change::Demote };
+        self.change_members(change(NodeId(id)))
+    }
+
+    fn change_members(&self, change: Change) -> Pending<()> {
+        self.operate(move |session| session.change_members(change).map(drop))
+    }
+
+    /// Runs an operator's request as `coracle member` would, on a thread of its own.
+    fn operate<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&mut Session) -> Result<T, Failure> + Send + 'static,
+    ) -> Pending<T> {
+        let (promise, pending) = self.handle.pending(Failure::Unknown);
+        let (view, own, keys) = (self.view(), self.own, self.keys.clone());
+        let operate = move || {
+            let view = view.wait()?;
+            let others = view.members.iter().filter(|it| it.member.id != view.member.id);
+            let mut servers = vec![server(own)];
+            for address in others.filter_map(|it| place(&it.address)) {
+                if servers.iter().all(|it| it.address != address) {
+                    servers.push(server(address));
+                }
+            }
+            let session = match &keys {
+                Some(keys) => Session::sealed(&servers, keys),
+                None => Session::new(&servers),
+            };
+            request(&mut session.map_err(refused)?.named(S::NAME))
+        };
+        let thread = thread::Builder::new().name("operator".to_owned());
+        match thread.spawn(move || promise.keep(operate())) {
+            Ok(_) => pending,
+            Err(error) => Pending::ready(Err(refused(error))),
+        }
+    }
+
+    /// Ends the member and blocks until it has. A leader first hands over. It stays a member of its cluster.
+    ///
+    /// # Errors
+    /// Why it had ended before.
+    pub fn stop(self) -> io::Result<End> {
+        self.handle.stop().map_err(|error| self.stop.explain(error))
+    }
+
+    /// Blocks until the member has ended.
+    ///
+    /// # Errors
+    /// Why it could not continue, such as a failed disk or a command of a later version.
+    pub fn wait(&self) -> io::Result<End> {
+        self.handle.wait().map_err(|error| self.stop.explain(error))
+    }
+
+    /// The underlying handle, for [`watch`](Handle::watch), [`leave`](Handle::leave) and
+    /// [`kill`](Handle::kill).
+    pub const fn handle(&self) -> &Handle<Replica<S>> {
+        &self.handle
+    }
+}
+
+impl<S: Service> fmt::Debug for ServiceHandle<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_running = self.handle.is_running();
+        f.debug_struct("ServiceHandle").field("is_running", &is_running).finish_non_exhaustive()
+    }
+}
+
+fn refused(why: impl fmt::Display) -> Failure {
+    Failure::Refused(why.to_string())
+}

@@ -1,0 +1,109 @@
+//! Clients of a service in processes that are not members.
+
+use std::fmt;
+use std::io;
+use std::marker::PhantomData;
+use std::sync::mpsc::{Sender, channel};
+use std::thread;
+use std::time::Duration;
+
+use super::Service;
+use super::envelope::{Reply, wrap};
+use crate::address::look_up_servers;
+use crate::failure::Failure;
+use crate::keyring::Keyring;
+use crate::list;
+use crate::pending::Pending;
+use crate::probe::append;
+use crate::session::Session;
+
+/// A client of a [`Service`], for a process that is not a member.
+///
+/// It sends one command at a time, in the order of the calls, from a thread that its clones share. Each
+/// may take 10 seconds. To read, send a command that changes nothing.
+pub struct Remote<S: Service> {
+    jobs: Sender<Job>,
+    service: PhantomData<fn() -> S>,
+}
+
+type Job = Box<dyn FnOnce(&mut Session) + Send>;
+
+impl<S: Service> Remote<S> {
+    /// Creates a client of some or all members, listed as for [`members`](crate::Server::members). It
+    /// finds the leader and follows changes of the members. Nothing is sent yet.
+    ///
+    /// # Errors
+    /// If the list is malformed, none of its names resolves, or no socket is available.
+    pub fn connect(members: impl AsRef<str>) -> io::Result<Self> {
+        Self::open(members.as_ref(), None)
+    }
+
+    /// Like [`connect`](Self::connect), for a cluster with [keys](crate::Server::keys).
+    ///
+    /// # Errors
+    /// As [`connect`](Self::connect).
+    pub fn sealed(members: impl AsRef<str>, keys: &Keyring) -> io::Result<Self> {
+        Self::open(members.as_ref(), Some(keys))
+    }
+
+    fn open(members: &str, keys: Option<&Keyring>) -> io::Result<Self> {
+        let addresses: Vec<_> = list::parse(members)?.into_iter().map(|(_, at)| at).collect();
+        let servers = look_up_servers("the members", &addresses.join(","))?;
+        let mut session = match keys {
+            Some(keys) => Session::sealed(&servers, keys)?,
+            None => Session::new(&servers)?,
+        };
+        session.limit(LIMIT);
+        Self::with_session(session)
+    }
+
+    /// Creates a client from a session that has its own time limit or transport.
+    ///
+    /// # Errors
+    /// If no thread is available.
+    pub fn with_session(session: Session) -> io::Result<Self> {
+        let (mut session, (jobs, queue)) = (session.named(S::NAME), channel::<Job>());
+        let thread = thread::Builder::new().name("remote".to_owned());
+        thread.spawn(move || queue.into_iter().for_each(|job| job(&mut session)))?;
+        Ok(Self { jobs, service: PhantomData })
+    }
+
+    /// Applies a command once on every member, and returns the response.
+    pub fn command(&self, command: S::Command) -> Pending<S::Response> {
+        let (promise, pending) = Pending::new(Failure::Unknown);
+        let job = move |session: &mut Session| promise.keep(session.submit::<S>(&command));
+        match self.jobs.send(Box::new(job)) {
+            Ok(()) => pending,
+            Err(_) => Pending::ready(Err(Failure::Refused("the client has panicked".to_owned()))),
+        }
+    }
+}
+
+impl Session {
+    /// Applies a command of a service, and blocks for the response. The session must be
+    /// [named](Self::named) after it. [`Remote`] does both.
+    ///
+    /// # Errors
+    /// If the command was refused, or its outcome is unknown.
+    pub fn submit<S: Service>(&mut self, command: &S::Command) -> Result<S::Response, Failure> {
+        let bytes = wrap::<S, _>(command, |envelope| append(Vec::new(), envelope))?;
+        // An unnamed cluster would not answer at all.
+        self.check_name()?;
+        let (_, reply): (_, Reply) = self.change(bytes)?;
+        reply.response::<S>()
+    }
+}
+
+impl<S: Service> Clone for Remote<S> {
+    fn clone(&self) -> Self {
+        Self { jobs: self.jobs.clone(), service: PhantomData }
+    }
+}
+
+impl<S: Service> fmt::Debug for Remote<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Remote").field("service", &S::NAME).finish_non_exhaustive()
+    }
+}
+
+const LIMIT: Duration = Duration::from_secs(10);

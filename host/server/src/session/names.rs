@@ -1,0 +1,70 @@
+//! Sessions with named state machines, and the causes of requests that are not understood.
+
+use std::time::Duration;
+
+use coracle::Fate;
+
+use super::Session;
+use crate::failure::{Failure, by_fate, not_understood};
+use crate::name::{Called, Name};
+use crate::probe::Probe;
+use crate::report::warnings::old_member;
+
+impl Session {
+    /// Addresses commands and queries to the state machine with this [name](crate::Server::name).
+    #[must_use]
+    pub fn named(mut self, name: &str) -> Self {
+        (self.link.name, self.is_name_checked) = (Some(Name::new(name)), false);
+        self
+    }
+
+    /// Checks that the servers run the state machine that this session is for, unless that is known.
+    /// It passes if none of them answers.
+    ///
+    /// # Errors
+    /// [`Failure::Refused`] names both machines.
+    pub fn check_name(&mut self) -> Result<(), Failure> {
+        if self.is_name_checked {
+            return Ok(());
+        }
+        let Some(theirs) = self.ask_name() else { return Ok(()) };
+        let (theirs, ours) = (theirs.as_deref(), self.link.name.as_ref().map(Name::as_str));
+        self.is_name_checked = theirs == ours;
+        let why = || {
+            format!("the cluster runs {}, and this client is for {}", Called(theirs), Called(ours))
+        };
+        self.is_name_checked.then_some(()).ok_or_else(|| Failure::Refused(why()))
+    }
+
+    /// Handles a request that a node has refused as malformed. Returns a failure if it was meant for
+    /// another state machine.
+    pub(super) fn check_refusal(&mut self, fate: Fate) -> Result<(), Failure> {
+        self.check_name().map_err(|failure| by_fate(fate, failure.why()))
+    }
+
+    /// Adds the member that holds up new commands to the failure of one that was not understood.
+    pub(super) fn explain(&self, failure: Failure) -> Failure {
+        let vague = not_understood().why();
+        let Some(at) = self.answered_at.filter(|_| failure.to_string().contains(&vague)) else {
+            return failure;
+        };
+        let upgrade = self.statuses_at([at], LIMIT).first().and_then(|(_, status)| status.upgrade);
+        let Some(warning) = upgrade.and_then(old_member) else { return failure };
+        let explain = |why: String| why.replacen(&vague, &format!("{vague}: {warning}"), 1);
+        match failure {
+            Failure::Refused(why) => Failure::Refused(explain(why)),
+            Failure::Unknown(why) => Failure::Unknown(explain(why)),
+        }
+    }
+
+    /// Asks the server that answered last, or else any.
+    pub(crate) fn ask_name(&self) -> Option<Option<String>> {
+        let mut servers: Vec<_> = self.servers().iter().map(|server| server.address).collect();
+        servers.sort_by_key(|address| Some(*address) != self.answered_at);
+        self.inquire_aside(LIMIT, async |it, limit| {
+            it.probe(&servers, Probe::Name, limit).await.name()
+        })?
+    }
+}
+
+const LIMIT: Duration = Duration::from_millis(500);

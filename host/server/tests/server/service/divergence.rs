@@ -1,0 +1,90 @@
+//! Members whose states differ.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::*;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Pool {
+    workers: HashMap<u32, HashSet<u32>>,
+    /// Counts the digests of this member.
+    #[serde(skip)]
+    digests: Arc<AtomicUsize>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Change {
+    Hire(u32),
+    DismissAny,
+}
+
+impl Service for Pool {
+    const NAME: &str = "pool";
+    type Command = Change;
+    type Response = ();
+
+    fn apply(&mut self, change: Change) {
+        match change {
+            Change::Hire(count) => {
+                self.workers.extend((0..count).map(|id| (id, (0..20).collect())));
+            }
+            Change::DismissAny => {
+                let first: Vec<u32> = self.workers.keys().take(20).copied().collect();
+                self.workers.retain(|id, _| !first.contains(id));
+            }
+        }
+    }
+
+    fn digest(&self) -> u64 {
+        self.digests.fetch_add(1, Ordering::Relaxed);
+        coracle_server::service::digest(self)
+    }
+}
+
+#[test]
+fn the_order_of_a_map_raises_the_alarm_only_if_apply_depends_on_it() {
+    let site = Site::new::<3>();
+    let nodes = [1, 2, 3].map(|id| site.member::<Pool>(id).compare_every(OFTEN).start().unwrap());
+    let is_raised =
+        |node: &ServiceHandle<Pool>| warnings(node.status().wait().unwrap()).contains(&"diverged");
+    let digests = |node: &ServiceHandle<Pool>| {
+        node.read(|pool| pool.digests.load(Ordering::Relaxed)).wait().unwrap()
+    };
+    nodes[0].command(Change::Hire(50)).wait().unwrap();
+    // A later round begins only once an earlier one has compared.
+    let before = nodes.each_ref().map(digests);
+    until("two rounds", || {
+        nodes[0].command(Change::Hire(0)).wait().unwrap();
+        assert!(!nodes.iter().any(is_raised));
+        nodes.iter().zip(before).all(|(node, before)| digests(node) >= before + 2)
+    });
+    nodes[0].command(Change::DismissAny).wait().unwrap();
+    until("all raise the alarm", || nodes.iter().all(is_raised));
+    assert!(warnings(site.session().status(0).unwrap()).contains(&"diverged"), "clients see it");
+    nodes[0].command(Change::Hire(50)).wait().unwrap();
+    until("all clear it", || !nodes.iter().any(is_raised));
+}
+
+#[test]
+fn a_leader_names_the_plain_machine_that_differs() {
+    type Compare = fn(Server<Sum>) -> Server<Sum>;
+    let ways: [Compare; 2] =
+        [|it| it.compare_snapshots(OFTEN), |it| it.compare_digests(OFTEN, |sum| sum.sum)];
+    for compare in ways {
+        let site = Site::new::<3>();
+        let member = |id, step| compare(site.place(Server::new(Sum { sum: 0, step }), id));
+        let nodes = [member(1, 0), member(2, 0).never_lead(), member(3, 1).never_lead()]
+            .map(|member| member.start().unwrap());
+        let diverged =
+            || nodes.each_ref().map(|it| it.status().unwrap().health.unwrap().diverged_from);
+        // The state never stands still.
+        until("nodes 1 and 3 name each other", || {
+            nodes[0].command(&1).unwrap();
+            diverged().map(|id| id.map(|id| id.0)) == [Some(3), None, Some(1)]
+        });
+    }
+}
+
+const OFTEN: Duration = Duration::from_millis(50);

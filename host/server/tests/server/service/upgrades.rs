@@ -1,0 +1,157 @@
+//! Members of two versions of one service.
+
+use coracle_server::Pending;
+
+use super::snapshots::{HALF_A_LOG, LOG_BYTES, LOG_ENTRIES};
+use super::*;
+
+/// The next version of `Jobs`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct NewJobs {
+    queue: Vec<Value>,
+    #[serde(default)]
+    cancelled: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum NewCommand {
+    Cancel {
+        job: Value,
+    },
+    Push {
+        job: Value,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_urgent: bool,
+    },
+    Take,
+}
+
+impl Service for NewJobs {
+    const NAME: &str = "jobs";
+    type Command = NewCommand;
+    type Response = Option<Value>;
+
+    fn apply(&mut self, command: NewCommand) -> Option<Value> {
+        match command {
+            NewCommand::Push { job, is_urgent: true } => self.queue.insert(0, job),
+            NewCommand::Push { job, is_urgent: false } => self.queue.push(job),
+            NewCommand::Cancel { job } => {
+                self.queue.retain(|other| *other != job);
+                self.cancelled += 1;
+            }
+            NewCommand::Take => return (!self.queue.is_empty()).then(|| self.queue.remove(0)),
+        }
+        None
+    }
+}
+
+fn cancel(job: impl Into<Value>) -> NewCommand {
+    NewCommand::Cancel { job: job.into() }
+}
+
+fn new_push(job: u32, is_urgent: bool) -> NewCommand {
+    NewCommand::Push { job: job.into(), is_urgent }
+}
+
+#[test]
+fn a_new_variant_or_field_is_refused_until_all_members_know_it() {
+    let site = Site::new::<3>();
+    let nodes = site.start::<NewJobs, 2>();
+    let old = site.member::<Jobs>(3).never_lead().start().unwrap();
+    // Once it has caught up, its commands follow its announcement.
+    old.read(|_| ()).wait().unwrap();
+    old.command(push(1)).wait().unwrap();
+    old.command(push(2)).wait().unwrap();
+    let why = refusal(nodes[0].command(cancel(1)).wait());
+    assert!(
+        why.starts_with("node 3 does not know this command (unknown variant `Cancel`"),
+        "{why}"
+    );
+    let remote = Remote::<NewJobs>::with_session(site.session()).unwrap();
+    let why = refusal(remote.command(new_push(3, true)).wait());
+    assert!(why.contains("(unknown field `is_urgent`): upgrade all members first"), "{why}");
+    let long = "x".repeat(100_000);
+    let calls = [
+        cancel([long.clone()].to_vec()),
+        NewCommand::Push { job: long.into(), is_urgent: false },
+        NewCommand::Take,
+    ];
+    let [refused, pushed, taken] =
+        calls.map(|command| nodes[1].command(command)).map(Pending::wait);
+    assert!(refusal(refused).starts_with("node 3 does not know this command"));
+    assert_eq!((pushed, taken), (Ok(None), Ok(Some(json!(1)))));
+    nodes[1].command(NewCommand::Take).wait().unwrap();
+    assert!(nodes[1].command(NewCommand::Take).wait().unwrap().unwrap().is_string());
+    for job in [1, 2, 4] {
+        nodes[1].command(new_push(job, false)).wait().unwrap();
+    }
+    assert_eq!(old.read(|jobs| jobs.queue.clone()).wait().unwrap(), [1, 2, 4]);
+
+    old.stop().unwrap();
+    let why = refusal(nodes[0].command(cancel("another shape")).wait());
+    assert!(why.starts_with("node 3 runs another build and does not answer"), "{why}");
+    nodes[1].command(new_push(5, false)).wait().unwrap();
+
+    let upgraded = site.member::<NewJobs>(3).start().unwrap();
+    until("it is accepted", || upgraded.command(cancel(1)).wait().is_ok());
+    assert_eq!(upgraded.read(|jobs| jobs.queue.clone()).wait().unwrap(), [2, 4, 5]);
+}
+
+#[test]
+fn an_old_leader_names_what_it_does_not_know() {
+    let site = Site::new::<2>();
+    let _old = site.member::<Jobs>(1).start().unwrap();
+    let new = site.member::<NewJobs>(2).never_lead().start().unwrap();
+    let why = refusal(new.command(cancel(1)).wait());
+    assert!(why.starts_with("node 1 does not know this command (unknown variant"), "{why}");
+    // The other build knows this one, though it was never used.
+    assert_eq!(new.command(NewCommand::Take).wait(), Ok(None));
+}
+
+#[test]
+fn a_stopped_member_of_the_same_build_holds_up_no_command() {
+    let site = Site::new::<3>();
+    let [first, _second, third] = site.start::<Jobs, 3>();
+    third.read(|_| ()).wait().unwrap();
+    third.command(push(1)).wait().unwrap();
+    third.stop().unwrap();
+    assert_eq!(first.command(Command::Take).wait(), Ok(Some(json!(1))));
+}
+
+#[test]
+fn versions_read_each_others_snapshots_until_a_new_command_is_used() {
+    let site = Site::new::<1>();
+    let old = || site.member::<Jobs>(1).log(LOG_BYTES, LOG_ENTRIES).start();
+    let new = || site.member::<NewJobs>(1).log(LOG_BYTES, LOG_ENTRIES).start().unwrap();
+    let compact = |node: ServiceHandle<NewJobs>| {
+        node.command(new_push(0, false)).wait().unwrap();
+        let last = node.status().wait().unwrap().last.index;
+        until("a snapshot covers it", || {
+            node.command(new_push(0, false)).wait().unwrap();
+            node.status().wait().unwrap().base.index > last
+        });
+        node.stop().unwrap();
+    };
+    let node = old().unwrap();
+    (0..HALF_A_LOG).for_each(|_| _ = node.command(push(1)).wait().unwrap());
+    until("a snapshot", || node.status().wait().unwrap().base.index.0 > 0);
+    node.stop().unwrap();
+    compact(new());
+    let node = old().unwrap();
+    assert_eq!(node.command(Command::Take).wait(), Ok(Some(json!(1))));
+    node.stop().unwrap();
+
+    let node = new();
+    node.command(cancel(1)).wait().unwrap();
+    node.stop().unwrap();
+    let why = old().unwrap().wait().unwrap_err().to_string();
+    assert!(why.contains("does not know a committed command: unknown variant `Cancel`"), "{why}");
+    compact(new());
+    let why = old().unwrap_err().to_string();
+    assert!(
+        why.starts_with("this build cannot read the snapshot: unknown field `cancelled`"),
+        "{why}"
+    );
+    assert_eq!(new().read(|jobs| jobs.cancelled).wait(), Ok(1));
+}
