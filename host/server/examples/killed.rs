@@ -4,8 +4,7 @@
 use std::error::Error;
 use std::time::Instant;
 
-use coracle_server::Handle;
-use locks::{Change, Locks, member};
+use locks::{Change, member};
 
 #[allow(dead_code, reason = "it has a main of its own")]
 #[path = "locks.rs"]
@@ -14,29 +13,30 @@ mod locks;
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = tempfile::tempdir()?;
     let start = |id: u32| member(id).data_dir(folder.path().join(id.to_string())).start();
-    let mut members: Vec<Handle<Locks>> = (1..=3).map(start).collect::<Result<_, _>>()?;
+    let mut members: Vec<_> = (1..=3).map(start).collect::<Result<_, _>>()?;
     for member in &members {
-        let id = member.view()?.member.id;
+        let id = member.view().wait()?.member.id;
         let mut told = None;
-        member.watch(move |view| {
+        member.handle().watch(move |view| {
             if told.replace(view.role) != Some(view.role) {
                 println!("node {id} is {} in term {}", view.role, view.term);
             }
         });
     }
-    members[0].command(&Change::Acquire { lock: "before", owner: 1 })?;
+    members[0].command(Change::Acquire { lock: "before".into(), owner: 1 }).wait()?;
 
-    let leader = members[0].view()?.leader.ok_or("a command was done, so there is a leader")?;
+    let leader =
+        members[0].view().wait()?.leader.ok_or("a command was done, so there is a leader")?;
     let place = usize::try_from(leader.0 - 1)?;
     let killed = members.remove(place);
-    killed.kill();
+    killed.handle().kill();
     killed.wait()?;
     let since = Instant::now();
-    members[0].command(&Change::Acquire { lock: "meanwhile", owner: 2 })?;
+    members[0].command(Change::Acquire { lock: "meanwhile".into(), owner: 2 }).wait()?;
     println!("node {leader} was killed, and {:?} later the others go on", since.elapsed());
 
     let back = start(leader.0)?;
-    let holders = back.read(|locks| format!("{locks:?}"))?;
+    let holders = back.read(|locks| format!("{locks:?}")).wait()?;
     println!("node {leader} is back and knows {holders}");
     Ok(())
 }

@@ -38,7 +38,7 @@ impl StateMachine for Plan {
     }
 
     fn snapshot<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        snapshot::write(&self.time, sink)
+        snapshot::write_later(self.time.clone(), sink)
     }
 
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
