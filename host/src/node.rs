@@ -72,6 +72,9 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
             .apply(Server::new(machine(&init, capacity)), move || machine(&again, capacity))
             .waiting(Watches::default())
             .describe(commands::describe_bytes)
+            // Restoring them would triple the memory of a large store.
+            .trust_snapshots()
+            .compare_snapshots(Duration::from_secs(60))
     };
     let Some(opened) = open(arguments, timing, server)? else { return Ok(()) };
     #[cfg(feature = "http")]

@@ -114,6 +114,7 @@ fn sized<M: ThreadMachine>(server: Server<M>, spec: &Spec) -> Server<M> {
         .log(spec.log.0, spec.log.1)
         .window(8 << 10)
         .tables(tables)
+        .trust_snapshots()
         .snapshot_bytes(spec.snapshot_bytes)
 }
 

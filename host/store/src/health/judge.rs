@@ -211,6 +211,8 @@ fn of_warning(warning: &Warning, leads: bool) -> Problem {
         "old_member" => (Warn, "upgrade the member named"),
         "stale_credentials" => (Warn, "repair the file that its log names"),
         "other_cluster" | "rolled_back" => (Critical, "stop the stray node first"),
+        "diverged" => (Critical, "find out which member is wrong, and replace it"),
+        "bad_snapshot" => (Critical, "read its log"),
         _ => (Warn, "read its log"),
     };
     Problem::new(severity, warning.kind, format!(": {warning}"), remedy)
