@@ -46,7 +46,9 @@ pub fn run(arguments: &RestoreArguments) -> ExitCode {
         }
         restore = restore.owner(user, group);
     }
-    let (keys, capacity) = (store.len(), store.capacity());
+    // Keys that start with a zero byte belong to locks, and no list shows them.
+    let (hidden, _) = store.page(&[0], None, usize::MAX);
+    let (keys, capacity) = (store.len() - hidden.len(), store.capacity());
     let first = match restore.run(store, backup.last()) {
         Ok(first) => first.index,
         Err(Failure::Refused(why)) => {

@@ -570,6 +570,8 @@ pub enum Answer<'a> {
         #[serde(borrow)]
         changes: Blob<'a>,
     },
+    /// A chunk of a backup, which is shorter than requested at the end of the image.
+    Chunk(#[serde(borrow)] Blob<'a>),
 }
 
 /// A position in the history of changes.

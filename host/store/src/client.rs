@@ -4,6 +4,7 @@ mod backup;
 mod change;
 pub(crate) mod clock;
 mod error;
+mod fallback;
 mod lease;
 mod list;
 mod progress;
@@ -16,11 +17,13 @@ use std::fmt;
 
 use coracle::{EntryId, Epoch};
 use coracle_machines::store::{Answer, Command, Cursor, Query, Response};
+use coracle_server::limits::DATAGRAM_BYTES;
 use coracle_server::{Failure, InEpoch, Session};
 use serde::Serialize;
 
 use crate::direct;
 use crate::numbers::has_offset;
+use fallback::Fallback;
 use progress::Progress;
 use uploads::{SHORT_COMMAND_BYTES, Split};
 
@@ -82,6 +85,9 @@ pub struct Client {
     is_callers_command: bool,
     /// Called with the bytes of a long value transferred so far, and its total.
     progress: Progress,
+    /// Whether long commands, and long answers, were refused lately.
+    short_commands: Fallback,
+    short_answers: Fallback,
 }
 
 /// A change that has taken effect.
@@ -113,6 +119,8 @@ impl Client {
             has_versions: None,
             is_callers_command: false,
             progress: Progress::default(),
+            short_commands: Fallback::default(),
+            short_answers: Fallback::default(),
         }
     }
 
@@ -131,12 +139,14 @@ impl Client {
     /// Sets a callback that gets the bytes of a long value transferred so far, and its total.
     pub fn on_progress(&mut self, told: impl FnMut(usize, usize) + Send + 'static) {
         self.progress = Progress::new(told);
+        let progress = self.progress.clone();
+        self.session.on_progress(move |done, all| progress.tell(done, all));
     }
 
     /// Applies all operations of a change in order if all its conditions hold, and otherwise none.
     ///
-    /// A value that does not fit a datagram is uploaded in pieces first. They have no effect until
-    /// the command that uses them, and are dropped a minute after the last one.
+    /// It is one command, however long. While a member runs an earlier version, up to 16 long
+    /// values are uploaded in pieces first instead, and the rest must fit a datagram.
     ///
     /// # Errors
     /// [`StoreError::Unmet`] names the failed condition. Only with [`StoreError::is_unknown`] may
@@ -158,7 +168,7 @@ impl Client {
     /// Resends the change whose outcome is unknown. If it has already taken effect, this returns
     /// the original result without applying it again.
     ///
-    /// After more than a minute, a change with a long value can be refused with
+    /// After more than a minute, a change with uploaded values can be refused with
     /// [`MissingPieces`](crate::Refusal::MissingPieces). It then has not taken effect and never will; call
     /// [`change`](Self::change) again.
     ///
@@ -174,10 +184,12 @@ impl Client {
     /// A token with which another process can retry the change whose outcome is unknown, if there
     /// is one. Decode it and pass it to [`Session::resume`].
     ///
-    /// Unlike [`Session::token`], it never refers to a mere piece of a value.
+    /// Unlike [`Session::token`], it never refers to a mere piece of a value. The token of a change
+    /// that exceeds a datagram holds a [substitute](direct::substitute): it yields the change's
+    /// result, or else ensures that the change never takes effect.
     #[must_use]
     pub fn token(&self) -> Option<String> {
-        self.session.token().filter(|_| self.is_callers_command)
+        self.session.token_with(&direct::substitute()).filter(|_| self.is_callers_command)
     }
 
     /// Raises the cluster to level 2 if necessary, so that keys have versions. Operations that need
@@ -231,8 +243,35 @@ impl Client {
             return self.command(&command, epoch);
         }
         let too_long = |limit| StoreError::too_long(change, command.len(), limit);
-        let split = Split::new(change, epoch, || self.session.random());
-        self.commit_split(&split.ok_or_else(|| too_long(SHORT_COMMAND_BYTES))?, epoch)
+        let mut split = None;
+        if self.short_commands.is_active(&self.session) {
+            split = Split::new(change, epoch, || self.session.random());
+        }
+        let split = match split {
+            Some(split) => split,
+            None => {
+                let result = self.command(&command, epoch);
+                match self.session.refused_length().filter(|_| result.is_err()) {
+                    None => return result,
+                    Some(limit) if limit >= DATAGRAM_BYTES.into() => return Err(too_long(limit)),
+                    Some(limit) => {
+                        self.short_commands.begin(&self.session);
+                        let split = Split::new(change, epoch, || self.session.random());
+                        split.ok_or_else(|| too_long(limit))?
+                    }
+                }
+            }
+        };
+        self.is_callers_command = false;
+        self.need_versions()?;
+        match self.commit_split(&split, epoch) {
+            // At level 2 every member knows uploads, so the leader protects a board from them.
+            Err(StoreError::OldMember) if !self.is_callers_command => {
+                self.short_commands = Fallback::default();
+                Err(too_long(SHORT_COMMAND_BYTES))
+            }
+            result => result,
+        }
     }
 
     /// Runs a preparatory command. It has no visible effect, so an unknown outcome counts as a

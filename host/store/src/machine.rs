@@ -249,7 +249,7 @@ impl StateMachine for Store {
                 leases: self.records.leases().len() as u64,
             },
             Query::Backup { id, step } => {
-                Answer::Backup(self.exports.answer(*id, *step, || (self.now(), self.freeze())))
+                self.exports.answer(*id, *step, || (self.now(), self.freeze()))
             }
             // Unreachable: this version cannot decode later queries.
             _ => Answer::Value(None),

@@ -3,11 +3,10 @@
 //! The node freezes its state, encodes it in the background, and serves the resulting *image* in
 //! chunks. None of this is replicated, so all steps must go to the same node.
 
-use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
-/// The size of every chunk of an image but the last.
-pub const BACKUP_CHUNK_BYTES: usize = 1024;
+/// The maximum size of a chunk of an image.
+pub const BACKUP_CHUNK_BYTES: u32 = 256 << 10;
 
 /// One step of a download. Repeating a step is harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,17 +15,21 @@ pub const BACKUP_CHUNK_BYTES: usize = 1024;
 pub enum BackupStep {
     /// Freezes the state, or reports on the image that this id has already started.
     Begin,
-    /// Reads the chunk with this number, counted from zero.
-    Read(u32),
+    /// Reads a chunk; answered by [`Answer::Chunk`](super::Answer::Chunk) if the image is ready.
+    Read {
+        /// Its position in the image.
+        offset: u64,
+        /// Its size, up to [`BACKUP_CHUNK_BYTES`].
+        bytes: u32,
+    },
     /// Frees the image. The node also frees an image that nobody reads.
     End,
 }
 
 /// The answer to a [`BackupStep`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[non_exhaustive]
-#[allow(clippy::large_enum_variant, reason = "without an allocator nothing can be boxed")]
 pub enum BackupReply {
     /// This node cannot make an image: it is a microcontroller, or out of memory or threads.
     Unable,
@@ -41,8 +44,6 @@ pub enum BackupReply {
         /// Its CRC-32.
         checksum: u32,
     },
-    /// The requested chunk; empty beyond the end of the image.
-    Chunk(Vec<u8, BACKUP_CHUNK_BYTES>),
     /// The node has no image with this id.
     Gone,
 }

@@ -1,9 +1,6 @@
-//! Downloads a backup from one node, several chunks at a time.
+//! Downloads a backup from one node.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, mpsc};
-use std::thread;
 use std::time::Duration;
 
 use coracle::Server;
@@ -11,7 +8,7 @@ use coracle_machines::store::{Answer, BACKUP_CHUNK_BYTES, BackupReply, BackupSte
 use coracle_server::{Failure, Session};
 use log::{debug, info};
 
-use super::{Client, StoreError, another, ask};
+use super::{Client, Progress, StoreError, another, ask};
 use crate::backup::{Backup, CHECKSUM_BYTES, Header};
 
 impl Client {
@@ -28,9 +25,7 @@ impl Client {
         for _ in 0..ROUNDS {
             reasons.clear();
             for server in self.responsive_first()? {
-                match Download::new(&self.session, server)?
-                    .run(&mut |done, all| self.progress.tell(done, all))
-                {
+                match Download::new(&self.session, server)?.run(&self.progress) {
                     Ok(backup) => return Ok(backup),
                     Err(why) => {
                         info!("the backup from {} failed: {why}", server.address);
@@ -58,6 +53,12 @@ struct Download {
     id: u64,
 }
 
+/// The answer to a step.
+enum Reply {
+    Chunk(Vec<u8>),
+    Other(BackupReply),
+}
+
 impl Download {
     fn new(template: &Session, server: Server<SocketAddr>) -> Result<Self, StoreError> {
         let mut session = another(template, &[server])?;
@@ -65,11 +66,11 @@ impl Download {
         Ok(Self { id: session.random(), session })
     }
 
-    fn run(mut self, progress: &mut dyn FnMut(usize, usize)) -> Result<Backup, String> {
+    fn run(mut self, progress: &Progress) -> Result<Backup, String> {
         let (length, checksum) = self.begin()?;
         let backup = self.fetch(length, checksum, progress);
         self.session.limit(FAREWELL);
-        if let Err(why) = ask_once(&mut self.session, self.id, BackupStep::End) {
+        if let Err(why) = self.ask_once(BackupStep::End) {
             debug!("the node will free the backup when it expires: {why}");
         }
         backup
@@ -79,22 +80,19 @@ impl Download {
     fn begin(&mut self) -> Result<(u64, u32), String> {
         let deadline = self.session.now() + BUSY_LIMIT;
         loop {
-            match ask_patiently(&mut self.session, self.id, BackupStep::Begin)? {
-                BackupReply::Ready { length, checksum } => return Ok((length, checksum)),
-                BackupReply::Preparing => {}
-                BackupReply::Busy if self.session.now() < deadline => {}
+            match self.ask_patiently(BackupStep::Begin).map_err(reason)? {
+                Reply::Other(BackupReply::Ready { length, checksum }) => {
+                    return Ok((length, checksum));
+                }
+                Reply::Other(BackupReply::Preparing) => {}
+                Reply::Other(BackupReply::Busy) if self.session.now() < deadline => {}
                 other => return Err(explain(&other)),
             }
             self.session.sleep(POLL_INTERVAL);
         }
     }
 
-    fn fetch(
-        &mut self,
-        length: u64,
-        checksum: u32,
-        progress: &mut dyn FnMut(usize, usize),
-    ) -> Result<Backup, String> {
+    fn fetch(&mut self, length: u64, checksum: u32, progress: &Progress) -> Result<Backup, String> {
         let status = self.session.status(0).map_err(Failure::why)?;
         if Some(status.epoch) != self.session.epoch() {
             return Err(StoreError::FormedAnew.to_string());
@@ -105,87 +103,59 @@ impl Download {
         let Some(length) = usize::try_from(length).ok().filter(reserve) else {
             return Err(format!("this machine has no memory for its {length} bytes"));
         };
-        bytes.resize(start + length, 0);
-        self.fill(&mut bytes[start..], progress)?;
+        self.append(&mut bytes, length, progress)?;
         if crc32fast::hash(&bytes[start..]) != checksum {
             return Err("the received bytes do not match the node's checksum".to_owned());
         }
         Backup::seal(bytes).map_err(|error| error.to_string())
     }
 
-    /// Reads all chunks. A session has one request in flight, so several sessions share the work:
-    /// otherwise every round trip and every lost datagram would stall the download.
-    fn fill(&self, image: &mut [u8], progress: &mut dyn FnMut(usize, usize)) -> Result<(), String> {
-        let (id, total) = (self.id, image.len());
-        let sessions = (0..total.div_ceil(CHUNKS_PER_SESSION * BACKUP_CHUNK_BYTES).min(SESSIONS))
-            .map(|_| another(&self.session, self.session.servers()).map_err(reason))
-            .collect::<Result<Vec<_>, _>>()?;
-        let chunks = Mutex::new((0..).zip(image.chunks_mut(BACKUP_CHUNK_BYTES)));
-        let is_over = AtomicBool::new(false);
-        let next = || {
-            let chunk = chunks.lock().unwrap_or_else(PoisonError::into_inner).next();
-            chunk.filter(|_| !is_over.load(Ordering::Relaxed))
-        };
-        thread::scope(|scope| {
-            let (sender, results) = mpsc::channel();
-            let started = sessions.into_iter().try_for_each(|mut session| {
-                let sender = sender.clone();
-                let work = move || {
-                    while let Some((number, chunk)) = next()
-                        && sender.send(read_chunk(&mut session, id, number, chunk)).is_ok()
-                    {
-                    }
-                };
-                let thread = thread::Builder::new().name("backup".to_owned());
-                let thread = thread.spawn_scoped(scope, work);
-                thread.map(drop).map_err(|error| format!("cannot start a thread: {error}"))
-            });
-            drop(sender);
-            let mut done = 0;
-            let result = started.and_then(|()| {
-                results.into_iter().try_for_each(|result| {
-                    done += result?;
-                    progress(done, total);
-                    Ok(())
-                })
-            });
-            is_over.store(true, Ordering::Relaxed);
-            result
+    /// Appends the image, in chunks as long as the node can send.
+    fn append(
+        &mut self,
+        file: &mut Vec<u8>,
+        length: usize,
+        progress: &Progress,
+    ) -> Result<(), String> {
+        let (mut done, mut most) = (0, BACKUP_CHUNK_BYTES as usize);
+        while done < length {
+            let wanted = most.min(length - done);
+            let bytes = u32::try_from(wanted).unwrap_or(BACKUP_CHUNK_BYTES);
+            match self.ask_patiently(BackupStep::Read { offset: done as u64, bytes }) {
+                Ok(Reply::Chunk(chunk)) if chunk.len() == wanted => {
+                    file.extend_from_slice(&chunk);
+                    done += wanted;
+                    progress.tell(done, length);
+                }
+                Ok(other) => return Err(explain(&other)),
+                Err(error) => {
+                    let limit = self.session.refused_length();
+                    let fitting = limit.map(|limit| limit.saturating_sub(CHUNK_OVERHEAD));
+                    most = fitting.filter(|it| (1..wanted).contains(it)).ok_or(reason(error))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Retries after a timeout, as during an election.
+    fn ask_patiently(&mut self, step: BackupStep) -> Result<Reply, StoreError> {
+        for _ in 1..TIMEOUTS {
+            match self.ask_once(step) {
+                Err(StoreError::Failure(_)) if self.session.refused_length().is_none() => {}
+                result => return result,
+            }
+        }
+        self.ask_once(step)
+    }
+
+    fn ask_once(&mut self, step: BackupStep) -> Result<Reply, StoreError> {
+        ask(&mut self.session, &Query::Backup { id: self.id, step }, |answer| match answer {
+            Answer::Chunk(chunk) => Some(Reply::Chunk(chunk.as_ref().to_vec())),
+            Answer::Backup(reply) => Some(Reply::Other(reply)),
+            _ => None,
         })
     }
-}
-
-fn read_chunk(
-    session: &mut Session,
-    id: u64,
-    number: u32,
-    into: &mut [u8],
-) -> Result<usize, String> {
-    match ask_patiently(session, id, BackupStep::Read(number))? {
-        BackupReply::Chunk(bytes) if bytes.len() == into.len() => {
-            into.copy_from_slice(&bytes);
-            Ok(into.len())
-        }
-        other => Err(explain(&other)),
-    }
-}
-
-/// Retries after a timeout: among many thousands of requests on a lossy link, some will time out.
-fn ask_patiently(session: &mut Session, id: u64, step: BackupStep) -> Result<BackupReply, String> {
-    for _ in 1..TIMEOUTS {
-        match ask_once(session, id, step) {
-            Err(StoreError::Failure(_)) => {}
-            result => return result.map_err(reason),
-        }
-    }
-    ask_once(session, id, step).map_err(reason)
-}
-
-fn ask_once(session: &mut Session, id: u64, step: BackupStep) -> Result<BackupReply, StoreError> {
-    ask(session, &Query::Backup { id, step }, |answer| match answer {
-        Answer::Backup(reply) => Some(reply),
-        _ => None,
-    })
 }
 
 fn reason(error: StoreError) -> String {
@@ -196,11 +166,11 @@ fn reason(error: StoreError) -> String {
     }
 }
 
-fn explain(reply: &BackupReply) -> String {
+fn explain(reply: &Reply) -> String {
     let why = match reply {
-        BackupReply::Unable => "it lacks the memory for a backup",
-        BackupReply::Busy => "it is busy with other backups",
-        BackupReply::Gone => "it has dropped the backup, perhaps in a restart",
+        Reply::Other(BackupReply::Unable) => "it lacks the memory for a backup",
+        Reply::Other(BackupReply::Busy) => "it is busy with other backups",
+        Reply::Other(BackupReply::Gone) => "it has dropped the backup, perhaps in a restart",
         _ => "its answer does not fit the request",
     };
     why.to_owned()
@@ -210,10 +180,8 @@ fn explain(reply: &BackupReply) -> String {
 const ROUNDS: u32 = 3;
 /// How many timeouts in a row end an attempt.
 const TIMEOUTS: u32 = 3;
-/// The most requests in flight.
-const SESSIONS: usize = 32;
-/// Fewer chunks are not worth another session.
-const CHUNKS_PER_SESSION: usize = 8;
+/// The size of an answer without its chunk.
+const CHUNK_OVERHEAD: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Longer than a node takes to notice that another download is abandoned.
 const BUSY_LIMIT: Duration = Duration::from_secs(10);

@@ -93,7 +93,7 @@ impl fmt::Display for StoreError {
             Self::TooLong { part, bytes, limit } => {
                 write!(f, "the change takes {bytes} bytes, and ")?;
                 if *limit < usize::from(DATAGRAM_BYTES) {
-                    write!(f, "the limit is {limit} while a member is a board or not upgraded")?;
+                    write!(f, "the limit is {limit} while a member is a board, down or not upgraded")?;
                 } else {
                     write!(f, "the nodes' --command-bytes allows {limit}")?;
                 }
@@ -155,9 +155,7 @@ fn reason(refusal: Refusal) -> String {
         Refusal::TooManyLeaseKeys => {
             format!("the lease has reached its limit of {MAX_LEASE_KEYS} keys: use another lease")
         }
-        Refusal::MissingPieces => {
-            "the upload of a long value has expired: send the change again".to_owned()
-        }
+        Refusal::MissingPieces => "a long change did not arrive whole: send it again".to_owned(),
         other => format!("{other:?}"),
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use coracle_machines::store::{Answer, Cursor, Query, Shown};
+use coracle_machines::store::{Answer, Cursor, Listed, Query, Shown};
 
-use super::watch::{Fetched, changes};
+use super::watch::{Fetched, many_changes};
 use super::{Client, Event, StoreError, What, value};
 
 /// A consistent snapshot of some keys and their values.
@@ -122,7 +122,8 @@ impl Client {
         let mut page = Page { items: Vec::new(), is_last: false };
         let mut after = after.map(<[u8]>::to_vec);
         while page.items.len() < most && !page.is_last {
-            let (more, _) = self.fetch_page(prefix.as_ref(), after.as_deref())?;
+            let missing = most - page.items.len();
+            let (more, _) = self.fetch_page(prefix.as_ref(), after.as_deref(), missing, false)?;
             after = more.items.last().map(|item| item.key.clone()).or(after);
             page.items.extend(more.items);
             page.is_last = more.is_last;
@@ -140,7 +141,7 @@ impl Client {
     ) -> Result<Listing, StoreError> {
         self.need_versions()?;
         for _ in 0..MOST_ATTEMPTS {
-            let mut keys = self.all_pages(prefix, &mut progress)?;
+            let mut keys = self.all_pages(prefix, &mut progress, with_values)?;
             let mut is_remembered = keys.is_consistent || self.catch_up(prefix, &mut keys)?;
             while is_remembered {
                 if !with_values || self.read_values(&mut keys)? {
@@ -158,8 +159,9 @@ impl Client {
         &mut self,
         prefix: &[u8],
         progress: &mut impl FnMut(usize),
+        with_values: bool,
     ) -> Result<Keys, StoreError> {
-        let (mut page, first) = self.fetch_page(prefix, None)?;
+        let (mut page, first) = self.fetch_page(prefix, None, usize::MAX, with_values)?;
         let mut keys =
             Keys { items: BTreeMap::new(), next: cursor_after(first), is_consistent: true };
         loop {
@@ -172,7 +174,7 @@ impl Client {
                 return Ok(keys);
             }
             let at;
-            (page, at) = self.fetch_page(prefix, after.as_deref())?;
+            (page, at) = self.fetch_page(prefix, after.as_deref(), usize::MAX, with_values)?;
             keys.is_consistent &= at == first;
         }
     }
@@ -180,7 +182,8 @@ impl Client {
     /// Replays the changes since the first page. Returns false if they have left the history.
     fn catch_up(&mut self, prefix: &[u8], keys: &mut Keys) -> Result<bool, StoreError> {
         loop {
-            match changes(&mut self.session, prefix, true, without_waiting(keys.next))? {
+            let from = without_waiting(keys.next);
+            match many_changes(&mut self.session, &mut self.short_answers, prefix, true, from)? {
                 Fetched::Forgotten(_) => return Ok(false),
                 Fetched::Changes { next, has_more, events } => {
                     events.into_iter().for_each(|event| keys.change(event));
@@ -197,31 +200,46 @@ impl Client {
     fn read_values(&mut self, keys: &mut Keys) -> Result<bool, StoreError> {
         let long = keys.items.iter_mut().filter(|(_, (_, value))| value.whole().is_none());
         for (key, (version, content)) in long {
-            let found = value::read(&mut self.session, key, *version, &self.progress)?;
+            let found = value::read(
+                &mut self.session,
+                &mut self.short_answers,
+                key,
+                *version,
+                &self.progress,
+            )?;
             let Some(found) = found else { return Ok(false) };
             *content = Content::Whole(found.value);
         }
         Ok(true)
     }
 
-    /// Fetches one answer's keys, and the version they reflect.
+    /// Fetches one answer's keys, and the version they reflect. A short answer may have more than
+    /// `most`, and never has long values.
     fn fetch_page(
         &mut self,
         prefix: &[u8],
         after: Option<&[u8]>,
+        most: usize,
+        has_long_values: bool,
     ) -> Result<(Page, u64), StoreError> {
-        self.ask(&Query::List { prefix, after }, |answer| match answer {
+        let most = u32::try_from(most).unwrap_or(u32::MAX);
+        let long = Query::LongList { prefix, after, most, has_long_values };
+        let queries = [long, Query::List { prefix, after }];
+        self.short_answers.ask(&mut self.session, queries, |answer| match answer {
             Answer::Keys { at, is_last, keys } => {
-                let items = keys.iter().map(|listed| Item {
-                    key: listed.key.to_vec(),
-                    version: listed.version,
-                    value: listed.value.into(),
-                });
-                Some((Page { items: items.collect(), is_last }, at))
+                Some((Page { items: keys.into_iter().map(item).collect(), is_last }, at))
+            }
+            Answer::LongKeys { at, is_last, keys } => {
+                let items = keys.items().map(|it| it.map(item)).collect::<Option<_>>()?;
+                Some((Page { items, is_last }, at))
             }
             _ => None,
         })
     }
+}
+
+fn item(Listed { key, version, value }: Listed<'_>) -> Item {
+    Item { key: key.to_vec(), version, value: value.into() }
 }
 
 /// A listing in progress.

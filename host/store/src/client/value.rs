@@ -1,9 +1,9 @@
-//! Reads values in pieces.
+//! Reads values: in one answer, or in pieces from a node that has only short ones.
 
-use coracle_machines::store::{Answer, Life, Query};
+use coracle_machines::store::{Answer, Life, Piece, Query};
 use coracle_server::Session;
 
-use super::{Client, Progress, StoreError, ask};
+use super::{Client, Fallback, Progress, StoreError, ask};
 use crate::direct::named;
 
 /// A key's value and metadata.
@@ -38,7 +38,7 @@ impl Client {
         key: impl AsRef<[u8]>,
         version: u64,
     ) -> Result<Option<Found>, StoreError> {
-        read(&mut self.session, key.as_ref(), version, &self.progress)
+        read(&mut self.session, &mut self.short_answers, key.as_ref(), version, &self.progress)
     }
 
     /// Reads only a key's value. This works with members of every version, and does not raise the
@@ -62,15 +62,20 @@ impl Client {
 /// Reads a value of any length, with all pieces from one version.
 pub(super) fn read(
     session: &mut Session,
+    fallback: &mut Fallback,
     key: &[u8],
     version: u64,
     progress: &Progress,
 ) -> Result<Option<Found>, StoreError> {
     for _ in 0..MOST_ATTEMPTS {
-        let Some((mut found, length)) = piece(session, key, 0, version)? else { return Ok(None) };
+        let queries = [Query::LongRead { key, version }, Query::Read { key, offset: 0, version }];
+        let Some((mut found, length)) = fallback.ask(session, queries, piece)? else {
+            return Ok(None);
+        };
         while found.value.len() < length {
             progress.tell(found.value.len(), length);
-            let more = piece(session, key, found.value.len(), found.version)?;
+            let offset = u32::try_from(found.value.len()).unwrap_or(u32::MAX);
+            let more = ask(session, &Query::Read { key, offset, version: found.version }, piece)?;
             let Some((more, _)) = more.filter(|(more, _)| found.is_continued_by(more)) else {
                 break;
             };
@@ -94,23 +99,12 @@ impl Found {
     }
 }
 
-/// Reads a piece, and the length of the whole value.
-fn piece(
-    session: &mut Session,
-    key: &[u8],
-    offset: usize,
-    version: u64,
-) -> Result<Option<(Found, usize)>, StoreError> {
-    let offset = u32::try_from(offset).unwrap_or(u32::MAX);
-    ask(session, &Query::Read { key, offset, version }, |answer| match answer {
-        Answer::Piece(None) => Some(None),
-        Answer::Piece(Some(piece)) => {
-            let found =
-                Found { value: piece.bytes.to_vec(), version: piece.version, life: piece.life };
-            Some(Some((found, usize::try_from(piece.length).ok()?)))
-        }
-        _ => None,
-    })
+/// Extracts a piece, if the key has one, and the length of the whole value.
+fn piece(answer: Answer<'_>) -> Option<Option<(Found, usize)>> {
+    let Answer::Piece(piece) = answer else { return None };
+    Some(piece.map(|Piece { version, life, length, bytes }| {
+        (Found { value: bytes.to_vec(), version, life }, length as usize)
+    }))
 }
 
 /// How many times a read starts over because the value has left the history.

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_machines::store::{Answer, Became, Cursor, Query};
+use coracle_machines::store::{Answer, Became, Changed, Cursor, Query};
 use coracle_server::{Failure, Session};
 
-use super::{Client, Content, Progress, StoreError, another, ask, no_epoch, value};
+use super::{Client, Content, Fallback, Progress, StoreError, another, ask, no_epoch, value};
 use crate::Version;
 
 /// A change to a key.
@@ -64,6 +64,9 @@ pub struct Watch {
     asked: Cursor,
     next: Cursor,
     buffered: VecDeque<Event>,
+    /// Whether the server has more changes already, which a long answer fetches faster.
+    has_more: bool,
+    short_answers: Fallback,
     silence: Silence,
     ended: Option<StoreError>,
 }
@@ -142,6 +145,8 @@ impl Client {
             asked: from,
             next: from,
             buffered: VecDeque::new(),
+            has_more: false,
+            short_answers: self.short_answers,
             silence: Silence::default(),
             ended: None,
         })
@@ -208,8 +213,17 @@ impl Watch {
     fn ask(&mut self, longest: Duration) -> Result<(), StoreError> {
         let asked = self.session.now();
         self.session.limit(longest);
-        match changes(&mut self.session, &self.key, self.is_prefix, self.next) {
-            Ok(Fetched::Changes { next, events, .. }) => self.take(next, events),
+        let (session, key) = (&mut self.session, &self.key);
+        let fetched = if self.has_more {
+            many_changes(session, &mut self.short_answers, key, self.is_prefix, self.next)
+        } else {
+            changes(session, key, self.is_prefix, self.next)
+        };
+        match fetched {
+            Ok(Fetched::Changes { next, events, has_more }) => {
+                self.has_more = has_more;
+                self.take(next, events);
+            }
             Ok(Fetched::Forgotten(from)) => return self.ask_others(from),
             Err(StoreError::Failure(failure)) => {
                 return self.on_silence(failure, self.since(asked));
@@ -294,7 +308,13 @@ impl Watch {
         else {
             return Ok(());
         };
-        match value::read(&mut self.reader, key, *version, &Progress::default()) {
+        match value::read(
+            &mut self.reader,
+            &mut self.short_answers,
+            key,
+            *version,
+            &Progress::default(),
+        ) {
             Ok(Some(found)) => *content = Content::Whole(found.value),
             // The value has left the history, so only its length remains.
             Ok(None) => {}
@@ -339,22 +359,43 @@ pub(crate) fn changes(
     is_prefix: bool,
     from: Cursor,
 ) -> Result<Fetched, StoreError> {
-    ask(session, &Query::Changes { key, is_prefix, from }, |answer| match answer {
-        Answer::Forgotten { from } => Some(Fetched::Forgotten(from)),
+    ask(session, &Query::Changes { key, is_prefix, from }, fetched)
+}
+
+/// Like `changes`, in a long answer if the server has those.
+pub(super) fn many_changes(
+    session: &mut Session,
+    fallback: &mut Fallback,
+    key: &[u8],
+    is_prefix: bool,
+    from: Cursor,
+) -> Result<Fetched, StoreError> {
+    let long = Query::LongChanges { key, is_prefix, from };
+    fallback.ask(session, [long, Query::Changes { key, is_prefix, from }], fetched)
+}
+
+fn fetched(answer: Answer<'_>) -> Option<Fetched> {
+    let (next, has_more, events): (_, _, Option<_>) = match answer {
+        Answer::Forgotten { from } => return Some(Fetched::Forgotten(from)),
         Answer::Changes { next, has_more, changes } => {
-            let events = changes.iter().map(|changed| {
-                let what = match changed.to {
-                    Became::Set(shown) => What::Set(shown.into()),
-                    Became::Deleted => What::Deleted,
-                    Became::Ended => What::Ended,
-                    _ => return None,
-                };
-                Some(Event { version: changed.version, key: changed.key.to_vec(), what })
-            });
-            Some(Fetched::Changes { next, has_more, events: events.collect::<Option<_>>()? })
+            (next, has_more, changes.into_iter().map(event).collect())
         }
-        _ => None,
-    })
+        Answer::LongChanges { next, has_more, changes } => {
+            (next, has_more, changes.items().map(|it| it.and_then(event)).collect())
+        }
+        _ => return None,
+    };
+    Some(Fetched::Changes { next, has_more, events: events? })
+}
+
+fn event(Changed { version, key, to }: Changed<'_>) -> Option<Event> {
+    let what = match to {
+        Became::Set(shown) => What::Set(shown.into()),
+        Became::Deleted => What::Deleted,
+        Became::Ended => What::Ended,
+        _ => return None,
+    };
+    Some(Event { version, key: key.to_vec(), what })
 }
 
 /// The minimum interval between queries that return nothing.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use coracle::{Full, Moment, Sink};
-use coracle_machines::store::{BACKUP_CHUNK_BYTES, BackupReply, BackupStep};
+use coracle_machines::store::{Answer, BACKUP_CHUNK_BYTES, BackupReply, BackupStep};
 use log::warn;
 
 use super::snapshot::Frozen;
@@ -39,7 +39,7 @@ impl Exports {
         id: u64,
         step: BackupStep,
         freeze: impl FnOnce() -> (Moment, Frozen),
-    ) -> BackupReply {
+    ) -> Answer<'static> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // An image counts against the limit until its thread has freed it.
         all.retain(|(_, export)| Arc::strong_count(export) > 1);
@@ -47,18 +47,18 @@ impl Exports {
             return match step {
                 BackupStep::End => {
                     cancel(export);
-                    BackupReply::Gone
+                    Answer::Backup(BackupReply::Gone)
                 }
                 step => export.lock().answer(step),
             };
         }
         if step != BackupStep::Begin {
-            return BackupReply::Gone;
+            return Answer::Backup(BackupReply::Gone);
         }
         if all.len() >= MAX_EXPORTS {
             let abandoned = all.iter().find(|(_, it)| it.lock().used.elapsed() >= ABANDONED);
             abandoned.into_iter().for_each(|(_, export)| cancel(export));
-            return BackupReply::Busy;
+            return Answer::Backup(BackupReply::Busy);
         }
         let export = Export { image: Image::Preparing, used: Instant::now(), is_cancelled: false };
         let export = Arc::new(Shared::new(export));
@@ -66,10 +66,10 @@ impl Exports {
         let thread = thread::Builder::new().name("backup".to_owned());
         if let Err(error) = thread.spawn(move || keep(&shared, encode(moment, frozen), EXPIRY)) {
             warn!("cannot start a thread for a backup: {error}");
-            return BackupReply::Unable;
+            return Answer::Backup(BackupReply::Unable);
         }
         all.push((id, export));
-        BackupReply::Preparing
+        Answer::Backup(BackupReply::Preparing)
     }
 }
 
@@ -81,21 +81,22 @@ impl Drop for Exports {
 }
 
 impl Export {
-    fn answer(&mut self, step: BackupStep) -> BackupReply {
+    fn answer(&mut self, step: BackupStep) -> Answer<'static> {
         self.used = Instant::now();
-        match (&self.image, step) {
+        Answer::Backup(match (&self.image, step) {
             (Image::Preparing, _) => BackupReply::Preparing,
             (Image::Failed, _) => BackupReply::Unable,
             (Image::Freed, _) => BackupReply::Gone,
-            (Image::Ready { bytes, .. }, BackupStep::Read(number)) => {
-                let number = usize::try_from(number).unwrap_or(usize::MAX);
-                let chunk = bytes.chunks(BACKUP_CHUNK_BYTES).nth(number).unwrap_or_default();
-                heapless::Vec::from_slice(chunk).map_or(BackupReply::Unable, BackupReply::Chunk)
+            (Image::Ready { bytes: image, .. }, BackupStep::Read { offset, bytes }) => {
+                let rest = usize::try_from(offset).ok().and_then(|offset| image.get(offset..));
+                let rest = rest.unwrap_or_default();
+                let chunk = &rest[..rest.len().min(bytes.min(BACKUP_CHUNK_BYTES) as usize)];
+                return Answer::Chunk(chunk.to_vec().into());
             }
             (Image::Ready { bytes, checksum }, _) => {
                 BackupReply::Ready { length: bytes.len() as u64, checksum: *checksum }
             }
-        }
+        })
     }
 }
 
@@ -150,10 +151,12 @@ const EXPIRY: Duration = Duration::from_secs(30);
 mod tests {
     use coracle::StateMachine;
     use coracle_machines::Number;
-    use coracle_machines::store::{Answer, Command, Query};
+    use coracle_machines::store::{Command, Query};
 
     use super::*;
     use crate::{STANDARD_CAPACITY, Store};
+
+    const START: BackupStep = BackupStep::Read { offset: 0, bytes: u32::MAX };
 
     fn store() -> Store {
         let mut store = Store::new(Number::default(), STANDARD_CAPACITY);
@@ -181,19 +184,25 @@ mod tests {
     #[test]
     fn an_image_keeps_the_state_of_its_first_request_through_writes_and_snapshots() {
         let mut store = store();
-        assert_eq!(ask(&store, 7, BackupStep::Read(0)), BackupReply::Gone);
+        assert_eq!(ask(&store, 7, START), BackupReply::Gone);
         assert_eq!(ask(&store, 7, BackupStep::Begin), BackupReply::Preparing);
         store.apply(Command::Set { key: b"colour", value: b"blue" });
         let mut snapshot = Buffer(Vec::new());
         store.snapshot(&mut snapshot).unwrap();
         store.restore(&mut &snapshot.0[..]).unwrap();
         let ready = begin_after(&store, 7, &BackupReply::Preparing);
-        let BackupReply::Chunk(chunk) = ask(&store, 7, BackupStep::Read(0)) else { panic!() };
+        let read = |step| {
+            let Answer::Chunk(chunk) = store.query(&Query::Backup { id: 7, step }) else {
+                panic!()
+            };
+            chunk.as_ref().to_vec()
+        };
+        let chunk = read(START);
         assert!(chunk.ends_with(b"colourred"));
         let (length, checksum) = (chunk.len() as u64, crc32fast::hash(&chunk));
         assert_eq!(ready, BackupReply::Ready { length, checksum });
-        let beyond = ask(&store, 7, BackupStep::Read(u32::MAX));
-        assert_eq!(beyond, BackupReply::Chunk(heapless::Vec::new()));
+        assert_eq!(read(BackupStep::Read { offset: length - 9, bytes: 6 }), b"colour");
+        assert_eq!(read(BackupStep::Read { offset: u64::MAX, bytes: 1 }), b"");
     }
 
     #[test]
@@ -207,7 +216,7 @@ mod tests {
         assert_eq!(begin(4), BackupReply::Busy);
         store.exports.0.lock().unwrap()[0].1.lock().used -= ABANDONED;
         assert_eq!(begin_after(&store, 4, &BackupReply::Busy), BackupReply::Preparing);
-        assert_eq!(ask(&store, 2, BackupStep::Read(0)), BackupReply::Gone);
+        assert_eq!(ask(&store, 2, START), BackupReply::Gone);
     }
 
     #[test]
@@ -217,6 +226,6 @@ mod tests {
         let expiry = Duration::from_millis(5);
         keep(&export, Image::Ready { bytes: vec![1], checksum: 0 }, expiry);
         assert!(used.elapsed() >= expiry);
-        assert_eq!(export.lock().answer(BackupStep::Read(0)), BackupReply::Gone);
+        assert_eq!(export.lock().answer(START), Answer::Backup(BackupReply::Gone));
     }
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use coracle::Ticks;
 use coracle_machines::Number;
 use coracle_server::address::{loopback, server};
+use coracle_server::limits::COMMAND_BYTES;
 use coracle_server::{Filter, Handle, Server, Session, Way};
 use coracle_store::{Client, STANDARD_CAPACITY, Store, Watches};
 
@@ -21,6 +22,8 @@ pub struct Cluster {
     pub is_mute: Arc<AtomicBool>,
     /// The wall clocks of the members.
     clocks: Option<[fn() -> SystemTime; 3]>,
+    /// The longest command of each member. With zero it acts like an earlier version.
+    command_bytes: [usize; 3],
 }
 
 impl Cluster {
@@ -29,9 +32,18 @@ impl Cluster {
     }
 
     pub fn with_clocks(clocks: Option<[fn() -> SystemTime; 3]>) -> Self {
+        Self::new(clocks, [COMMAND_BYTES; 3])
+    }
+
+    pub fn with_command_bytes(command_bytes: [usize; 3]) -> Self {
+        Self::new(None, command_bytes)
+    }
+
+    fn new(clocks: Option<[fn() -> SystemTime; 3]>, command_bytes: [usize; 3]) -> Self {
         let sockets: [UdpSocket; 3] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
         let addresses = sockets.map(|socket| socket.local_addr().unwrap());
-        let mut cluster = Self { members: Vec::new(), addresses, is_mute: Arc::default(), clocks };
+        let mut cluster =
+            Self { members: Vec::new(), addresses, is_mute: Arc::default(), clocks, command_bytes };
         cluster.members = (0..3).map(|place| cluster.member(place)).collect();
         cluster
     }
@@ -45,6 +57,7 @@ impl Cluster {
             .listen(address(place))
             .heartbeat(Duration::from_millis(20))
             .log(1 << 16, 128)
+            .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())
             .filter(Mute { members: self.addresses, is_mute: Arc::clone(&self.is_mute) });
         let others = (0..3).filter(|other| *other != place);

@@ -6,6 +6,7 @@ mod built;
 mod cluster;
 mod epochs;
 mod locks;
+mod long;
 mod old_members;
 mod simulated;
 
@@ -137,8 +138,8 @@ fn watchers_and_leases_outlive_a_leader() {
 }
 
 #[test]
-fn a_change_whose_answer_is_lost_takes_effect_once() {
-    let cluster = Cluster::start();
+fn an_uploaded_change_whose_answer_is_lost_takes_effect_once() {
+    let cluster = Cluster::with_command_bytes([0; 3]);
     let mut client = cluster.client();
     client.need_versions().unwrap();
     client.session().limit(Duration::from_millis(500));

@@ -19,6 +19,7 @@ macro_rules! with_both_stores {
 
 mod copies;
 mod expiry;
+mod large;
 mod reserve;
 mod world;
 

@@ -1,0 +1,158 @@
+//! Long values, large transactions and deletions by prefix, with and without long commands.
+
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::Duration;
+
+use coracle_machines::store::MAX_VALUE_BYTES;
+use coracle_server::decode_token;
+use coracle_server::limits::COMMAND_BYTES;
+use coracle_store::{
+    Applied, Change, Client, Refusal, STANDARD_CAPACITY, Store, StoreError, What, direct,
+};
+
+use crate::cluster::Cluster;
+use crate::next;
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+fn patient(cluster: &Cluster) -> Client {
+    let mut client = cluster.client();
+    client.session().limit(PATIENCE);
+    client
+}
+
+fn pattern(length: usize) -> Vec<u8> {
+    (0..=250).cycle().take(length).collect()
+}
+
+fn key(number: usize) -> String {
+    format!("k/{number:05}")
+}
+
+fn sets(count: usize) -> Change {
+    (0..count).fold(Change::new(), |change, number| change.set(key(number), [b'v'; 40]))
+}
+
+/// Commits a change, and counts the reports of its progress that name this total.
+fn commit_counting(client: &mut Client, change: &Change, total: usize) -> usize {
+    let (tell, told) = std::sync::mpsc::channel();
+    client.on_progress(move |_, all| tell.send(all).unwrap());
+    client.change(change).unwrap();
+    client.on_progress(|_, _| {});
+    told.iter().filter(|all| *all == total).count()
+}
+
+#[test]
+fn a_value_of_1_mib_is_set_without_uploads_and_read_listed_and_watched() {
+    let cluster = Cluster::start();
+    let mut client = patient(&cluster);
+    let mut watch = client.watch("", true, None).unwrap();
+    let value = pattern(MAX_VALUE_BYTES);
+    let change = Change::new().set("long", value.clone());
+    assert_eq!(commit_counting(&mut client, &change, value.len()), 0, "uploads count the value");
+    assert!(client.value("long").unwrap() == Some(value.clone()));
+    assert!(client.list("", |_| {}).unwrap().items[0].value.whole() == Some(&value[..]));
+    assert_eq!(client.page("", None, 5).unwrap().items[0].value.whole(), None);
+    let (_, What::Set(content)) = next(&mut watch) else { panic!("it was set") };
+    assert!(content.whole() == Some(&value[..]));
+    let twice = client.change(&change.if_value("long", value)).unwrap_err();
+    assert!(matches!(twice, StoreError::TooLong { limit: COMMAND_BYTES, .. }), "{twice:?}");
+}
+
+#[test]
+fn a_transaction_is_limited_by_its_size_alone_and_a_watcher_sees_a_prefix_deleted() {
+    let cluster = Cluster::start();
+    let mut client = patient(&cluster);
+    client.change(&sets(30)).unwrap();
+    let conditions = (30..9000).fold(sets(9000), |change, number| change.if_absent(key(number)));
+    let version = client.change(&conditions).unwrap().version();
+    let late = (0..300).fold(Change::new(), |change, number| change.if_present(key(number)));
+    let unmet = StoreError::Unmet { condition: 300, version };
+    assert_eq!(client.change(&late.if_absent(key(0))), Err(unmet));
+    let listing = client.list("k/", |_| {}).unwrap();
+    assert!(
+        listing.items.iter().map(|it| it.key.clone()).eq((0..9000).map(|it| key(it).into_bytes()))
+    );
+    let page = client.page("k/", Some(b"k/00009"), 7000).unwrap();
+    assert_eq!((&page.items[..], page.is_last), (&listing.items[10..7010], false));
+
+    let mut watch = client.watch("k/", true, Some(listing.next())).unwrap();
+    let deletion = Change::new().delete_prefix("k/").set("k/new", "");
+    assert_eq!(client.change(&deletion).unwrap().deleted, Some(9000));
+    for number in 0..9000 {
+        assert_eq!(next(&mut watch), (key(number), What::Deleted));
+    }
+    assert_eq!(next(&mut watch), ("k/new".to_owned(), crate::whole("")));
+}
+
+fn resume(cluster: &Cluster, token: &str) -> Result<Applied, StoreError> {
+    let ticket = decode_token(token).unwrap();
+    let (command, (entry, response)) = patient(cluster).session().resume(&ticket).unwrap();
+    assert!(direct::is_substitute(&command));
+    direct::applied(entry, response)
+}
+
+#[test]
+fn the_token_of_a_long_change_tells_whether_it_took_effect() {
+    let cluster = Cluster::start();
+    let mut outcomes = Vec::new();
+    // The answers stop either early in the transfer, or at its end.
+    for (name, is_whole) in [("early", false), ("late", true)] {
+        let mut client = cluster.client();
+        client.change(&Change::new().set("first", pattern(5000))).unwrap();
+        client.session().limit(Duration::from_millis(700));
+        let is_mute = cluster.is_mute.clone();
+        client.on_progress(move |done, all| {
+            is_mute.fetch_or(!is_whole || done > all / 2, Ordering::SeqCst);
+        });
+        let length = if is_whole { 10_000 } else { MAX_VALUE_BYTES };
+        cluster.is_mute.store(is_whole, Ordering::SeqCst);
+        let lost = client.change(&Change::new().set(name, pattern(length))).unwrap_err();
+        cluster.is_mute.store(false, Ordering::SeqCst);
+        let resumed = client.token().map(|token| resume(&cluster, &token));
+        assert_eq!(lost.is_unknown(), resumed.is_some(), "{lost}");
+        let found = patient(&cluster).read(name).unwrap().map(|found| found.version);
+        outcomes
+            .push((resumed.map(|it| it.map(|it| Some(it.version()) == found)), found.is_some()));
+    }
+    let missing = Some(Err(StoreError::Refused(Refusal::MissingPieces)));
+    assert_eq!(outcomes, [(missing, false), (Some(Ok(true)), true)]);
+}
+
+#[test]
+fn beside_an_old_member_long_values_are_uploaded_and_the_rest_is_refused() {
+    let cluster = Cluster::with_command_bytes([COMMAND_BYTES, COMMAND_BYTES, 0]);
+    let mut client = patient(&cluster);
+    let value = pattern(20_000);
+    let change = Change::new().set("long", value.clone()).set("short", "1");
+    assert_eq!(commit_counting(&mut client, &change, value.len()), 21);
+    let refused = client.change(&sets(30)).unwrap_err().to_string();
+    assert!(refused.contains("while a member is a board, down or not upgraded"), "{refused}");
+    assert_eq!(client.token(), None);
+
+    let mut client = crate::client(&cluster.addresses[2..]);
+    assert!(client.value("long").unwrap() == Some(value.clone()));
+    assert!(client.list("", |_| {}).unwrap().items[0].value.whole() == Some(&value[..]));
+    let empty = Store::new(Default::default(), STANDARD_CAPACITY);
+    let copy = client.backup().unwrap().load(empty).unwrap();
+    assert!(*copy.get(b"long", 0).unwrap().value == *value);
+}
+
+/// The store keeps only 16 uploads.
+#[test]
+fn many_clients_upload_side_by_side() {
+    let cluster = Cluster::with_command_bytes([0; 3]);
+    let clients: Vec<Client> = (0..32).map(|_| patient(&cluster)).collect();
+    let start = std::sync::Barrier::new(clients.len());
+    thread::scope(|scope| {
+        for (number, mut client) in clients.into_iter().enumerate() {
+            let start = &start;
+            scope.spawn(move || {
+                start.wait();
+                client.change(&Change::new().set(key(number), pattern(20_000))).unwrap();
+            });
+        }
+    });
+    assert_eq!(patient(&cluster).outline("", |_| {}).unwrap().items.len(), 32);
+}
