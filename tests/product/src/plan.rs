@@ -70,6 +70,8 @@ pub enum Dimension {
     Recoveries,
     /// A member gets another address.
     Moves,
+    /// Clients replace a directory in long transactions that delete it by prefix.
+    Bulk,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -98,7 +100,7 @@ impl Dimension {
             Self::FewServers | Self::Restarts | Self::FullDisks | Self::Majorities => 400,
             Self::Rotations | Self::Restores | Self::Moves | Self::SpareWitnesses => 400,
             Self::NoDisks | Self::Witnesses | Self::Names | Self::FirstStart => 300,
-            Self::LateLevel | Self::EarlyFailure | Self::OwnNames => 300,
+            Self::Bulk | Self::LateLevel | Self::EarlyFailure | Self::OwnNames => 300,
             Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
             Self::LargeStores => 50,

@@ -24,7 +24,7 @@ use crate::task::TaskId;
 use crate::trace::{self, Trace};
 use crate::workload::history::History;
 use crate::workload::locks::Claim;
-use crate::workload::{expiry, locks, registers};
+use crate::workload::{bulk, expiry, locks, registers};
 
 /// The state that the script and the clients of a run share.
 pub(crate) struct Run {
@@ -173,6 +173,9 @@ impl Run {
             workloads.extend(vec![registers::watch as fn(&Self); self.pick(&[0, 1])]);
             workloads.extend(vec![locks::contend as fn(&Self); self.pick(&[0, 0, 2])]);
             workloads.extend(self.plan.has(Dimension::Expiry).then_some(expiry::work as fn(&Self)));
+            if self.plan.has(Dimension::Bulk) {
+                workloads.extend([bulk::work as fn(&Self), bulk::work, bulk::mirror]);
+            }
         }
         workloads.into_iter().map(|work| self.spawn(move |run| work(run))).collect()
     }

@@ -1,5 +1,6 @@
 //! Clients that run beside the faults, and the promises that they check.
 
+pub mod bulk;
 pub mod expiry;
 pub mod history;
 pub mod locks;

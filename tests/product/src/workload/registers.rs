@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use coracle_store::{Change, Client, StoreError, What};
+use coracle_server::decode_token;
+use coracle_store::{Change, Client, StoreError, What, direct};
 
 use super::history::{Outcome, Read, Watched, WriteId};
 use crate::run::Run;
@@ -36,8 +37,6 @@ pub(crate) fn write(
     key: u8,
     expects: Option<WriteId>,
 ) -> Result<WriteId, StoreError> {
-    // A condition repeats the old value, which must fit a datagram.
-    let expects = expects.filter(|expected| !is_long(*expected));
     let id = run.history.borrow_mut().begin_write(key, expects);
     if is_long(id) && !run.uses_versions() {
         run.history.borrow_mut().end_write(id, Outcome::NothingHappened);
@@ -47,15 +46,35 @@ pub(crate) fn write(
     if let Some(expected) = expects {
         change = change.if_value(name(key), value(expected));
     }
-    let mut result = client.change(&change);
+    let result = commit(run, client, id, &change);
+    run.sim.say(format_args!("write {id} to key {key}, expecting {expects:?}: {result:?}"));
+    result.map(|_| id)
+}
+
+/// Commits the change of a write, records its outcome, and returns its version.
+pub(super) fn commit(
+    run: &Run,
+    client: &mut Client,
+    id: WriteId,
+    change: &Change,
+) -> Result<u64, StoreError> {
+    let mut result = client.change(change);
+    let mut epoch = client.epoch();
     let was_unknown = result.as_ref().is_err_and(StoreError::is_unknown);
     if was_unknown && run.permille(500) {
         result = client.retry();
+        epoch = client.epoch();
+    } else if was_unknown && run.permille(500) {
+        let token = client.token().unwrap_or_else(|| run.sim.fail("there is no retry token"));
+        let (ticket, mut other) = (decode_token(&token).expect("it is whole"), run.client());
+        let resumed = other.session().resume(&ticket).map_err(StoreError::from);
+        result = resumed.and_then(|(_, (entry, response))| direct::applied(entry, response));
+        epoch = other.epoch();
     }
     let outcome = match &result {
         Ok(applied) => {
             let (epoch, returned) =
-                (client.epoch().expect("an answer has one"), run.history.borrow_mut().moment());
+                (epoch.expect("an answer has one"), run.history.borrow_mut().moment());
             Outcome::Applied { epoch, version: applied.version(), returned }
         }
         Err(StoreError::Unmet { .. } | StoreError::Refused(_)) => Outcome::NothingHappened,
@@ -64,12 +83,8 @@ pub(crate) fn write(
         Err(error) if was_unknown || error.is_unknown() => Outcome::Unknown,
         Err(_) => Outcome::NothingHappened,
     };
-    run.sim.say(format_args!(
-        "write {id} to key {key}, expecting {expects:?}: {:?}",
-        result.as_ref().map(coracle_store::Applied::version)
-    ));
     run.history.borrow_mut().end_write(id, outcome);
-    result.map(|_| id)
+    result.map(|applied| applied.version())
 }
 
 /// Reads a key, and returns the write that it saw.
@@ -116,16 +131,16 @@ pub(crate) fn watch(run: &Run) {
     }
 }
 
-fn name(key: u8) -> String {
+pub(super) fn name(key: u8) -> String {
     format!("{PREFIX}{key}")
 }
 
-/// Whether the value of this write travels in pieces.
+/// Whether the value of this write exceeds a datagram.
 const fn is_long(id: WriteId) -> bool {
     id % 16 == 15
 }
 
-fn value(id: WriteId) -> Vec<u8> {
+pub(super) fn value(id: WriteId) -> Vec<u8> {
     format!("{id:08}").repeat(if is_long(id) { 300 } else { 1 + id * 7 % 40 }).into_bytes()
 }
 
@@ -136,5 +151,5 @@ fn writer(run: &Run, found: &[u8]) -> WriteId {
     })
 }
 
-const KEYS: u8 = 3;
+pub(super) const KEYS: u8 = 3;
 const PREFIX: &str = "register/";
