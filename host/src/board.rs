@@ -12,6 +12,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use coracle::Key;
 
+use crate::config_file::{self, ConfigFile};
 use crate::key;
 use crate::print::{complain, failed, give, give_done, hex};
 use port::Port;
@@ -35,7 +36,7 @@ enum BoardAction {
     /// board keeps its vote, and the settings that are not given.
     #[command(verbatim_doc_comment)]
     Setup(Box<SetupArguments>),
-    /// Replace a board's keys with those in --key-file
+    /// Replace a board's keys with those in the key file
     ///
     /// The board keeps voting. To rotate a key, run this after each change of the nodes' key file.
     Keys(Device),
@@ -101,6 +102,11 @@ pub fn run(arguments: &BoardArguments) -> ExitCode {
 }
 
 fn replace_keys(path: &Path) -> Result<String, Stopped> {
+    if key::keys().is_none() {
+        let adopted =
+            config_file::current().and_then(|file| file.map(ConfigFile::adopt).transpose());
+        adopted.map_err(|error| error.to_string())?;
+    }
     let missing = || "name the file with the new keys: --key-file FILE".to_owned();
     let line = keys_line()?.ok_or_else(missing)?;
     let mut port = Port::open(path)?;

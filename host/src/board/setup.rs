@@ -5,20 +5,21 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
-use clap::Args;
-use coracle::{NodeId, Part};
-use coracle_server::address::address_like;
+use clap::{Args, ValueEnum};
+use coracle::{NodeId, Part, Server};
+use coracle_server::address::look_up_servers;
 use coracle_server::{Failure, Session};
 use rustix::termios::{self, LocalModes, OptionalActions};
 
 use super::plan::{self, Plan, Wish};
 use super::port::{Port, Status};
 use super::{Device, Stopped, keys_line};
-use crate::key;
-use crate::member::adding::{self, Newcomer, Unfinished};
+use crate::config_file::options::NodeOption;
+use crate::member::adding::{self, Newcomer, Unfinished, say};
 use crate::print::complain;
-use crate::servers::ServersArguments;
+use crate::servers::{ServersArguments, look_up_given};
 use crate::timing::{Profile, Span, SpanRange, TimingArguments};
+use crate::{config_file, key};
 
 #[derive(Args)]
 pub struct SetupArguments {
@@ -47,7 +48,7 @@ pub struct SetupArguments {
     /// Form a new cluster with this server, instead of joining one; repeat it for each server
     #[arg(long, value_name = "ID=HOST:PORT", requires = "id", conflicts_with_all = ["replace", "servers"])]
     peer: Vec<String>,
-    /// The servers' timing preset [default: lan]
+    /// The servers' timing preset [default: that of the configuration file, or lan]
     #[arg(long, value_enum)]
     profile: Option<Profile>,
     /// The servers' heartbeat interval [default: from --profile]
@@ -66,6 +67,8 @@ pub struct SetupArguments {
 }
 
 pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
+    // This comes first, because it loads the key of the configuration file.
+    let servers = arguments.look_up().map_err(|error| error.to_string())?;
     let (keys, mut commands) = (keys_line()?, arguments.commands()?);
     let mut port = Port::open(&arguments.device.path)?;
     let limit = arguments.timeout.into();
@@ -78,11 +81,11 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
         replaces: arguments.replace.map(NodeId),
     };
     let (plan, session) = if let Some(id) = wish.id.filter(|_| !arguments.peer.is_empty()) {
-        let servers = arguments.peer.iter().map(|it| peer(it)).collect::<Result<_, _>>()?;
+        let servers = servers.iter().filter_map(|it| Some((it.id?, it.address))).collect();
         commands.push("join no".to_owned());
         (Plan { id, is_listed: false, replaces: None, servers }, None)
     } else {
-        let (plan, session) = survey(&arguments.servers, &board, wish)?;
+        let (plan, session) = survey(&servers, &board, wish)?;
         commands.extend((!plan.is_listed).then(|| "join yes".to_owned()));
         (plan, Some(session))
     };
@@ -92,7 +95,7 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
         commands.extend([format!("wifi {name}"), format!("password {}", read_password(name)?)]);
     }
     port.save(&commands)?;
-    complain(format_args!("saved: the board is node {}", plan.id));
+    say(&format!("saved: the board is node {}", plan.id));
 
     finish(&mut port, &plan, session, limit).map_err(|why| {
         Stopped::InPart(format!(
@@ -102,6 +105,23 @@ pub fn run(arguments: &SetupArguments) -> Result<String, Stopped> {
 }
 
 impl SetupArguments {
+    /// Resolves the peers, which have ids, or else the servers of a running cluster.
+    fn look_up(&self) -> io::Result<Vec<Server<SocketAddr>>> {
+        if self.peer.is_empty() {
+            return self.servers.look_up();
+        }
+        let peers = self.peer.iter().map(|text| {
+            let wrong = || io::Error::other(format!("--peer {text}: write ID=HOST:PORT"));
+            let (id, name) = text.split_once('=').ok_or_else(wrong)?;
+            let id = NodeId(id.parse().map_err(|_| wrong())?);
+            match look_up_given(name, |name| look_up_servers("--peer", name))?[..] {
+                [server] => Ok(Server { id: Some(id), ..server }),
+                _ => Err(wrong()),
+            }
+        });
+        peers.collect()
+    }
+
     /// The console commands for the options that were given.
     fn commands(&self) -> Result<Vec<String>, String> {
         let mut commands = Vec::new();
@@ -112,7 +132,9 @@ impl SetupArguments {
         commands.extend(self.port.map(|port| format!("port {port}")));
         let milliseconds = |microseconds: u64| microseconds.div_ceil(1000);
         commands.extend(self.write_pause.map(|pause| format!("pause {}", milliseconds(pause.0))));
-        let Self { profile, heartbeat, election, .. } = *self;
+        let profile = or_configured(self.profile, "profile", |it| ValueEnum::from_str(it, false))?;
+        let heartbeat = or_configured(self.heartbeat, "heartbeat", str::parse)?;
+        let election = or_configured(self.election, "election", str::parse)?;
         if profile.is_some() || heartbeat.is_some() || election.is_some() {
             let profile = profile.unwrap_or_default();
             let timing = TimingArguments { profile, heartbeat, election }.timing()?;
@@ -140,21 +162,24 @@ fn check(board: &Status, arguments: &SetupArguments, has_keys: bool) -> Result<(
     }
 }
 
-fn peer(text: &str) -> Result<(NodeId, SocketAddr), String> {
-    let parts = text.split_once('=').and_then(|(id, name)| Some((id.parse().ok()?, name)));
-    let (id, name) = parts.ok_or_else(|| format!("--peer {text}: write ID=HOST:PORT"))?;
-    let address = address_like(name, (Ipv4Addr::UNSPECIFIED, 0).into());
-    Ok((NodeId(id), address.map_err(|error| error.to_string())?))
+/// The flag's value, or else that of the nodes' option in the cluster's configuration file.
+fn or_configured<T>(
+    flag: Option<T>,
+    key: &str,
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<Option<T>, String> {
+    let mut options = config_file::adopted().into_iter().flat_map(|file| &file.options);
+    let text = options.find(|option| option.key == key).and_then(NodeOption::value);
+    flag.map(Ok).or_else(|| text.map(parse)).transpose()
 }
 
 /// Asks the cluster for its members, and plans the board's place among them.
 fn survey(
-    servers: &ServersArguments,
+    servers: &[Server<SocketAddr>],
     board: &Status,
     wish: Wish,
 ) -> Result<(Plan, Session), String> {
-    let session = servers.look_up().and_then(|servers| key::session(&servers));
-    let mut session = session.map_err(|error| error.to_string())?;
+    let mut session = key::session(servers).map_err(|error| error.to_string())?;
     session.limit(REQUEST_LIMIT);
     let hint = |why: &str| format!("{why}; to form a new cluster, pass --id and --peer");
     let list = session.members().map_err(|failure| hint(&failure.why()))?;
@@ -184,15 +209,13 @@ fn finish(
         return Err(format!("another node answers at {address}: choose another --address"));
     }
     if let Some(old) = plan.replaces {
-        complain(adding::replace(&mut session, old, &newcomer, limit).map_err(
-            |why| match why {
-                Unfinished::Failed(failure) => failure.why(),
-                Unfinished::InPart(why) => why,
-            },
-        )?);
+        say(&adding::replace(&mut session, old, &newcomer, limit).map_err(|why| match why {
+            Unfinished::Failed(failure) => failure.why(),
+            Unfinished::InPart(why) => why,
+        })?);
     } else if !plan.is_listed {
         let version = newcomer.add(&mut session, true).map_err(Failure::why)?;
-        complain(format_args!("added: node {id} (version {version})"));
+        say(&format!("added: node {id} (version {version})"));
     }
     newcomer.await_part(&mut session, Part::Voter, limit)?;
     if port.wait(limit, |board| board.get("leader").is_some())?.get("leader").is_none() {

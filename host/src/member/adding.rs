@@ -203,8 +203,8 @@ pub fn replace(
     }
 }
 
-/// A failure is only logged: the replacement goes on even if its steps cannot be printed.
-fn say(step: &str) {
+/// Prints a step. A failure is only logged: the work goes on without it.
+pub fn say(step: &str) {
     if let Err(error) = print(&step) {
         log::debug!("{error}");
     }
