@@ -2,7 +2,7 @@
  *
  * A node is one member of a cluster. It has no socket, clock, disk or thread: you pass it
  * datagrams and the time, and act on the events from coracle_poll(). All its memory is in its
- * coracle_node.
+ * coracle_node. A witness and a client are driven the same way, and follow the same rules.
  *
  * Unless noted, functions that return an int return zero or a negative CORACLE_ERROR_..., which
  * coracle_error_text() explains. An error changes nothing, unless its text says that the node
@@ -163,6 +163,9 @@ enum coracle_event_kind {
     CORACLE_FAILED = 10         /* it failed, or its outcome is unknown: see `error` */
 };
 
+/* Another name for it, where the receiver is not a client. */
+#define CORACLE_SEND_TO_ADDRESS CORACLE_SEND_TO_CLIENT
+
 typedef struct coracle_event {
     uint32_t kind;
     uint32_t peer;
@@ -272,6 +275,139 @@ static inline int coracle_status_of(coracle_node *node, coracle_status *status) 
 /* Transfers leadership to a member, such as before a shutdown. Leader only. */
 int coracle_transfer(coracle_node *node, uint32_t to);
 
+/* ---- A witness: a third vote without data ---- */
+
+typedef struct coracle_witness {
+    uint64_t words[(CORACLE_WITNESS_SIZE + 7) / 8];
+} coracle_witness;
+
+/* Resumes a witness from its flash, or starts a new one if the flash is empty. The options need
+ * no state machine. Of `flash` it uses the callbacks and `offset`, from which it wears `pages`
+ * pages evenly: at least two. If `flash` is null, each start is a new member, and a server
+ * failure stops the cluster until the leader has taken it in. */
+int coracle_witness_start(void *witness, size_t size, const coracle_options *options,
+                          const coracle_flash *flash, uint32_t pages);
+
+/* Limits flash wear. While a server is down, commands cause at most one write per `pause`, and
+ * wait up to that long plus a heartbeat. */
+int coracle_witness_spare_flash(coracle_witness *witness, uint64_t pause);
+
+/* These work like a node's. The address in CORACLE_SEND_TO_PEER is the `from` at which that member
+ * was last heard, or empty. The only other events are CORACLE_SEND_TO_CLIENT and CORACLE_CHANGED.
+ * Polling writes the flash; if that fails, nothing is sent until the witness is started again. */
+int coracle_witness_tell_time(coracle_witness *witness, uint64_t now);
+int coracle_witness_receive(coracle_witness *witness, const void *from, size_t from_length,
+                            const void *datagram, size_t length);
+int coracle_witness_poll_into(coracle_witness *witness, void *buffer, size_t size,
+                              coracle_event *event, size_t event_size);
+uint64_t coracle_witness_next_timeout(coracle_witness *witness);
+int coracle_witness_status_into(coracle_witness *witness, coracle_status *status, size_t size);
+
+static inline int coracle_witness_poll(coracle_witness *witness, void *buffer, size_t size,
+                                       coracle_event *event) {
+    return coracle_witness_poll_into(witness, buffer, size, event, sizeof *event);
+}
+
+/* `last` is the last entry that a leader showed it. The fields about members and the log are zero. */
+static inline int coracle_witness_status_of(coracle_witness *witness, coracle_status *status) {
+    return coracle_witness_status_into(witness, status, sizeof *status);
+}
+
+/* ---- A client: commands and queries from outside the cluster ---- */
+
+typedef struct coracle_client {
+    uint64_t words[(CORACLE_CLIENT_SIZE + 7) / 8];
+} coracle_client;
+
+typedef struct coracle_client_options {
+    size_t size;  /* set by coracle_client_options_default() */
+    size_t build; /* likewise */
+
+    uint64_t cluster;      /* as on the members */
+    uint64_t heartbeat;    /* likewise; it paces the handshakes of sealed datagrams */
+    uint64_t repeat_after; /* the first retry timeout, above a typical round trip; 20 by default */
+    uint32_t datagram;     /* the largest datagram; CORACLE_DATAGRAM_BYTES or less */
+    /* Zero for members in C. Nonzero for members in Rust: commands, queries and their answers are
+     * then the postcard encodings of the state machine's types. */
+    uint32_t is_raw;
+
+    /* An array of up to CORACLE_MEMBERS addresses. Each must equal, byte for byte, the `from` that
+     * you pass for that server's datagrams, so zero any padding. */
+    const void *servers;
+    size_t server_size;
+    size_t servers_count;
+
+    uint64_t (*random)(void *context); /* as in coracle_options */
+    void *random_context;
+} coracle_client_options;
+
+void coracle_client_options_fill(coracle_client_options *options, size_t size, size_t build);
+
+/* Sets the defaults. Then set the servers and random. */
+static inline void coracle_client_options_default(coracle_client_options *options) {
+    coracle_client_options_fill(options, sizeof *options, CORACLE_BUILD);
+}
+
+int coracle_client_start(void *client, size_t size, const coracle_client_options *options);
+
+/* Start a command, which takes effect once, or a linearizable query. The client finds the leader
+ * and retries without a timeout, until CORACLE_DONE or CORACLE_FAILED. Only one can be in
+ * progress. It must be a few bytes shorter than CORACLE_COMMAND_BYTES. */
+int coracle_client_command(coracle_client *client, const void *command, size_t length);
+int coracle_client_query(coracle_client *client, const void *query, size_t length);
+
+/* Gives up. Returns 1 if a command may have taken effect or still may, and 0 if not. */
+int coracle_client_cancel(coracle_client *client);
+
+/* These work like a node's. Requests come as CORACLE_SEND_TO_ADDRESS, with a server's address. */
+int coracle_client_tell_time(coracle_client *client, uint64_t now);
+int coracle_client_receive(coracle_client *client, const void *from, size_t from_length,
+                           const void *datagram, size_t length);
+int coracle_client_poll_into(coracle_client *client, void *buffer, size_t size,
+                             coracle_event *event, size_t event_size);
+uint64_t coracle_client_next_timeout(coracle_client *client);
+
+static inline int coracle_client_poll(coracle_client *client, void *buffer, size_t size,
+                                      coracle_event *event) {
+    return coracle_client_poll_into(client, buffer, size, event, sizeof *event);
+}
+
+/* ---- Sealed datagrams: encryption and authentication ---- */
+
+enum coracle_key_kind {
+    CORACLE_KEY_PLAIN = 1, /* allows unsealed datagrams, which anyone can forge; has no secret */
+    CORACLE_KEY_MEMBER = 2,
+    CORACLE_KEY_OPERATOR = 3,
+    CORACLE_KEY_CLIENT = 4
+};
+
+typedef struct coracle_key {
+    uint32_t kind;
+    uint8_t secret[32];
+} coracle_key;
+
+/* Parses one line of a file from `coracle key`, such as "member" and 64 hex digits. */
+int coracle_key_parse(coracle_key *key, const char *line);
+
+/* The state of the handshakes. It must outlive its node, witness or client, and must not move. */
+typedef struct coracle_envelope {
+    uint64_t words[(CORACLE_ENVELOPE_SIZE + 7) / 8];
+} coracle_envelope;
+
+/* Seal all datagrams from now on. Call it after each start, before the first receive or poll, and
+ * do not go on if it fails. The first of up to three keys seals, and all of them open. Call it
+ * again with the same envelope to replace the keys; after an error the old ones stay in use.
+ *
+ * Datagrams grow to CORACLE_SEALED_BYTES, and receiving one requires its `from`. Handshakes are
+ * answered with CORACLE_SEND_TO_ADDRESS. The `random` callback must be a hardware or cryptographic
+ * generator: if it repeats its numbers after a restart, the encryption is broken. */
+int coracle_seal(void *envelope, size_t size, coracle_node *node, const coracle_key *keys,
+                 size_t count);
+int coracle_witness_seal(void *envelope, size_t size, coracle_witness *witness,
+                         const coracle_key *keys, size_t count);
+int coracle_client_seal(void *envelope, size_t size, coracle_client *client,
+                        const coracle_key *keys, size_t count);
+
 /* ---- For the callbacks `snapshot` and `restore` ---- */
 
 /* Writes the next bytes. Nonzero means out of space; return that from the callback. */
@@ -316,7 +452,11 @@ enum coracle_error {
     CORACLE_ERROR_STOPPED = -50,
     CORACLE_ERROR_BAD_SNAPSHOT = -51,
     CORACLE_ERROR_TOO_FEW_SESSIONS = -52,
-    CORACLE_ERROR_FAULT = -53
+    CORACLE_ERROR_FAULT = -53,
+    CORACLE_ERROR_KEYS = -60,
+    CORACLE_ERROR_SERVERS = -61,
+    CORACLE_ERROR_REFUSED = -62,
+    CORACLE_ERROR_ANSWER = -63
 };
 
 /* The English message for an error code. */
@@ -324,6 +464,7 @@ const char *coracle_error_text(int error);
 
 /* These fail to compile if the header does not match the library. */
 typedef char coracle_options_fit[sizeof(coracle_options) == CORACLE_OPTIONS_SIZE ? 1 : -1];
+typedef char coracle_client_options_fit[sizeof(coracle_client_options) == CORACLE_CLIENT_OPTIONS_SIZE ? 1 : -1];
 typedef char coracle_flash_fits[sizeof(coracle_flash) == CORACLE_FLASH_SIZE ? 1 : -1];
 typedef char coracle_event_fits[sizeof(coracle_event) == CORACLE_EVENT_SIZE ? 1 : -1];
 typedef char coracle_status_fits[sizeof(coracle_status) == CORACLE_STATUS_SIZE ? 1 : -1];

@@ -5,22 +5,18 @@ use core::ffi::{c_char, c_int, c_void};
 use coracle::{EntryId, Index, NodeId, ProposalFate, Sink, Source, Term, Ticks};
 
 use crate::caller;
-use crate::errors::Error;
-use crate::event::{Event, Kind};
+use crate::errors::{Error, code};
+use crate::event::{self, Event, Kind};
 use crate::flash::FlashOptions;
+use crate::keys::KeyData;
 use crate::machine::{SnapshotSink, SnapshotSource};
-use crate::member::{Auxiliary, Member};
+use crate::member::{Auxiliary, Calls, Member};
 use crate::memory::NodeMemory;
 use crate::options::Options;
-use crate::sized::{self, Shared, write_struct};
+use crate::sized::{self, write_struct};
 use crate::start;
 use crate::status::Status;
 use crate::values::{Command, InlineBytes};
-
-/// Converts a result to zero or an error code.
-fn code(result: Result<(), Error>) -> c_int {
-    result.map_or_else(Error::code, |()| 0)
-}
 
 /// The size of a node in bytes.
 #[unsafe(no_mangle)]
@@ -96,8 +92,9 @@ pub unsafe extern "C" fn coracle_start_with_flash(
 /// `node` must be null or a node's memory, and no other thread may use it.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn coracle_tell_time(node: *mut NodeMemory, now: u64) -> c_int {
-    let act = |member: &mut Member, _: &mut Auxiliary| {
+    let act = |member: &mut Member, auxiliary: &mut Auxiliary| {
         member.tell_time(Ticks(now));
+        auxiliary.sealing.tell_time(Ticks(now));
         Ok(())
     };
     // SAFETY: as for this function.
@@ -139,11 +136,13 @@ pub unsafe extern "C" fn coracle_receive(
         let (from, datagram) =
             unsafe { (sized::bytes(from, from_length)?, sized::bytes(datagram, length)?) };
         let from = InlineBytes::new(from).ok_or(Error::Argument)?;
-        let act = |member: &mut Member, auxiliary: &mut Auxiliary| {
-            Ok(match &mut auxiliary.caller {
-                Some(caller) => caller.receive(member, from, datagram),
-                None => member.receive(from, datagram),
-            }?)
+        let act = |member: &mut Member, Auxiliary { caller, sealing, .. }: &mut Auxiliary| {
+            sealing.receive(from, datagram, |datagram| {
+                Ok(match caller {
+                    Some(caller) => caller.receive(member, from, datagram),
+                    None => member.receive(from, datagram),
+                }?)
+            })
         };
         // SAFETY: as for this function.
         unsafe { NodeMemory::enter(node, act) }
@@ -163,30 +162,24 @@ pub unsafe extern "C" fn coracle_poll_into(
     event: *mut Event,
     event_size: usize,
 ) -> c_int {
-    let poll = || {
-        if event.is_null() || event_size < Event::FIRST_SIZE {
-            return Err(Error::Argument);
-        }
-        // SAFETY: as for this function.
-        let buffer = unsafe { sized::space(buffer, size) }?;
-        let act =
-            |member: &mut Member, auxiliary: &mut Auxiliary| next(member, auxiliary, buffer, node);
-        // SAFETY: as for this function.
-        let Some(polled) = unsafe { NodeMemory::enter(node, act) }? else { return Ok(false) };
-        // SAFETY: as for this function.
-        unsafe { write_struct(&polled, event, event_size) }.map(|()| true)
-    };
-    poll().map_or_else(Error::code, c_int::from)
+    // SAFETY: as for this function. Events point into the buffer and the node.
+    unsafe {
+        event::poll_into(buffer, size, event, event_size, |buffer| {
+            NodeMemory::enter(node, |member, Auxiliary { caller, sealing, .. }| {
+                sealing.poll(|| next(member, caller, buffer, node))
+            })
+        })
+    }
 }
 
 /// The next event, or a change since the last call.
 fn next(
     member: &mut Member,
-    auxiliary: &mut Auxiliary,
+    caller: &mut Option<&'static mut dyn Calls>,
     buffer: &mut [u8],
     node: *mut NodeMemory,
 ) -> Result<Option<Event>, Error> {
-    let polled = match &mut auxiliary.caller {
+    let polled = match caller {
         Some(caller) => caller.poll(member, buffer),
         None => member.poll(buffer),
     }?;
@@ -194,11 +187,31 @@ fn next(
         // SAFETY: we are inside a call to this node, and nothing refers to its event buffer.
         return Ok(Some(unsafe { Event::of(&polled, node) }));
     }
-    if let Some(ended) = auxiliary.caller.as_mut().and_then(|caller| caller.ended(buffer)) {
+    if let Some(ended) = caller.as_mut().and_then(|caller| caller.ended(buffer)) {
         // SAFETY: as above.
         return Ok(Some(unsafe { Event::ended(&ended, node) }));
     }
     Ok(member.news().map(|_| Event::new(Kind::Changed)))
+}
+
+/// Seals a node's datagrams with these keys, or replaces its keys.
+///
+/// # Safety
+/// As for [`coracle_tell_time`]. `envelope` must point to `size` bytes that nothing else uses while
+/// the node lives, and `keys` to `count` keys.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn coracle_seal(
+    envelope: *mut c_void,
+    size: usize,
+    node: *mut NodeMemory,
+    keys: *const KeyData,
+    count: usize,
+) -> c_int {
+    // SAFETY: as for this function.
+    let set = unsafe {
+        NodeMemory::enter(node, |_, it| Ok(it.sealing.set_keys(envelope, size, keys, count)))
+    };
+    set.map_or_else(Error::code, code)
 }
 
 /// Attaches a caller to a node.
@@ -261,7 +274,7 @@ pub unsafe extern "C" fn coracle_propose(
             write_if_wanted(entry.term.0, term);
             write_if_wanted(entry.index.0, index);
         }
-        Ok(())
+        Ok::<_, Error>(())
     };
     code(propose())
 }

@@ -7,11 +7,31 @@ use coracle_flash::{FlashError, StartError};
 use embedded_storage::nor_flash::{NorFlashError, NorFlashErrorKind};
 
 macro_rules! errors {
-    ($($name:ident = $number:literal, $text:literal;)*) => {
+    (
+        $($name:ident = $number:literal, $text:literal;)*
+        @extended $($more:ident = $more_number:literal, $more_text:literal;)*
+    ) => {
         /// The reason a call failed. The codes match `coracle.h` and never change.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(i32)]
         pub enum Error { $(#[doc = $text] $name = $number),* }
+
+        /// Further codes of `coracle.h`. [`Error`] is exhaustive, so it cannot take them.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[repr(i32)]
+        #[non_exhaustive]
+        pub enum ExtendedError { $(#[doc = $more_text] $more = $more_number),* }
+
+        impl ExtendedError {
+            /// Every one of them.
+            pub const ALL: &[Self] = &[$(Self::$more),*];
+
+            /// The code returned to C.
+            #[must_use]
+            pub const fn code(self) -> c_int {
+                self as c_int
+            }
+        }
 
         impl Error {
             /// Every error.
@@ -32,6 +52,7 @@ macro_rules! errors {
                         const TEXT: &CStr = terminated(concat!($text, "\0"));
                         TEXT
                     })*
+                    $($more_number => const { terminated(concat!($more_text, "\0")) },)*
                     _ => c"an error of a later version of coracle",
                 }
             }
@@ -57,7 +78,7 @@ errors! {
     Shrunk = -17, "the log or the datagrams are smaller than when the node joined: restore the earlier sizes";
     Stored = -18, "the stored state is inconsistent";
     FlashFailed = -20, "a flash callback failed";
-    FlashLayout = -21, "the flash layout is invalid: use whole pages, and a log above CORACLE_LOG_BYTES";
+    FlashLayout = -21, "the flash layout is invalid: use whole pages, and a log above CORACLE_LOG_BYTES or two pages for a witness";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
     FlashDamaged = -23, "the flash is damaged, and was not changed: if a majority is healthy, erase it to rejoin";
     FlashFull = -24, "the flash's log is full";
@@ -69,11 +90,36 @@ errors! {
     TooLarge = -43, "the command is too large for the members' logs or datagrams";
     NoLeader = -44, "no leader is known: try again after an election";
     Busy = -45, "another command is in progress: wait for CORACLE_DONE or CORACLE_FAILED";
-    NotKnown = -46, "the command's outcome is unknown: the cluster evicted the caller's session";
+    NotKnown = -46, "the command's outcome is unknown, usually because the cluster evicted the session";
     Stopped = -50, "the node has stopped: start it again";
     BadSnapshot = -51, "the node has stopped: it cannot restore the leader's snapshot";
     TooFewSessions = -52, "the node has stopped: other members have a larger CORACLE_SESSIONS";
     Fault = -53, "the node has stopped: an internal invariant was violated";
+    @extended
+    Keys = -60, "the keys are invalid: give one to three different ones, and member keys to a node or witness";
+    Servers = -61, "the servers are invalid: give 1 to CORACLE_MEMBERS different addresses of up to CORACLE_ADDRESS_BYTES";
+    Refused = -62, "the cluster refused the command or query, and nothing happened";
+    Answer = -63, "the answer is too long, or is_raw is wrong; a command may have taken effect";
+}
+
+/// The code of either kind of error.
+pub(crate) struct Code(pub(crate) c_int);
+
+/// Converts a result to zero or an error code.
+pub(crate) fn code(result: Result<(), impl Into<Code>>) -> c_int {
+    result.map_or_else(|error| error.into().0, |()| 0)
+}
+
+impl From<Error> for Code {
+    fn from(error: Error) -> Self {
+        Self(error.code())
+    }
+}
+
+impl From<ExtendedError> for Code {
+    fn from(error: ExtendedError) -> Self {
+        Self(error.code())
+    }
 }
 
 /// A flash callback returned nonzero.

@@ -1,15 +1,12 @@
-//! A node's events in their C representation.
+//! Events in their C representation.
 
-use core::ffi::c_void;
+use core::ffi::{c_int, c_void};
 use core::ptr;
 
-use coracle::{Destination, EntryId};
+use coracle::{EntryId, NodeId};
 
-use crate::capacities::ADDRESS_BYTES;
-use crate::member::{CommandEnd, CoreEvent};
-use crate::memory::{EventData, NodeMemory};
-use crate::sized::Shared;
-use crate::values::InlineBytes;
+use crate::errors::Error;
+use crate::sized::{self, Shared, write_struct};
 
 /// The kind of an event. Programs must ignore unknown kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,54 +58,24 @@ unsafe impl Shared for Event {
 }
 
 impl Event {
-    /// Converts a core event. Its owned data is kept in the node's memory, where C may read it
-    /// until the next call.
-    ///
-    /// # Safety
-    /// `node` must hold a node.
-    pub(crate) unsafe fn of(event: &CoreEvent<'_>, node: *mut NodeMemory) -> Self {
-        // SAFETY: it is part of the node's memory, and only C refers to it, between calls.
-        let event_data = unsafe { &mut (*node).event_data };
-        match *event {
-            coracle::Event::Send { to, datagram } => event_data.send(to).with(datagram),
-            coracle::Event::Applied { entry, response } => {
-                event_data.response = response;
-                Self::at(Kind::Applied, entry).with(event_data.response.as_bytes())
-            }
-            coracle::Event::Reads(reads) => {
-                let kind = if reads.is_ready { Kind::ReadsReady } else { Kind::ReadsFailed };
-                Self { read: reads.upto.0, ..Self::new(kind) }
-            }
-            coracle::Event::Restored { last } => Self::at(Kind::Restored, last),
-            coracle::Event::LeftEpoch { .. } => Self::new(Kind::LeftEpoch),
-        }
-    }
-
-    /// Converts the outcome of a command.
-    ///
-    /// # Safety
-    /// As for [`of`](Self::of).
-    pub(crate) unsafe fn ended(ended: &CommandEnd, node: *mut NodeMemory) -> Self {
-        match *ended {
-            CommandEnd::Failed(error) => Self { error: error.code(), ..Self::new(Kind::Failed) },
-            CommandEnd::Applied { term, index, response } => {
-                // SAFETY: as for `of`.
-                let event_data = unsafe { &mut (*node).event_data };
-                event_data.response = response;
-                Self { term, index, ..Self::new(Kind::Done) }.with(event_data.response.as_bytes())
-            }
-        }
+    /// Tells the program to send to a member, or else to the address.
+    pub(crate) const fn send(peer: Option<NodeId>, address: &[u8], datagram: &[u8]) -> Self {
+        let event = match peer {
+            Some(id) => Self { peer: id.0, ..Self::new(Kind::SendToPeer) },
+            None => Self::new(Kind::SendToClient),
+        };
+        event.to(address).with(datagram)
     }
 
     pub(crate) const fn new(kind: Kind) -> Self {
         Self { kind: kind as u32, ..Self::ZERO }
     }
 
-    const fn at(kind: Kind, entry: EntryId) -> Self {
+    pub(crate) const fn at(kind: Kind, entry: EntryId) -> Self {
         Self { term: entry.term.0, index: entry.index.0, ..Self::new(kind) }
     }
 
-    const fn with(self, data: &[u8]) -> Self {
+    pub(crate) const fn with(self, data: &[u8]) -> Self {
         Self { data: ptr::from_ref(data).cast(), length: data.len(), ..self }
     }
 
@@ -117,17 +84,25 @@ impl Event {
     }
 }
 
-impl EventData {
-    fn send(&mut self, to: Destination<InlineBytes<ADDRESS_BYTES>>) -> Event {
-        match to {
-            Destination::Peer(id, address) => {
-                self.peer = address;
-                Event { peer: id.0, ..Event::new(Kind::SendToPeer) }.to(self.peer.as_bytes())
-            }
-            Destination::Client(address) => {
-                self.client = address;
-                Event::new(Kind::SendToClient).to(self.client.as_bytes())
-            }
+/// Writes the event that `next` makes in the buffer and returns 1, or returns 0 or an error code.
+///
+/// # Safety
+/// `buffer` and `event` must be null, or valid for their sizes.
+pub(crate) unsafe fn poll_into(
+    buffer: *mut c_void,
+    size: usize,
+    event: *mut Event,
+    event_size: usize,
+    next: impl FnOnce(&mut [u8]) -> Result<Option<Event>, Error>,
+) -> c_int {
+    let poll = || {
+        if event.is_null() || event_size < Event::FIRST_SIZE {
+            return Err(Error::Argument);
         }
-    }
+        // SAFETY: as for this function.
+        let Some(polled) = next(unsafe { sized::space(buffer, size) }?)? else { return Ok(false) };
+        // SAFETY: as for this function.
+        unsafe { write_struct(&polled, event, event_size) }.map(|()| true)
+    };
+    poll().map_or_else(Error::code, c_int::from)
 }

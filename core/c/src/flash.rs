@@ -1,6 +1,7 @@
 //! A flash driver built from the C program's read, write and erase callbacks.
 
 use core::ffi::{c_int, c_void};
+use core::ops::Range;
 
 use coracle::{ClusterId, NodeId};
 use coracle_flash::{Identity, Layout};
@@ -54,11 +55,22 @@ impl FlashOptions {
     }
 
     pub(crate) fn driver(&self) -> Result<Driver, Error> {
+        self.driver_up_to(self.offset.saturating_add(self.layout().bytes()))
+    }
+
+    /// A driver for this many pages from the offset on, and their range.
+    pub(crate) fn driver_of_pages(&self, pages: u32) -> Result<(Driver, Range<u32>), Error> {
+        let bytes = u32::try_from(FLASH_PAGE_BYTES).ok().and_then(|page| page.checked_mul(pages));
+        let end =
+            bytes.and_then(|bytes| bytes.checked_add(self.offset)).ok_or(Error::FlashLayout)?;
+        Ok((self.driver_up_to(end)?, self.offset..end))
+    }
+
+    fn driver_up_to(&self, end: u32) -> Result<Driver, Error> {
         let Self { context, read: Some(read), write: Some(write), erase: Some(erase), .. } = *self
         else {
             return Err(Error::Callback);
         };
-        let end = self.offset.saturating_add(self.layout().bytes());
         let capacity = usize::try_from(end).unwrap_or(usize::MAX);
         Ok(Driver { context, read, write, erase, capacity })
     }

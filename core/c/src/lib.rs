@@ -18,22 +18,28 @@
 mod caller;
 pub mod calls;
 mod capacities;
+pub mod client;
 mod defines;
 mod errors;
 mod event;
 mod flash;
+mod guarded;
+pub mod keys;
 mod machine;
 mod member;
 mod memory;
+mod node_event;
 mod options;
 #[cfg(all(feature = "panic-handler", panic = "abort"))]
 mod panic;
+mod sealing;
 mod sized;
 mod start;
 mod status;
 mod store;
 mod text;
 mod values;
+pub mod witness;
 
 pub use caller::CallerMemory;
 pub use capacities::{
@@ -41,10 +47,11 @@ pub use capacities::{
     FLASH_WORD_BYTES, LOG_BYTES, LOG_SLOTS, MEMBERS, PENDING, QUERY_BYTES, RESPONSE_BYTES,
     SESSIONS,
 };
-pub use errors::Error;
+pub use errors::{Error, ExtendedError};
 pub use event::{Event, Kind};
 pub use flash::FlashOptions;
 pub use machine::{SnapshotSink, SnapshotSource};
 pub use memory::NodeMemory;
 pub use options::Options;
+pub use sealing::EnvelopeMemory;
 pub use status::Status;

@@ -8,6 +8,7 @@ use crate::capacities::{
 use crate::errors::Error;
 use crate::machine::Machine;
 use crate::options::Random;
+use crate::sealing::Sealing;
 use crate::store::{Failure, Store};
 use crate::values::InlineBytes;
 
@@ -35,6 +36,7 @@ pub(crate) type CoreEvent<'b> =
 pub(crate) struct Auxiliary {
     pub(crate) random: Random,
     pub(crate) caller: Option<&'static mut dyn Calls>,
+    pub(crate) sealing: Sealing,
 }
 
 /// The outcome of a command.

@@ -113,7 +113,7 @@ impl Options {
     }
 
     pub(crate) fn random(&self) -> Result<Random, Error> {
-        Ok(Random { call: self.random.ok_or(Error::Callback)?, context: self.random_context })
+        Random::new(self.random, self.random_context)
     }
 }
 
@@ -122,6 +122,12 @@ impl Options {
 pub(crate) struct Random {
     call: RandomCall,
     context: *mut c_void,
+}
+
+impl Random {
+    pub(crate) fn new(call: Option<RandomCall>, context: *mut c_void) -> Result<Self, Error> {
+        Ok(Self { call: call.ok_or(Error::Callback)?, context })
+    }
 }
 
 impl TryRng for Random {

@@ -13,6 +13,7 @@ use crate::machine::Machine;
 use crate::member::{Auxiliary, Log, Member, Parts};
 use crate::memory::{EventData, NodeMemory};
 use crate::options::{Options, Random};
+use crate::sealing::Sealing;
 use crate::sized::{self, read_struct};
 use crate::store::Store;
 use crate::values::InlineBytes;
@@ -45,7 +46,7 @@ pub(crate) unsafe fn start(
     let log = unsafe { clean_log(node) };
     let store = Store::Memory(VolatileSnapshots::new(kept, staged));
     // SAFETY: as above.
-    let place = unsafe { place(node, random) };
+    let place = unsafe { place(node, &core, random) };
     put(place, Raft::new(&core, others, log, random, Checksum), store, machine)?;
     // SAFETY: all fields are initialised.
     unsafe { NodeMemory::set(node) };
@@ -79,7 +80,7 @@ pub(crate) unsafe fn start_with_flash(
     // SAFETY: the memory is ours, and nobody refers to it yet.
     let (log, flash) = unsafe { (clean_log(node), (*node).flash.write(opened)) };
     // SAFETY: as above.
-    let place = unsafe { place(node, random) };
+    let place = unsafe { place(node, &core, random) };
     let started = flash.start(&core, others, (log, random, Checksum), buffer);
     let snapshot = flash.recovered().and_then(|recovered| recovered.snapshot);
     let member = put(place, started, Store::Flash(flash), machine)?;
@@ -124,16 +125,21 @@ unsafe fn clean_log(node: *mut NodeMemory) -> &'static mut Log {
 ///
 /// # Safety
 /// As for `clean_log`, except that the log and the flash may be borrowed.
-unsafe fn place<'m>(node: *mut NodeMemory, random: Random) -> &'m mut MaybeUninit<Member> {
+unsafe fn place<'m>(
+    node: *mut NodeMemory,
+    options: &coracle::Options,
+    random: Random,
+) -> &'m mut MaybeUninit<Member> {
     let event_data = EventData {
         response: InlineBytes::EMPTY,
         client: InlineBytes::EMPTY,
         peer: coracle::Address::EMPTY,
     };
+    let sealing = Sealing::new(Some(options.id), options.timing.heartbeat, random);
     // SAFETY: both are within the memory, and nothing refers to them.
     unsafe {
         (&raw mut (*node).event_data).write(event_data);
-        (*node).auxiliary.write(Auxiliary { random, caller: None });
+        (*node).auxiliary.write(Auxiliary { random, caller: None, sealing });
         &mut (*node).member
     }
 }

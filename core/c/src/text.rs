@@ -1,6 +1,6 @@
 //! Formats `#define` lines at compile time.
 
-pub(crate) const TEXT_BYTES: usize = 1024;
+pub(crate) const TEXT_BYTES: usize = 1536;
 
 /// A string built at compile time.
 pub(crate) struct Text {

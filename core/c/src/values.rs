@@ -1,9 +1,15 @@
 //! Opaque byte strings for commands, responses, queries, answers and addresses.
 
+use core::cmp::Ordering;
 use core::fmt;
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::capacities::ADDRESS_BYTES;
+
+/// The address that a datagram came from.
+pub(crate) type Origin = InlineBytes<ADDRESS_BYTES>;
 
 /// A borrowed command.
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +70,20 @@ impl<const N: usize> InlineBytes<N> {
 impl<const N: usize> PartialEq for InlineBytes<N> {
     fn eq(&self, other: &Self) -> bool {
         self.as_bytes() == other.as_bytes()
+    }
+}
+
+impl<const N: usize> Eq for InlineBytes<N> {}
+
+impl<const N: usize> PartialOrd for InlineBytes<N> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<const N: usize> Ord for InlineBytes<N> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_bytes().cmp(other.as_bytes())
     }
 }
 

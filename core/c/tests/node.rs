@@ -9,7 +9,8 @@ use core::ptr;
 
 use coracle_c::calls::*;
 use coracle_c::{
-    CallerMemory, DATAGRAM_BYTES, Error, Event, Kind, LOG_BYTES, NodeMemory, Options, Status,
+    CallerMemory, DATAGRAM_BYTES, Error, Event, ExtendedError, Kind, LOG_BYTES, NodeMemory,
+    Options, Status,
 };
 use support::{Flash, Program};
 
@@ -219,20 +220,22 @@ fn a_small_buffer_loses_nothing() {
 #[cfg_attr(miri, ignore = "it takes minutes there, and nothing of it is unsafe")]
 fn the_header_has_every_error() {
     let header = include_str!("../include/coracle.h");
-    for error in Error::ALL {
+    let first = Error::ALL.iter().map(|error| (format!("{error:?}"), error.code()));
+    let more = ExtendedError::ALL.iter().map(|error| (format!("{error:?}"), error.code()));
+    for (error, code) in first.chain(more) {
         let mut name = String::new();
-        for letter in format!("{error:?}").chars() {
+        for letter in error.chars() {
             if letter.is_uppercase() {
                 name.push('_');
             }
             name.push(letter.to_ascii_uppercase());
         }
-        let line = format!("CORACLE_ERROR{name} = {}", error.code());
+        let line = format!("CORACLE_ERROR{name} = {code}");
         assert!(header.lines().any(|it| it.trim().trim_end_matches(',') == line), "{line}");
-        assert!(!Error::text(error.code()).is_empty());
+        assert_ne!(Error::text(code), Error::text(-999));
     }
     let numbered = header.lines().filter(|line| line.trim().starts_with("CORACLE_ERROR_")).count();
-    assert_eq!(numbered, Error::ALL.len());
+    assert_eq!(numbered, Error::ALL.len() + ExtendedError::ALL.len());
     let later = unsafe { CStr::from_ptr(coracle_error_text(-999)) };
     assert_eq!(later, c"an error of a later version of coracle");
 }
