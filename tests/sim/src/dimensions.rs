@@ -39,6 +39,7 @@ pub enum Dimension {
     Leftovers,
     Outgrowth,
     Rollbacks,
+    Long,
 }
 
 /// What is known of a dimension.
@@ -107,6 +108,7 @@ pub const DIMENSIONS: &[Row] = &[
         "all founders of a grown cluster lose their disks",
     ),
     mixed(Dimension::Rollbacks, "rollbacks", 80, "a follower is restored to an earlier disk image"),
+    mixed(Dimension::Long, "long", 0, "half of the clients' commands exceed one entry"),
 ];
 
 const fn plain(dimension: Dimension, name: &'static str, weight: u64, about: &'static str) -> Row {

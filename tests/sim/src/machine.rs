@@ -133,6 +133,8 @@ pub struct Machine {
     tape: Tape,
     /// How many zeros a snapshot ends with.
     ballast: usize,
+    /// The most padding of a long command.
+    long_bytes: usize,
     /// Which numbers end, in runs that know time.
     lives: Option<Lives>,
 }
@@ -141,13 +143,32 @@ impl Machine {
     /// All zero.
     #[must_use]
     pub fn new(tape: &Tape) -> Self {
-        Self { values: [0; KEYS], digest: 0, tape: Rc::clone(tape), ballast: 0, lives: None }
+        Self {
+            values: [0; KEYS],
+            digest: 0,
+            tape: Rc::clone(tape),
+            ballast: 0,
+            long_bytes: 0,
+            lives: None,
+        }
     }
 
     /// Its snapshots are longer by so many bytes.
     #[must_use]
     pub fn with_ballast(self, ballast: usize) -> Self {
         Self { ballast, ..self }
+    }
+
+    /// It checks the padding of long commands, which has up to so many bytes.
+    #[must_use]
+    pub fn with_long_bytes(self, long_bytes: usize) -> Self {
+        Self { long_bytes, ..self }
+    }
+
+    /// The most padding of a long command, or zero if there are none.
+    #[must_use]
+    pub const fn long_bytes(&self) -> usize {
+        self.long_bytes
     }
 
     /// It has the commands of the levels that this era knows.
@@ -201,6 +222,10 @@ impl StateMachine for Machine {
             self.tape.borrow_mut().push(Taken { operation: ERRAND, value: 0 });
             return 0;
         }
+        if command.padding.first() == Some(&LONG_MARK) {
+            let padding = long_padding(command.operation, self.long_bytes);
+            assert!(command.padding == padding, "{:?} is garbled", command.operation);
+        }
         let before = self.values[key];
         let value = command.change.after(before);
         self.values[key] = value;
@@ -239,7 +264,8 @@ impl StateMachine for Machine {
         let tape = Rc::clone(&self.tape);
         let ballast = self.ballast;
         let lives = self.lives.as_ref().map(Lives::emptied);
-        *self = Self { lives, ..Self::new(&tape).with_ballast(ballast) };
+        *self =
+            Self { lives, long_bytes: self.long_bytes, ..Self::new(&tape).with_ballast(ballast) };
         let mut restored = self.clone();
         for value in restored.values.iter_mut().chain([&mut restored.digest]) {
             let mut bytes = [0; 8];
@@ -297,6 +323,16 @@ impl StateMachine for Machine {
         Some(Command { operation: ERRAND, key: 0, change, padding: &[] })
     }
 }
+
+/// The padding of an operation's long command, in which no stretch resembles another.
+#[must_use]
+pub fn long_padding(operation: OperationId, most: usize) -> Vec<u8> {
+    let seed = mix(0, u64::from(operation.0));
+    let bytes = (0..seed % most.max(1) as u64).map(|at| mix(seed, at) as u8);
+    std::iter::once(LONG_MARK).chain(bytes).collect()
+}
+
+const LONG_MARK: u8 = 0xaa;
 
 /// The place of the number that a renewal is about.
 const fn place(query: u8) -> usize {

@@ -1,13 +1,14 @@
 //! One running node: the real one, of one of a few sizes.
 
 mod board;
+mod long;
 
 use coracle::{
     Buffers, Change, ChangeError, Checksum, Contents, Dropped, EntryId, EntryKind, Event, Full,
-    HardState, Index, Members, Node, NodeError, NodeId, Options, Persisted, Place, Platform,
-    ProposeError, Raft, ReadError, ReadId, Receipt, ResumeError, RetireError, SaveOutcome, Saving,
-    Sink, Slot, Snapshot, SnapshotName, Staging, Storage, Summary, TableLimits, Ticks,
-    TransferError, Write,
+    HardState, Index, LongLimits, Members, Node, NodeError, NodeId, Options, Persisted, Place,
+    Platform, ProposeError, Raft, ReadError, ReadId, Receipt, ResumeError, RetireError,
+    SaveOutcome, Saving, Sink, Slot, Snapshot, SnapshotName, Staging, Storage, Summary,
+    TableLimits, Ticks, TransferError, Write,
 };
 
 use crate::chance::{Chance, Draws};
@@ -119,7 +120,10 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
     }
 
     fn receive(&mut self, from: Address, datagram: &[u8]) -> Result<(), Dropped> {
-        self.receive(from, datagram)
+        match self.machine().long_bytes() {
+            0 => self.receive(from, datagram),
+            _ => long::receive(self, from, datagram),
+        }
     }
 
     fn propose(&mut self, command: &Command<'_>) -> Result<EntryId, ProposeError> {
@@ -180,7 +184,7 @@ pub fn boot(
 ) -> Result<Box<dyn Peer>, String> {
     let (options, others) = options(plan, (place, life), disk);
     disk.0.borrow_mut().ask_witness()?;
-    let machine = machine.with_ballast(plan.ballast);
+    let machine = machine.with_ballast(plan.ballast).with_long_bytes(plan.long_bytes);
     if plan.is_board(place) {
         return board::boot((options, others), random, disk, machine);
     }
@@ -264,6 +268,9 @@ fn node<const SESSIONS: usize, const PENDING: usize>(
     limits: Option<TableLimits>,
 ) -> Result<Box<dyn Peer>, String> {
     let mut node = Node::<Sim, MEMBERS, SESSIONS, PENDING>::new(raft, disk.clone(), machine);
+    if node.machine().long_bytes() > 0 {
+        node.allow_long_commands(LongLimits::new(1 << 16, 1 << 16));
+    }
     if let Some(limits) = limits {
         node.limit(limits);
     }

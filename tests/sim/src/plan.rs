@@ -4,6 +4,7 @@ mod aims;
 mod directories;
 mod levels;
 mod links;
+mod long;
 mod media;
 mod moves;
 mod narrow;
@@ -105,6 +106,8 @@ pub struct Plan {
     pub narrowness: Option<Narrowness>,
     /// How many bytes machines add to their snapshots.
     pub ballast: usize,
+    /// The most padding of a long command, or zero if there are none.
+    pub long_bytes: usize,
     /// When hosts tell their nodes the time.
     pub telling: Telling,
     /// Whether datagrams are sealed.
@@ -224,8 +227,7 @@ impl Plan {
         let choice = &choice.of_seed(seed);
         let chance = &mut Chance::new(seed, PURPOSE);
         let mut shape = Shape::draw(choice, seed);
-        let founders = cluster_size(chance);
-        let founders = shape.as_ref().map_or(founders, |shape| shape.founders);
+        let founders = shape.as_ref().map_or(cluster_size(chance), |shape| shape.founders);
         let growth = choice.draws(Dimension::Outgrowth, seed).filter(|_| shape.is_none());
         let growth = growth.map(growth_of);
         let founders = growth.map_or(founders, |(founders, _)| founders);
@@ -249,7 +251,7 @@ impl Plan {
             !is_operated && storm.is_none() && founders > 2 && founders < NODES && is_forgetful;
         // A witness leaves no image.
         let is_warm = is_forgetful && shape.is_none() && Chance::new(seed, WARMTH).permille(700);
-        let plan = Self {
+        Self {
             seed,
             cluster: ClusterId(chance.number()),
             ids,
@@ -280,6 +282,7 @@ impl Plan {
             heeds_removal: false,
             narrowness: None,
             ballast: 0,
+            long_bytes: 0,
             small_rooms: Vec::new(),
             hangs_in_calm: false,
             is_full_in_calm: false,
@@ -301,8 +304,8 @@ impl Plan {
             listens: growth.is_some(),
             states_millisecond: false,
             has_rollback: choice.draws(Dimension::Rollbacks, seed).is_some(),
-        };
-        plan.with_dimensions(choice)
+        }
+        .with_dimensions(choice)
     }
 
     fn with_dimensions(mut self, choice: &Choice) -> Self {
@@ -327,6 +330,7 @@ impl Plan {
             .with_full_disks(choice)
             .with_wrong_directories(choice)
             .with_moves(choice)
+            .with_long_commands(choice)
             .with_levels(choice)
             .with_filters(choice)
             .with_slow_clocks(choice)

@@ -106,6 +106,11 @@ const TRAITS: &[Trait] = &[
         leave_out: |plan| plan.has_moves = false,
     },
     Trait {
+        name: "long commands",
+        is_there: |plan| plan.long_bytes > 0,
+        leave_out: |plan| plan.long_bytes = 0,
+    },
+    Trait {
         name: "narrow links, and long snapshots",
         is_there: |plan| plan.narrowness.is_some(),
         leave_out: |plan| (plan.narrowness, plan.ballast) = (None, 0),

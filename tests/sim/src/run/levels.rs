@@ -3,7 +3,7 @@
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::decode;
-use coracle::{Checksum, Index, RoleName};
+use coracle::{Checksum, Index, LONG_LEVEL, RoleName};
 
 use super::Run;
 use crate::clock::FINE;
@@ -91,7 +91,9 @@ impl Run {
         let mut has_new = false;
         while index <= last.index {
             let entry = raft.entry(index);
-            has_new |= entry.is_some_and(|entry| entry.id.term == last.term && entry.level > 1);
+            has_new |= entry.is_some_and(|entry| {
+                entry.id.term == last.term && (2..LONG_LEVEL).contains(&entry.level)
+            });
             index = index.next();
         }
         let members = &raft.configuration().members;
