@@ -139,12 +139,13 @@ fn an_unfinished_command_has_no_effect_and_its_retry_has_one() {
     cluster.pass(6 * LATENCY);
     let last = cluster.node(old).raft().last();
     assert_eq!(cluster.node(old).raft().entry(last.index).unwrap().level, LONG_LEVEL);
-    cluster.stop(old);
+    cluster.is_cut[old] = true;
+    cluster.pass(20 * HEARTBEAT);
     let new = cluster.leader();
-    cluster.pass(2 * HEARTBEAT);
     have_applied(&mut cluster, &[]);
-    // The member that is down took part in the last long command, so it blocks nothing.
+    // The silent member was there for the last long command, so it blocks nothing.
     assert_eq!(readiness(&mut cluster, new), LongReadiness::Ready);
+    cluster.is_cut[old] = false;
     send(&mut cluster, new, (1, session, 1), 60_000, 0);
     have_applied(&mut cluster, &[60_000]);
 }

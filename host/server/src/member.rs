@@ -20,6 +20,7 @@ mod paths;
 mod port;
 mod reads;
 mod removal;
+mod reorder;
 mod requests;
 mod start_over;
 mod uploads;
@@ -67,6 +68,7 @@ use moving::Moving;
 use paths::Paths;
 use port::Port;
 use reads::Reads;
+use reorder::Reorder;
 use uploads::Uploads;
 pub use waiting::Questions;
 use waiting::Waiting;
@@ -93,6 +95,7 @@ pub struct Member<M: ThreadMachine> {
     forwarder: Forwarder,
     commands: Commands,
     reads: Reads<M>,
+    reorder: Reorder,
     uploads: Uploads,
     downloads: Downloads,
     waiting: Waiting<M>,
@@ -160,6 +163,7 @@ impl<M: ThreadMachine> Member<M> {
             forwarder: Forwarder::new(),
             commands: Commands::new(roster.listen, patience, ChaCha8Rng::from_rng(&mut random)),
             reads: Reads::new(patience),
+            reorder: Reorder::default(),
             uploads: Uploads::new(settings.command_bytes, random.next_u32()),
             downloads: Downloads::new(random.next_u32()),
             waiting: Waiting::new(questions),
@@ -266,7 +270,7 @@ impl<M: ThreadMachine> Member<M> {
         } else if self.on_client_datagram(from, datagram, out) {
             return;
         }
-        if let Err(error) = self.node.receive(from, datagram) {
+        if let Err(error) = self.reorder.receive(&mut self.node, from, datagram) {
             self.on_dropped(from, datagram, error, out);
         }
     }

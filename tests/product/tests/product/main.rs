@@ -1,5 +1,6 @@
 //! Scenarios in virtual time, and a slice of the seeds. A failing scenario prints its trace.
 
+mod bulk;
 mod full_disks;
 mod joining;
 mod removal;

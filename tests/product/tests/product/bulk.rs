@@ -1,0 +1,113 @@
+//! Long values beside short commands, on good and bad links. `--nocapture` shows the figures.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use coracle::{Ticks, Timing};
+use coracle_product::{Sim, Spec};
+use coracle_sim::network::Weather;
+use coracle_sim::queue::Micros;
+use coracle_store::Change;
+
+use crate::{all, set, until_leader};
+
+const MIB: usize = 1 << 20;
+
+/// `lost` is in thousandths, and holds for clients and members alike.
+const fn link(round_trip_ms: u64, lost: u64) -> Weather {
+    Weather {
+        latency: Micros(round_trip_ms * 500),
+        jitter: Micros(0),
+        slow: 0,
+        slow_by: Micros(0),
+        lost,
+        doubled: 0,
+        replayed: 0,
+        replayed_by: Micros(0),
+        damaged: 0,
+    }
+}
+
+/// The median and the longest of some durations.
+fn spread(mut durations: Vec<Duration>) -> (Duration, Duration) {
+    durations.sort_unstable();
+    (durations[durations.len() / 2], durations[durations.len() - 1])
+}
+
+/// Writes and reads 1 MiB five times, while another client sends short commands. Returns the medians
+/// of a write, a read and a short command.
+fn transfer(sim: &Sim, weather: Weather) -> [Duration; 3] {
+    let timing = Timing::wan(Ticks(1_000_000));
+    sim.cluster(3, &Spec { timing, log: (16 << 20, 1 << 16), ..Spec::default() });
+    set(sim, "key", "first");
+    sim.set_weather(weather);
+    let term = sim.status(until_leader(sim)).unwrap().term;
+    let (is_done, short) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(Vec::new())));
+    let (world, ends, times) = (sim.clone(), Rc::clone(&is_done), Rc::clone(&short));
+    let beside = sim.spawn(move || {
+        let (mut client, mut all) = (world.client(&all(&world)), Vec::new());
+        while !ends.get() {
+            let start = world.now();
+            client.change(&Change::new().set("short", "value")).unwrap();
+            all.push(world.now() - start);
+        }
+        times.set(all);
+    });
+    let (mut client, mut writes, mut reads) = (sim.client(&all(sim)), Vec::new(), Vec::new());
+    for round in 0..5 {
+        let (value, start) = (vec![round; MIB], sim.now());
+        client.change(&Change::new().set("long", value.clone())).unwrap();
+        let written = sim.now();
+        assert!(client.read("long").unwrap().unwrap().value == value);
+        writes.push(written - start);
+        reads.push(sim.now() - written);
+    }
+    is_done.set(true);
+    sim.join(beside);
+    assert_eq!(sim.status(until_leader(sim)).unwrap().term, term, "the leader was starved");
+    let [write, read, short] = [writes, reads, short.take()].map(spread);
+    println!("median and longest: write {write:.2?}, read {read:.2?}, short command {short:.2?}");
+    [write.0, read.0, short.0]
+}
+
+#[test]
+fn a_mebibyte_crosses_a_round_trip_of_100_ms_beside_short_commands() {
+    Sim::test(|sim| {
+        let [write, read, short] = transfer(sim, link(100, 0));
+        assert!(write.as_millis() < 4500 && read.as_millis() < 2500, "{write:?}, {read:?}");
+        assert!(short.as_millis() < 450, "{short:?}");
+    });
+}
+
+#[test]
+fn a_mebibyte_crosses_the_same_link_with_a_tenth_lost() {
+    Sim::test(|sim| {
+        let [write, read, short] = transfer(sim, link(100, 100));
+        assert!(write.as_millis() < 8000 && read.as_millis() < 3500, "{write:?}, {read:?}");
+        assert!(short.as_millis() < 1000, "{short:?}");
+    });
+}
+
+#[test]
+fn a_watcher_at_a_follower_hears_of_a_change_without_waiting_for_a_heartbeat() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec { timing: Timing::quiet(Ticks(1_000_000)), ..Spec::default() });
+        sim.set_weather(link(1, 0));
+        set(sim, "key", "first");
+        let leader = until_leader(sim);
+        let mut watch = sim.client(&[leader % 3 + 1]).watch("key", false, None).unwrap();
+        for round in 0..5 {
+            let (world, committed) = (sim.clone(), Rc::new(Cell::new(Duration::MAX)));
+            let at = Rc::clone(&committed);
+            sim.spawn(move || {
+                world.sleep(Duration::from_millis(700 + 4100 * round));
+                world.client(&[leader]).change(&Change::new().set("key", "next")).unwrap();
+                at.set(world.now());
+            });
+            watch.next_within(Duration::from_secs(60)).unwrap().unwrap();
+            let delay = sim.now().saturating_sub(committed.get());
+            assert!(delay < Duration::from_millis(10), "{delay:?}");
+        }
+    });
+}
