@@ -61,7 +61,8 @@ use prompt::Prompt;
 
 fn main() -> ExitCode {
     let Cli { action, log, config_file, key_file, allow_readable_secrets } = Cli::read();
-    config_file::choose(config_file);
+    // For `cluster`, the flag names chistributed's file.
+    config_file::choose(config_file.filter(|_| !matches!(action, Action::Cluster(_))));
     #[cfg(target_os = "linux")]
     if let Action::Guard(arguments) = &action {
         // A process can enter a namespace only while it has a single thread.

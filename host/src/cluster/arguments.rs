@@ -45,8 +45,10 @@ pub struct ClusterArguments {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["memory", "witness"])]
     pub script: Option<PathBuf>,
     /// File that names the nodes for --script, as in `nodes: node-1 node-2 node-3`
+    // With the id of the global --config-file, it takes that flag's place here.
     #[arg(
-        long,
+        id = "config_file",
+        long = "config",
         alias = "config-file",
         value_name = "FILE",
         requires = "script",
