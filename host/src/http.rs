@@ -1,4 +1,4 @@
-//! HTTP beside a node or a local cluster, in threads of its own.
+//! Runs the HTTP gateway of a node or a local cluster.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::key;
 use crate::servers::look_up_one;
 
-/// Where it listens, and who may ask.
+/// The gateway's address and access control.
 #[derive(Args)]
 pub struct HttpArguments {
     /// Serve the store, members, metrics and the live page at this address
@@ -37,15 +37,16 @@ pub struct HttpArguments {
 }
 
 impl HttpArguments {
-    /// Whether it is asked for.
+    /// Whether `--http` was given.
     pub const fn are_given(&self) -> bool {
         self.http.is_some()
     }
 
-    /// Starts to listen, if that is asked for. It ends with what this gives.
+    /// Starts the gateway if `--http` was given. It runs until it is dropped.
     ///
     /// # Errors
-    /// When the address cannot be had, a file is of no use, or everybody could ask from other machines.
+    /// If the address cannot be bound, a file is unusable, or other machines could connect without
+    /// a token.
     pub fn start(
         &self,
         staleness: Option<Staleness>,
@@ -82,14 +83,14 @@ impl HttpArguments {
     }
 }
 
-/// Answers the requests under way, and takes no more: the node behind them is about to end.
+/// Shuts the gateway down gracefully, before its node stops.
 pub fn end() {
     if let Some(ending) = ENDING.get() {
         ending.end();
     }
 }
 
-/// How many files this process may open: as many as it may allow itself.
+/// Raises the limit on open files as far as needed and allowed, and returns it.
 fn open_files() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.map_or(MANY_FILES, |maximum| maximum.min(MANY_FILES));
@@ -101,9 +102,9 @@ fn open_files() -> usize {
 
 /// The node of this process.
 pub struct Node {
-    /// Where it receives datagrams.
+    /// Its UDP address.
     pub listen: SocketAddr,
-    /// What it sends and receives.
+    /// Its traffic counters.
     pub traffic: Traffic,
 }
 

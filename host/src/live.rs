@@ -1,4 +1,4 @@
-//! What a node by itself tells those who watch it: its datagrams, and where the others are.
+//! The gateway's backend for a single node, which adds its datagrams and peers for the live page.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,13 +16,13 @@ use crate::http;
 pub struct Node {
     node: http::Node,
     id: NodeId,
-    /// Where nodes are, as this one was told at its start.
+    /// The addresses that this node was started with.
     told: Vec<(NodeId, SocketAddr)>,
     members: Mutex<Members>,
     tap: Tap,
 }
 
-/// The members, as the node has named them last.
+/// The member list that the node last reported.
 #[derive(Default)]
 struct Members {
     named: Vec<(NodeId, Option<SocketAddr>)>,
@@ -30,7 +30,7 @@ struct Members {
 }
 
 impl Node {
-    /// The one of this roster, whose datagrams can be looked at there.
+    /// Creates the backend for the node of this roster.
     pub fn new(roster: &Roster, traffic: Traffic, tap: Tap) -> Self {
         let own = (roster.id, from_here(roster.listen));
         let others = roster.others.iter().filter_map(|peer| Some((peer.id, peer.address?)));
@@ -39,7 +39,7 @@ impl Node {
         Self { node, id: roster.id, told, members: Mutex::default(), tap }
     }
 
-    /// Members come and go while a node runs.
+    /// The current members, refreshed periodically.
     fn members(&self) -> Vec<(NodeId, Option<SocketAddr>)> {
         let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
         let Members { named, asked } = &mut *members;
@@ -79,7 +79,7 @@ impl Backend for Node {
         let actor = |(id, address)| Actor { id, address, fate: Fate::Unknown, process: 0 };
         let mut nodes: Vec<Actor> = known.into_iter().map(actor).collect();
         nodes.sort_unstable_by_key(|node| node.id);
-        // While a member changes places it is named twice.
+        // A member that is being replaced appears twice.
         nodes.dedup_by_key(|node| node.id);
         Scene { nodes, ..Scene::default() }
     }
@@ -93,6 +93,6 @@ impl Backend for Node {
     }
 }
 
-/// Between two questions for the members, and for how long one may take.
+/// The interval between member queries, and the timeout of one.
 const INTERVAL: Duration = Duration::from_secs(2);
 const LIMIT: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! What a gateway is told by the program around it.
+//! The interface between a gateway and the program that hosts it.
 
 use std::io;
 
@@ -6,29 +6,30 @@ use coracle_server::{Counted, Session};
 
 use crate::live::{Scene, Sightings};
 
-/// The cluster behind a gateway. Its functions are called from several threads, and may block.
+/// The cluster behind a gateway. Its methods are called from several threads, and may block.
 pub trait Backend: Send + Sync + 'static {
-    /// A new session with the cluster.
+    /// Opens a session with the cluster.
     ///
     /// # Errors
-    /// When there is no socket for it.
+    /// If no socket is available.
     fn session(&self) -> io::Result<Session>;
 
-    /// What the node beside the gateway has sent and received, for its metrics; none of a whole cluster.
+    /// The local node's traffic counters, for its metrics. `None` if the gateway serves a whole
+    /// cluster.
     fn traffic(&self) -> Option<Counted> {
         None
     }
 
-    /// The nodes, for those who watch them.
+    /// The nodes and the network, for the live page.
     fn scene(&self) -> Scene {
         Scene::default()
     }
 
-    /// Has what the nodes send and receive told there from now on; for none, nowhere any more.
+    /// Starts reporting the nodes' datagrams to this sink, or stops if it is `None`.
     fn observe(&self, _there: Option<Sightings>) {}
 
-    /// Does what this line of the cluster's prompt says, and gives its answer, or why it was not done. None is
-    /// for a program without a prompt.
+    /// Runs a line of the cluster's prompt, and returns its output or error. `None` if the program
+    /// has no prompt.
     fn order(&self, _line: &str) -> Option<Result<String, String>> {
         None
     }

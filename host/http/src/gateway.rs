@@ -1,4 +1,4 @@
-//! The listener and its threads.
+//! Starts and stops the HTTP server.
 
 mod access;
 mod answer;
@@ -36,7 +36,7 @@ use listener::accept;
 use places::Places;
 use settings::Limits;
 
-/// A running gateway. It ends with this value.
+/// A running gateway, which stops when it is dropped.
 #[derive(Debug)]
 pub struct Gateway {
     runtime: Option<Runtime>,
@@ -46,11 +46,11 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Starts one.
+    /// Starts a gateway on its own threads.
     ///
     /// # Errors
-    /// When its address cannot be had, when a file is of no use, and when others than this machine could
-    /// ask it without a token.
+    /// If the address cannot be bound, a token or certificate file is unusable, or other machines
+    /// could connect without a token.
     pub fn start(settings: &Settings, backend: Arc<dyn Backend>) -> io::Result<Self> {
         let (clients, failovers) = (Clients::new(backend), Arc::new(Failovers::default()));
         let routes = routes::all(Arc::clone(&clients), Arc::clone(&failovers));
@@ -61,7 +61,7 @@ impl Gateway {
         Ok(gateway)
     }
 
-    /// The same with routes of its own.
+    /// Like `start`, but serves other routes.
     pub(crate) fn with_routes(settings: &Settings, routes: Router) -> io::Result<Self> {
         Self::serve(settings, Limits::default(), routes)
     }
@@ -113,20 +113,19 @@ impl Gateway {
         Ok(Self { runtime: Some(runtime), address, ending, link })
     }
 
-    /// Where it listens.
+    /// The address it listens on.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What a browser is told to open the live page. It has the token in it, if there is one, so it is nothing
-    /// for a log.
+    /// The URL of the live page. It includes the token, if there is one, so do not log it.
     #[must_use]
     pub fn link(&self) -> &str {
         &self.link
     }
 
-    /// Ends it from elsewhere, before the nodes behind it end.
+    /// Returns a handle that shuts the gateway down, for use before its nodes stop.
     #[must_use]
     pub fn ending(&self) -> Ending {
         self.ending.clone()
@@ -142,7 +141,7 @@ impl Drop for Gateway {
     }
 }
 
-/// Ends a gateway, once its requests under way have their answers.
+/// A handle that shuts a gateway down gracefully.
 #[derive(Clone, Debug)]
 pub struct Ending {
     wanted: Arc<watch::Sender<bool>>,
@@ -150,7 +149,7 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// Takes no new connections, and waits a moment for the requests under way.
+    /// Stops accepting connections, and waits up to a second for requests in progress.
     pub fn end(&self) {
         self.wanted.send_replace(true);
         let deadline = Instant::now() + LAST_MOMENT;
@@ -160,9 +159,9 @@ impl Ending {
     }
 }
 
-/// How long requests under way may take when the program ends.
+/// How long requests in progress may take during shutdown.
 const LAST_MOMENT: Duration = Duration::from_secs(1);
-/// The same for what blocks a thread then.
+/// How long blocking tasks may take after that.
 const LAST_CALLS: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

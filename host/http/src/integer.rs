@@ -1,4 +1,4 @@
-//! The replicated integer of an exercise, over HTTP: a node's own copy, and commands for all.
+//! The HTTP interface of raft-homework: reads of a node's integer, and commands that change it.
 
 mod form;
 
@@ -19,25 +19,25 @@ use tokio::time::timeout;
 
 use crate::gateway::{Gateway, Settings};
 
-/// An integer that a node has a copy of.
+/// A node's replica of the integer.
 pub trait Integer: Send + Sync + 'static {
-    /// Has `add`, `sub` or `mul` committed with this operand.
+    /// Commits `add`, `sub` or `mul` with this operand.
     ///
     /// # Errors
-    /// Says why it is no integer that a command can have: then there is nothing to wait for.
+    /// If the operand is invalid. Nothing is sent then.
     fn change(&self, verb: &'static str, operand: &str) -> Result<Waiting<Changed>, String>;
 
-    /// The value on this node, with all that was committed before.
+    /// Reads this node's value, including all earlier commits.
     fn value(&self) -> Waiting<String>;
 
-    /// How the node is, in lines.
+    /// The node's status, as text.
     fn status(&self) -> Waiting<String>;
 }
 
-/// An operation under way.
+/// An operation in progress.
 pub type Waiting<T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send>>;
 
-/// What has become of a command that was committed.
+/// The result of a committed command.
 #[derive(Debug)]
 pub enum Changed {
     /// It has taken effect.
@@ -46,10 +46,10 @@ pub enum Changed {
     TooLarge(String),
 }
 
-/// Answers for this integer at a port of this machine, until the gateway is dropped.
+/// Serves the integer on a loopback port, until the gateway is dropped.
 ///
 /// # Errors
-/// When the port cannot be had.
+/// If the port cannot be bound.
 pub fn serve(port: u16, integer: Arc<dyn Integer>) -> io::Result<Gateway> {
     let settings = Settings::new(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
     Gateway::with_routes(&settings, routes(integer))
@@ -102,7 +102,7 @@ async fn told(waiting: Waiting<String>) -> Response {
     within_limit(waiting).await.map_or_else(failed, IntoResponse::into_response)
 }
 
-/// The node gives up by itself before. This is for one that is stuck.
+/// Guards against a stuck node. Normally the node times out first.
 async fn within_limit<T>(waiting: Waiting<T>) -> Result<T, Failure> {
     let late = |_| Err(Failure::Unknown("the node does not answer".to_owned()));
     timeout(LIMIT, waiting).await.unwrap_or_else(late)
@@ -120,9 +120,9 @@ fn said(status: StatusCode, why: &str) -> Response {
     (status, format!("{why}\n")).into_response()
 }
 
-/// Within five seconds the exercise's users have an answer.
+/// The exercise requires a response within five seconds.
 const LIMIT: Duration = Duration::from_millis(4500);
 const PAGE: &str = include_str!("integer/page.html");
-/// The page is whole in itself.
+/// The page loads no other resources.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
                       form-action 'self'";

@@ -1,8 +1,7 @@
-//! What happens in a cluster, for everybody who watches: the nodes, and the messages between them.
+//! The data of the live page: the nodes, and the messages between them.
 //!
-//! Nothing is looked at before the first browser comes. From then on a thread gathers what the nodes tell, asks
-//! them how they are, and prepares ten times a second what all browsers are sent. A browser that is too slow
-//! misses some of it.
+//! Nothing is observed until a browser connects. A thread then collects the nodes' reports, polls
+//! their status, and broadcasts ten times a second. A slow browser misses some events.
 
 mod asking;
 mod clock;
@@ -32,44 +31,44 @@ use stream::Event;
 pub use stream::Watcher;
 pub use tap::{Report, Tap};
 
-/// What all browsers are sent.
+/// The event stream that all browsers share.
 pub struct Live {
     events: broadcast::Sender<Event>,
     state: Mutex<State>,
 }
 
-/// What a browser that comes now must know.
+/// The state that a new browser needs.
 #[derive(Default)]
 struct State {
-    /// Whether a thread sees to it that there are events.
+    /// Whether the collector thread is running.
     is_directed: bool,
     cluster: Option<Arc<str>>,
-    /// What was told last, for browsers that come when it has happened.
+    /// The most recent stories.
     stories: VecDeque<Arc<str>>,
-    /// How many messages there have been.
+    /// The number of messages so far.
     total: u64,
     past: Past,
 }
 
-/// What the thread before has left to the next one.
+/// The state that one collector thread leaves to the next.
 #[derive(Default)]
 struct Past {
     stories: Stories,
     scene: Scene,
-    /// What happened before was told.
+    /// Everything before this time has been reported.
     until_us: u64,
 }
 
 impl Live {
-    /// For nobody so far.
+    /// Creates a stream without subscribers.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { events: broadcast::Sender::new(MOST_BEHIND), state: Mutex::default() })
     }
 
-    /// One more browser; none if there are too many.
+    /// Subscribes a browser, or returns `None` if there are too many.
     ///
     /// # Errors
-    /// When there is no thread for it.
+    /// If the collector thread cannot be started.
     pub fn watch(self: &Arc<Self>, clients: &Arc<Clients>) -> io::Result<Option<Watcher>> {
         let mut state = self.state();
         if self.events.receiver_count() >= MOST_WATCHERS {
@@ -103,7 +102,7 @@ impl Live {
                 state.stories.push_back(Arc::clone(object));
             }
         }
-        // Nobody may watch just now.
+        // There may be no subscribers.
         let _told = self.events.send(event);
     }
 
@@ -111,7 +110,7 @@ impl Live {
         self.events.receiver_count() > 0
     }
 
-    /// Ends the work of a thread, unless somebody watches again.
+    /// Retires the collector thread, unless a browser has connected again.
     fn end(&self, past: &mut Past) -> bool {
         let mut state = self.state();
         if self.is_watched() {
@@ -123,7 +122,7 @@ impl Live {
     }
 }
 
-/// Where the nodes' reports go. It never holds anybody up.
+/// A sink for the nodes' reports, which never blocks.
 #[derive(Clone, Debug)]
 pub struct Sightings {
     reports: SyncSender<(NodeId, Report)>,
@@ -136,20 +135,20 @@ impl Sightings {
         (Self { reports, has_missed: Arc::default() }, told)
     }
 
-    /// What this node has sent and received.
+    /// Submits a node's report. It is dropped if the queue is full.
     pub fn tell(&self, node: NodeId, report: Report) {
         if self.reports.try_send((node, report)).is_err() {
             self.has_missed.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Whether a report did not fit since this was asked last.
+    /// Whether a report was dropped since the last call.
     fn take_missed(&self) -> bool {
         self.has_missed.swap(false, Ordering::Relaxed)
     }
 }
 
-/// Events that a slow browser may be behind.
+/// How many events a slow browser may lag.
 const MOST_BEHIND: usize = 64;
 const MOST_STORIES: usize = 32;
 const MOST_WATCHERS: usize = 64;

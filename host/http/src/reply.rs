@@ -1,5 +1,4 @@
-//! What clients are answered: objects in JSON, and when something is wrong one with `error`, and a status that
-//! says whether anything happened.
+//! JSON responses. An error has an `error` field, and a status that says whether anything happened.
 
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -9,13 +8,13 @@ use serde_json::{Value, json};
 
 use crate::clients::Trouble;
 
-/// An answer in JSON, on a line of its own.
+/// Builds a response with one line of JSON.
 pub fn object(status: StatusCode, object: &Value) -> Response {
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     (status, kind, format!("{object}\n")).into_response()
 }
 
-/// An answer that is no success.
+/// An error response.
 #[derive(Debug)]
 pub struct Problem {
     status: StatusCode,
@@ -25,12 +24,12 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// With this status, for this reason.
+    /// Creates an error with this status and message.
     pub fn new(status: StatusCode, why: impl Into<String>) -> Self {
         Self { status, why: why.into(), token: None, unmet: None }
     }
 
-    /// The request is not as it should be.
+    /// Creates a 400 error.
     pub fn bad(why: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, why)
     }
@@ -43,7 +42,7 @@ impl Problem {
         &self.why
     }
 
-    /// The same about this line.
+    /// Prefixes the message with a line number.
     pub fn at(self, line: usize) -> Self {
         Self { why: format!("line {line}: {}", self.why), ..self }
     }
@@ -96,7 +95,7 @@ fn status(error: &StoreError) -> StatusCode {
             | Refusal::TooManyLeaseKeys,
         ) => StatusCode::INSUFFICIENT_STORAGE,
         StoreError::Forgotten { .. } => StatusCode::GONE,
-        // The cluster does not take the command, and never will as it is.
+        // Repeating the same command would not help.
         StoreError::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
@@ -123,5 +122,5 @@ impl IntoResponse for Problem {
     }
 }
 
-/// What makes it safe to ask again for a command whose outcome is unknown.
+/// The header with the token that safely retries a command of unknown outcome.
 pub const TOKEN: HeaderName = HeaderName::from_static("coracle-token");

@@ -1,4 +1,4 @@
-//! Who may ask: tokens, hosts and origins.
+//! Access control by token, host and origin.
 
 use std::io::{self, Error, ErrorKind};
 use std::net::IpAddr;
@@ -18,11 +18,11 @@ use super::files::{Look, Watched, named, read_bounded};
 use super::settings::{Settings, Tokens};
 use crate::reply::Problem;
 
-/// Decides which requests are heard.
+/// Decides which requests are allowed.
 pub struct Access {
     tokens: Source,
-    /// Whether only this machine can ask, so that a name of another one means a trick: a page of another site
-    /// whose name leads to this machine.
+    /// Whether the listener is on loopback. A request for another host name then indicates DNS
+    /// rebinding.
     is_local: bool,
     hosts: Vec<String>,
 }
@@ -35,19 +35,19 @@ enum Source {
 
 type Token = (Role, String);
 
-/// What a token allows.
+/// The permissions of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Role {
     Client,
-    /// Also backups.
+    /// May also download backups.
     Operator,
 }
 
 impl Access {
-    /// As it is set.
+    /// Loads the tokens that the settings name.
     ///
     /// # Errors
-    /// When the file of tokens is of no use.
+    /// If the token file is unusable.
     pub fn new(settings: &Settings, is_local: bool) -> io::Result<Self> {
         let tokens = match &settings.tokens {
             Tokens::None => Source::Open,
@@ -69,7 +69,7 @@ impl Access {
         matches!(self.tokens, Source::Open)
     }
 
-    /// This address with a token behind it, where the live page finds it and no server is sent it.
+    /// Appends a token to a URL as its fragment, which the live page reads and browsers never send.
     pub fn link(&self, address: &str) -> String {
         match self.tokens().iter().min_by_key(|(role, _)| *role) {
             Some((_, token)) => format!("{address}#token={token}"),
@@ -77,7 +77,7 @@ impl Access {
         }
     }
 
-    /// The files that may change.
+    /// The files to reload when they change.
     pub fn files(&self) -> Option<Arc<dyn Look>> {
         match &self.tokens {
             Source::File(file) => Some(Arc::clone(file) as _),
@@ -85,7 +85,7 @@ impl Access {
         }
     }
 
-    /// What a request is answered that is not heard.
+    /// Returns the error response if the request is not allowed.
     pub fn refusal<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         let refused = |why: &str| Some(Problem::new(StatusCode::FORBIDDEN, why).into_response());
         let (headers, host) = (request.headers(), host(request));
@@ -135,7 +135,7 @@ impl Access {
         self.hosts.iter().any(|known| known.eq_ignore_ascii_case(host))
     }
 
-    /// Browsers say which page has made a request; other programs do not.
+    /// Rejects cross-site requests. Only browsers report a request's origin.
     fn is_of_this_site(
         &self,
         method: &Method,
@@ -153,7 +153,7 @@ impl Access {
             });
         }
         let is_own = |site: &HeaderValue| site == "same-origin" || site == "none";
-        // A link on another site may lead here: the browser shows the answer to nobody but its user.
+        // Another site may link here, since it cannot read the response.
         let is_link = || {
             method == Method::GET
                 && headers.get("sec-fetch-mode").is_some_and(|it| it == "navigate")
@@ -204,15 +204,14 @@ fn derive(secret: [u8; 32]) -> String {
     token.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What load balancers ask, and the live page, which has nothing in it before it has a token.
+/// Probes and the live page need no token. The page contains no data.
 fn is_public<B>(request: &Request<B>) -> bool {
     let path = request.uri().path();
     matches!(*request.method(), Method::GET | Method::HEAD)
         && (matches!(path, "/" | "/health" | "/ready") || path.starts_with("/page/"))
 }
 
-/// The hosts that a request is for: one, or none from a program that speaks HTTP/1.0. What cannot be read is no
-/// host of ours.
+/// The hosts that a request names; HTTP/1.0 may name none. A malformed one matches nothing.
 fn host<B>(request: &Request<B>) -> Vec<Authority> {
     let read = |value: &HeaderValue| Authority::try_from(value.as_bytes()).ok();
     let nobody = || Authority::from_static("invalid.");
@@ -281,5 +280,5 @@ fn check_mode(_: &std::path::Path, _: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Shorter ones could be guessed.
+/// Shorter tokens could be guessed.
 const SHORTEST: usize = 16;

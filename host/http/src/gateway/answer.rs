@@ -1,4 +1,4 @@
-//! What happens to a request before and behind its route.
+//! The processing of a request before and after its route.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::certificate::Encryption;
 use super::places::Place;
 use super::settings::Limits;
 
-/// What all connections share.
+/// The state that all connections share.
 pub struct Front {
     routes: TowerToHyperService<Router>,
     access: Access,
@@ -45,7 +45,7 @@ impl Front {
         self.certificate.is_some()
     }
 
-    /// Waits until the gateway ends.
+    /// Waits until shutdown begins.
     pub async fn ended(&self) {
         let mut ending = self.ending.clone();
         let _gone = ending.wait_for(|is_wanted| *is_wanted).await;
@@ -67,7 +67,7 @@ impl Front {
             None => self.routed(request).await,
         };
         let headers = response.headers_mut();
-        // What users have stored is never a page or a script, whatever it looks like.
+        // Browsers must never run stored values as pages or scripts.
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
         if response.body().size_hint().exact().is_none() {
@@ -92,7 +92,7 @@ impl Front {
     }
 }
 
-/// The body of an answer, which ends the request in its connection's place.
+/// A response body that marks its connection as idle when it is dropped.
 pub struct Tracked {
     body: Body,
     place: Arc<Place>,

@@ -1,4 +1,4 @@
-//! TLS by certificate files.
+//! TLS with a certificate that is reloaded from its files.
 
 use std::io::{self, Error, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use x509_cert::der::Decode as _;
 use super::files::{Watched, named, read_bounded, watch};
 use super::settings::Certificate;
 
-/// What makes a connection a secret.
+/// The TLS acceptor and its certificate.
 pub struct Encryption {
     pub acceptor: TlsAcceptor,
     pub files: Arc<Watched<Identity>>,
@@ -57,7 +57,7 @@ pub struct Expiry(pub u64);
 /// Reads a certificate and its key.
 ///
 /// # Errors
-/// When one of them cannot be read, or they do not belong together.
+/// If a file cannot be read, or the key does not match the certificate.
 pub fn open(certificate: &Certificate) -> io::Result<Encryption> {
     let paths = [certificate.chain.clone(), certificate.key.clone()];
     let files = Arc::new(Watched::open(&paths, read)?);
@@ -144,7 +144,7 @@ pub fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// The same in binary, which begins as every sequence of ASN.1 does.
+/// DER starts with the tag of an ASN.1 sequence.
 fn is_der(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0x30)
 }

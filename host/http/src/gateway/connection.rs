@@ -1,4 +1,4 @@
-//! One connection, from its first byte to its last.
+//! Serves one connection.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::patience::{Patient, Stream};
 use super::places::{Claim, Place};
 use super::settings::MAX_HEAD_BYTES;
 
-/// Answers its requests, until it ends or another one needs its place.
+/// Serves requests until the connection closes or is evicted.
 pub async fn serve(stream: TcpStream, claim: Claim, front: Arc<Front>) {
     select! {
         () = talk(stream, &claim.place, &front) => {}
@@ -56,7 +56,7 @@ async fn talk(stream: TcpStream, place: &Arc<Place>, front: &Arc<Front>) {
     linger(stream, if front.is_ending() { INSTANT } else { LINGER }).await;
 }
 
-/// The stream itself where there is no certificate.
+/// Performs the TLS handshake, if there is a certificate.
 async fn encrypted(stream: TcpStream, front: &Front) -> Option<Box<dyn Stream>> {
     let Some(encryption) = &front.certificate else { return Some(Box::new(stream)) };
     let mut first = [0];
@@ -69,13 +69,13 @@ async fn encrypted(stream: TcpStream, front: &Front) -> Option<Box<dyn Stream>> 
     Some(Box::new(stream))
 }
 
-/// Says only this, whatever the client wants.
+/// Sends a fixed response, and closes the connection.
 pub async fn refuse(mut stream: TcpStream, why: &str) {
     let _gone = timeout(LINGER, stream.write_all(message(why).as_bytes())).await;
     linger(stream, LINGER).await;
 }
 
-/// An answer made of a status, headers, an empty line and a body.
+/// Builds a response from a status, headers, an empty line and a body.
 fn message(parts: &str) -> String {
     let (head, body) = parts.split_once("\r\n\n").unwrap_or((parts, ""));
     format!(
@@ -84,7 +84,7 @@ fn message(parts: &str) -> String {
     )
 }
 
-/// Lets the client read its answer: the system throws it away where a socket is closed while the client still sends.
+/// Drains the input before closing. Otherwise the reset could discard the response.
 async fn linger(mut stream: impl Stream, patience: Duration) {
     let _time = timeout(patience, async {
         let mut rest = [0; 1024];
@@ -95,11 +95,11 @@ async fn linger(mut stream: impl Stream, patience: Duration) {
     .await;
 }
 
-/// What a client sends first that speaks TLS.
+/// The first byte that a TLS client sends.
 const TLS_HANDSHAKE: u8 = 22;
 const HANDSHAKE: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(1);
-/// For what is already on its way.
+/// Enough for data that is already in flight.
 const INSTANT: Duration = Duration::from_millis(20);
 const LATE: &str = "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
 const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: ask for https://\"}";

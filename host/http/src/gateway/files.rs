@@ -11,7 +11,7 @@ use log::{info, warn};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// What some files hold.
+/// A value that is loaded from files.
 #[derive(Debug)]
 pub struct Watched<T> {
     read: fn(&[PathBuf]) -> io::Result<T>,
@@ -20,10 +20,10 @@ pub struct Watched<T> {
 }
 
 impl<T> Watched<T> {
-    /// Reads them.
+    /// Loads the files.
     ///
     /// # Errors
-    /// Those of `read`.
+    /// If `read` fails.
     pub fn open(paths: &[PathBuf], read: fn(&[PathBuf]) -> io::Result<T>) -> io::Result<Self> {
         let watch = Mutex::new(FileWatch::new(paths.to_vec()));
         Ok(Self { read, value: Mutex::new(Arc::new(read(paths)?)), watch })
@@ -34,7 +34,7 @@ impl<T> Watched<T> {
     }
 }
 
-/// Something that may have changed.
+/// A value that can be reloaded.
 pub trait Look: Send + Sync {
     /// Reloads the files if they have changed. Returns whether that failed, so that the old content stays in use.
     fn look(&self) -> bool;
@@ -79,7 +79,7 @@ pub async fn watch(
 /// Reads a token, certificate or key file, which may be a pipe or an endless device.
 ///
 /// # Errors
-/// When it cannot be read or is too large.
+/// If it cannot be read or is too large.
 pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     if File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
@@ -90,7 +90,7 @@ pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// An error that names its file.
+/// Adds the file's name to an error.
 pub fn named(path: &Path, error: &Error) -> Error {
     Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

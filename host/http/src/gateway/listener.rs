@@ -1,4 +1,4 @@
-//! New connections.
+//! Accepts connections.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::answer::Front;
 use super::connection::{self, refuse};
 use super::places::Places;
 
-/// Takes connections until the gateway ends.
+/// Accepts connections until shutdown.
 ///
 /// # Errors
-/// When the runtime does not take the listener.
+/// If the listener cannot be registered with the runtime.
 pub async fn accept(
     listener: std::net::TcpListener,
     places: Arc<Places>,
@@ -43,7 +43,7 @@ pub async fn accept(
                 if !std::mem::replace(&mut is_failing, true) {
                     warn!("HTTP takes no connection at the moment: {error}");
                 }
-                // It may be too many open files, of which this is one. The node needs some too.
+                // File descriptors may have run out, and the node needs some too.
                 places.give_up_one();
                 sleep(PAUSE).await;
             }
@@ -52,7 +52,7 @@ pub async fn accept(
 }
 
 fn take(stream: TcpStream, places: &Arc<Places>, front: &Arc<Front>, refusals: &Arc<Semaphore>) {
-    // An answer is written at once, or as a stream whose events are each worth a packet.
+    // Responses are written whole, and events must not be delayed.
     let _slower = stream.set_nodelay(true);
     if let Some(claim) = places.claim() {
         tokio::spawn(connection::serve(stream, claim, Arc::clone(front)));
@@ -66,7 +66,7 @@ fn take(stream: TcpStream, places: &Arc<Places>, front: &Arc<Front>, refusals: &
     }
 }
 
-/// Whether only the connection has failed that was to be taken.
+/// Whether the error concerns only the connection being accepted.
 const fn is_of_one(kind: ErrorKind) -> bool {
     matches!(
         kind,
@@ -77,9 +77,9 @@ const fn is_of_one(kind: ErrorKind) -> bool {
     )
 }
 
-/// How long a lack of files or memory is left to pass.
+/// The delay before accepting again after running out of files or memory.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The most connections that are told at a time that there are too many; more are only closed.
+/// The maximum number of excess connections being sent an error. Others are just closed.
 const MAX_REFUSALS: usize = 64;
 const FULL: &str = "503 Service Unavailable\r\nretry-after: 1\r\n\
                     \n{\"error\":\"too many connections; nothing happened\"}";

@@ -1,4 +1,4 @@
-//! A stream whose other side must take what is written.
+//! A write timeout for connections.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -13,11 +13,11 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// Fails when no byte can be written for some time.
+/// A stream that fails if writes stall for too long.
 pub struct Patient {
     stream: Box<dyn Stream>,
     limit: Duration,
-    /// Runs while the other side takes nothing.
+    /// Runs while the peer accepts no data.
     stalled: Option<Pin<Box<Sleep>>>,
 }
 

@@ -1,4 +1,4 @@
-//! The places that connections have, and which of them is given up when another one needs it.
+//! The connection limit, and the eviction of idle connections.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-/// All places.
+/// The slots of all connections.
 #[derive(Debug)]
 pub struct Places {
     most: usize,
@@ -19,7 +19,7 @@ struct Taken {
     places: HashMap<u64, Arc<Place>>,
 }
 
-/// That of one connection.
+/// The slot of one connection.
 #[derive(Debug)]
 pub struct Place {
     state: Mutex<State>,
@@ -28,15 +28,15 @@ pub struct Place {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// No whole head of a request has come since then.
+    /// Idle since this time: no complete request head has arrived.
     Waiting(Instant),
-    /// A request is under way.
+    /// A request is in progress.
     Answering,
-    /// An answer without an end of its own is.
+    /// An open-ended response is being sent.
     Streaming,
 }
 
-/// A place that is free again when this is dropped.
+/// Frees its slot when it is dropped.
 #[derive(Debug)]
 pub struct Claim {
     places: Arc<Places>,
@@ -49,8 +49,8 @@ impl Places {
         Self { most, taken: Mutex::default() }
     }
 
-    /// A free place, or that of the connection that has asked for nothing for the longest time; none if all are
-    /// in use.
+    /// Takes a free slot, or evicts the connection that has been idle longest. `None` if all are
+    /// busy.
     pub fn claim(self: &Arc<Self>) -> Option<Claim> {
         let mut taken = self.lock();
         if taken.places.len() >= self.most {
@@ -65,7 +65,7 @@ impl Places {
         Some(Claim { places: Arc::clone(self), id, place })
     }
 
-    /// Ends the connection that has asked for nothing for the longest time, if there is one.
+    /// Closes the connection that has been idle longest, if there is one.
     pub fn give_up_one(&self) -> bool {
         self.lock().give_up_one().is_some()
     }
@@ -92,27 +92,27 @@ impl Taken {
 }
 
 impl Place {
-    /// A request has come.
+    /// Marks the start of a request.
     pub fn begin(&self) {
         self.set(State::Answering);
     }
 
-    /// Its answer goes on for as long as there is news.
+    /// Marks the response as open-ended.
     pub fn stream(&self) {
         self.set(State::Streaming);
     }
 
-    /// Its answer is whole.
+    /// Marks the end of the response.
     pub fn end(&self) {
         self.set(State::Waiting(Instant::now()));
     }
 
-    /// Whether its request will have a whole answer.
+    /// Whether a request with a finite response is in progress.
     pub fn is_answering(&self) -> bool {
         self.state() == State::Answering
     }
 
-    /// Waits until another connection needs the place.
+    /// Waits until the connection is evicted.
     pub async fn wanted(&self) {
         self.wanted.notified().await;
     }
@@ -132,5 +132,5 @@ impl Drop for Claim {
     }
 }
 
-/// A connection that is younger, or was answered since, may be about to ask.
+/// A connection that has been idle for less time may be about to send a request.
 const SHORTEST_WAIT: Duration = Duration::from_secs(1);

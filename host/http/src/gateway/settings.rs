@@ -1,4 +1,4 @@
-//! What a gateway is told, and its limits.
+//! The settings and limits of a gateway.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,19 +7,19 @@ use std::time::Duration;
 use coracle_machines::store::MAX_VALUE_BYTES;
 use coracle_server::{Keyring, Staleness};
 
-/// How a gateway is reached, and by whom.
+/// The address, authentication and limits of a gateway.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Where it listens.
+    /// The address to listen on.
     pub listen: SocketAddr,
-    /// Who may ask.
+    /// The accepted tokens.
     pub tokens: Tokens,
-    /// Names by which browsers reach it, beside those of this machine: those of a proxy in front of it.
+    /// Additional host names to accept, such as a proxy's.
     pub hosts: Vec<String>,
-    /// With it, only HTTPS is answered.
+    /// The TLS certificate. If there is one, only HTTPS is served.
     pub certificate: Option<Certificate>,
-    /// The most connections at a time.
+    /// The maximum number of connections.
     pub connections: usize,
     /// Where to report a token file or a certificate that has changed and cannot be loaded.
     pub staleness: Option<Staleness>,
@@ -28,7 +28,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Listens here, for every program of this machine.
+    /// Creates settings for this address, without tokens or TLS.
     #[must_use]
     pub const fn new(listen: SocketAddr) -> Self {
         Self {
@@ -42,23 +42,23 @@ impl Settings {
         }
     }
 
-    /// Whether only programs of this machine reach it.
+    /// Whether the address is on loopback.
     pub(super) fn are_local(&self) -> bool {
         self.listen.ip().to_canonical().is_loopback()
     }
 
-    /// Whether other machines could ask without a token, which no gateway allows.
+    /// Whether other machines could connect without a token. Such a gateway refuses to start.
     #[must_use]
     pub fn lack_a_token(&self) -> bool {
         !self.are_local() && matches!(self.tokens, Tokens::None)
     }
 }
 
-/// The tokens that requests may bring.
+/// The source of the accepted tokens.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Tokens {
-    /// None is needed, so that only this machine may ask.
+    /// No token is required, which is allowed only on loopback.
     None,
     /// One per line of a file, which is reloaded when it changes. `operator` before a token also allows backups.
     File(PathBuf),
@@ -66,37 +66,37 @@ pub enum Tokens {
     Keys(Keyring),
 }
 
-/// Two files in PEM or DER, read again when they change.
+/// A certificate and its key, in PEM or DER. The files are reloaded when they change.
 #[derive(Clone, Debug)]
 pub struct Certificate {
-    /// The certificate, with those behind it that lead to a root.
+    /// The certificate, followed by its intermediates.
     pub chain: PathBuf,
     /// Its private key.
     pub key: PathBuf,
 }
 
-/// The most connections that a gateway has by itself.
+/// The default connection limit.
 const MAX_CONNECTIONS: usize = 4096;
-/// The most bytes of a request's first line and its headers.
+/// The maximum size of the request line and headers.
 pub const MAX_HEAD_BYTES: usize = 16 << 10;
-/// The most bytes of a request's body.
+/// The maximum size of a request body.
 pub const MAX_BODY_BYTES: usize = MAX_VALUE_BYTES;
 /// The most bytes of long bodies, and of long answers, that are in memory at a time.
 pub const MAX_HELD_BYTES: usize = 64 << 20;
 /// What a body may have without counting there.
 pub const SHORT_BYTES: usize = 16 << 10;
 
-/// How long clients may take.
+/// Timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// From an answer, or the beginning, to the end of the next request's head. It is above the minute after
-    /// which proxies usually close: they must be the first, or they send a request into a closed connection.
+    /// From the last response to the end of the next request's head. It exceeds the usual 60 s of
+    /// proxies, which must close first or would send into a closed connection.
     pub head: Duration,
-    /// For a request's body, as a whole.
+    /// For a whole request body.
     pub body: Duration,
-    /// Without taking a byte of the answer.
+    /// For a client that reads nothing.
     pub answer: Duration,
-    /// How often files are looked at.
+    /// The interval between checks for changed files.
     pub look: Duration,
 }
 

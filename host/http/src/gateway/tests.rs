@@ -1,4 +1,4 @@
-//! What clients that are slow, greedy or stuck are answered, and that the others are served meanwhile.
+//! Slow, greedy and stuck clients, and the service of others meanwhile.
 
 mod access;
 mod certificate;
@@ -45,7 +45,7 @@ fn start(settings: &Settings, limits: Limits) -> Gateway {
     Gateway::serve(settings, limits, routes).unwrap()
 }
 
-/// An answer that no socket's buffers have room for.
+/// More than a socket buffers.
 const LONG: usize = 32 << 20;
 
 fn connect(at: SocketAddr) -> TcpStream {
@@ -54,14 +54,14 @@ fn connect(at: SocketAddr) -> TcpStream {
     stream
 }
 
-/// Everything until the other side closes.
+/// Reads until the server closes.
 fn rest(stream: &mut TcpStream) -> String {
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).unwrap();
     String::from_utf8(answer).unwrap()
 }
 
-/// One answer, of a connection that stays open.
+/// Reads one response from a connection that stays open.
 fn next(stream: &mut TcpStream) -> String {
     let mut answer = [0; 1024];
     let length = stream.read(&mut answer).unwrap();
@@ -70,7 +70,7 @@ fn next(stream: &mut TcpStream) -> String {
 
 fn ask(at: SocketAddr, request: &str) -> String {
     let mut stream = connect(at);
-    // The answer may come before all is sent.
+    // The response may arrive before the whole request is sent.
     let _sent = stream.write_all(request.as_bytes());
     rest(&mut stream)
 }
@@ -113,7 +113,7 @@ fn a_head_and_a_body_have_a_length_that_is_not_exceeded() {
     };
     let close = "connection: close\r\n";
     expect(&put(MAX_BODY_BYTES, close), "200", &format!("\r\n\r\n{MAX_BODY_BYTES}"));
-    // The client still sends when it is answered, and hears it all the same.
+    // The client gets the response although it is still sending.
     expect(&put(4 * MAX_BODY_BYTES, close), "413", "at most 1048576 bytes");
     let chunk = format!("{:x}\r\n{}\r\n", MAX_BODY_BYTES, "x".repeat(MAX_BODY_BYTES));
     let head = "PUT /length HTTP/1.1\r\nhost: localhost\r\ntransfer-encoding: chunked\r\n\r\n";
@@ -126,7 +126,7 @@ fn an_idle_connection_gives_way_to_a_new_one_and_a_busy_one_does_not() {
     settings.connections = 2;
     let gateway = start(&settings, PATIENT);
     let mut pair = [connect(gateway.address()), connect(gateway.address())];
-    // Each has just come, and may be about to ask.
+    // Both are new, so neither can be evicted.
     expect(&ask(gateway.address(), HELLO), "503", "retry-after: 1\r\n");
     pair[0].write_all(HELLO.as_bytes()).unwrap();
     expect(&next(&mut pair[0]), "200", "page");

@@ -1,4 +1,4 @@
-//! The fields of a form, in both ways in which browsers and scripts send them.
+//! Parses URL-encoded and multipart forms.
 
 use axum::http::{HeaderMap, header};
 
@@ -19,7 +19,7 @@ pub fn field(headers: &HeaderMap, body: &[u8], name: &str) -> Option<String> {
     }
 }
 
-/// As `curl -F` and scripts of pages send it: a head, an empty line and the value in each part.
+/// Finds a field in a multipart form, where each part has headers, an empty line and a value.
 fn in_parts(body: &str, boundary: &str, name: &str) -> Option<String> {
     let body = format!("\r\n{body}");
     let named = [format!("name=\"{name}\""), format!("name={name}")];

@@ -1,4 +1,4 @@
-//! Asks the nodes how they are, each on a thread of its own: a silent one holds up no other.
+//! Polls each node's status on its own thread, so that a silent node delays no other.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,10 +14,10 @@ use log::debug;
 use super::scene::Scene;
 use crate::clients::Clients;
 
-/// What a node has said; none if it was silent.
+/// A node's status, or `None` if it did not answer.
 pub type Said = (NodeId, Option<Status>);
 
-/// The nodes that are asked.
+/// The set of polled nodes.
 pub struct Asking {
     clients: Arc<Clients>,
     asked: HashMap<NodeId, (SocketAddr, Wanted)>,
@@ -25,7 +25,7 @@ pub struct Asking {
     said: Receiver<Said>,
 }
 
-/// Ends the thread that asks one node.
+/// Stops a node's polling thread when it is dropped.
 struct Wanted(Arc<AtomicBool>);
 
 impl Drop for Wanted {
@@ -35,13 +35,13 @@ impl Drop for Wanted {
 }
 
 impl Asking {
-    /// Nobody yet.
+    /// Creates an empty set.
     pub fn new(clients: Arc<Clients>) -> Self {
         let (tell, said) = sync_channel(MOST_ANSWERS);
         Self { clients, asked: HashMap::new(), tell, said }
     }
 
-    /// Asks these nodes from now on, and no others.
+    /// Polls exactly the nodes of this scene from now on.
     pub fn ask(&mut self, scene: &Scene) {
         self.asked.retain(|id, (at, _)| {
             scene.nodes.iter().any(|node| node.id == *id && node.address == *at)
@@ -66,7 +66,7 @@ impl Asking {
         }
     }
 
-    /// What they have said since this was called last.
+    /// The results since the last call.
     pub fn answers(&self) -> impl Iterator<Item = Said> {
         self.said.try_iter().take(MOST_ANSWERS)
     }
@@ -91,7 +91,7 @@ impl Asker {
         while self.wanted.load(Ordering::Relaxed) {
             let status = session.status(0).ok();
             let pause = if status.is_some() { INTERVAL } else { SILENT_INTERVAL };
-            // What is not taken is old by then.
+            // If the queue is full, the result would be stale anyway.
             let _told = self.tell.try_send((id, status));
             thread::sleep(pause);
         }

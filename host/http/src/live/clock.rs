@@ -1,8 +1,8 @@
-//! A clock that all processes of a machine share, and that never goes back.
+//! A monotonic clock that all processes of a machine share.
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Microseconds since some moment in the past, the same one for every process.
+/// The current time, in microseconds.
 pub fn now_us() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The thread that prepares what browsers are sent.
+//! The thread that produces the live page's events.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use super::tap::Report;
 use super::{Live, Past, Sightings};
 use crate::clients::Clients;
 
-/// Gathers everything.
+/// Combines reports and statuses into events.
 pub struct Director {
     live: Arc<Live>,
     clients: Arc<Clients>,
@@ -29,11 +29,11 @@ pub struct Director {
     reports: Receiver<(NodeId, Report)>,
     asking: Asking,
     answers: Answers,
-    /// The stories and the scene as they are now.
+    /// The current stories and scene.
     past: Past,
-    /// Where nodes are, or were: what they sent may be told later.
+    /// Current and former addresses, since reports may arrive late.
     addresses: HashMap<SocketAddr, NodeId>,
-    /// What was seen of late, until all that happened before it is there too.
+    /// Recent observations, held until all earlier ones have arrived.
     sights: Vec<(NodeId, Sight)>,
     flights: Flights,
     total: u64,
@@ -51,7 +51,7 @@ struct Now<'a> {
 }
 
 impl Director {
-    /// Has begun nothing yet.
+    /// Takes over the previous thread's state.
     pub fn new(live: Arc<Live>, clients: Arc<Clients>) -> Self {
         let (sightings, reports) = Sightings::new();
         let mut state = live.state();
@@ -75,7 +75,7 @@ impl Director {
         }
     }
 
-    /// Until nobody has watched for a while.
+    /// Runs until no browser has been connected for a while.
     pub fn run(mut self) {
         self.clients.backend().observe(Some(self.sightings.clone()));
         let mut watched = Instant::now();
@@ -116,7 +116,7 @@ impl Director {
         }
     }
 
-    /// What has changed, or everything now and then.
+    /// Broadcasts the cluster's state if it has changed, and periodically otherwise.
     fn tell_cluster(&mut self) {
         let is_known = self.past.scene.nodes.iter().all(|node| {
             matches!(node.fate, Fate::Paused | Fate::Ended) || self.answers.has_asked(node.id)
@@ -138,7 +138,7 @@ impl Director {
     fn tell_messages(&mut self) {
         let now = now_us();
         let mut missed = 0;
-        // No more than there is room for, however fast they come.
+        // Bounded, however fast reports arrive.
         for (node, report) in self.reports.try_iter().take(super::MOST_REPORTS) {
             let Report { since_us, sights, unsent, unreceived } = report;
             self.flights.be_sure(node, if unreceived > 0 { now } else { since_us });
@@ -157,7 +157,7 @@ impl Director {
             if sight.at_us > self.past.until_us {
                 self.past.stories.see(node, other, &sight);
             }
-            // Old votes are for the stories alone.
+            // Old votes are used only for stories.
             if sight.at_us < self.since_us {
                 continue;
             }
@@ -178,7 +178,7 @@ impl Director {
     }
 }
 
-/// As many as a browser can show: first what explains the others, then a sample of the rest.
+/// Selects as many messages as a browser can show: elections first, then a sample of the rest.
 fn chosen(mut flights: Vec<Flight>) -> Vec<Flight> {
     flights.sort_by_key(Flight::at_us);
     if flights.len() <= MOST_MESSAGES {
@@ -205,7 +205,7 @@ fn chosen(mut flights: Vec<Flight>) -> Vec<Flight> {
     flights
 }
 
-/// Takes `most` of `of`, evenly.
+/// Selects `most` out of `of` items, evenly spaced.
 struct Share {
     of: usize,
     most: usize,
@@ -229,14 +229,14 @@ fn json(value: &impl Serialize) -> Option<Arc<str>> {
 }
 
 const INTERVAL: Duration = Duration::from_millis(100);
-/// How long a browser may take to come again.
+/// How long to wait for a browser to reconnect.
 const PATIENCE: Duration = Duration::from_secs(3);
 const LONGEST_SILENCE: Duration = Duration::from_secs(2);
 /// How long the first picture waits for silent nodes.
 const FIRST_LIMIT: Duration = Duration::from_secs(1);
-/// By then the reports of all nodes are there.
+/// The delay after which all nodes' reports have arrived.
 const SETTLED_AFTER_US: u64 = 50_000;
-/// In one event.
+/// The maximum number of messages in one event.
 const MOST_MESSAGES: usize = 200;
 
 #[cfg(test)]
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(count(|flight| flight.kind == Kind::Vote), 10);
         assert_eq!(count(|flight| flight.lost), 95);
         assert!(chosen.is_sorted_by_key(Flight::at_us));
-        // The sample is of all the time.
+        // The sample covers the whole period.
         assert!(chosen.last().unwrap().at_us() > 9_800);
     }
 

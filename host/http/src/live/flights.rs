@@ -1,4 +1,4 @@
-//! Finds both ends of each message.
+//! Matches the sending of each message with its receipt.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -7,13 +7,13 @@ use serde::Serialize;
 
 use super::sight::{Kind, Sight};
 
-/// A message, as the stream tells it.
+/// A message, as it appears in the stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Flight {
-    /// None is for a client.
+    /// `None` for a client.
     pub from: Option<u32>,
     pub to: Option<u32>,
-    /// None is for an end that nobody looks at, and for a message that did not arrive.
+    /// `None` if that end is not observed, or the message did not arrive.
     pub sent_us: Option<u64>,
     pub received_us: Option<u64>,
     /// Whether it is known not to have arrived.
@@ -24,34 +24,34 @@ pub struct Flight {
 }
 
 impl Flight {
-    /// When it was seen first.
+    /// When it was first observed.
     pub fn at_us(&self) -> u64 {
         self.sent_us.or(self.received_us).unwrap_or(0)
     }
 }
 
-/// The messages that are on their way, or were a moment ago.
+/// The messages in flight, and recent ones.
 #[derive(Default)]
 pub struct Flights {
     known: HashMap<Key, Flight>,
-    /// Those that may yet be lost, and those that may yet come again, in the order of their sending.
+    /// Messages that may still be lost, and those that may still be duplicated, in sending order.
     open: VecDeque<(u64, Key)>,
     kept: VecDeque<(u64, Key)>,
-    /// From when on each node's reports tell of all that it receives.
+    /// The time since which each node has reported everything it receives.
     sure_since: HashMap<NodeId, u64>,
 }
 
-/// The bytes, the sender and the receiver.
+/// The hash of the bytes, the sender and the receiver.
 type Key = (u64, NodeId, NodeId);
 
 impl Flights {
-    /// A node tells of all that it receives from this moment on.
+    /// Records that a node has reported everything it received since this time.
     pub fn be_sure(&mut self, node: NodeId, since_us: u64) {
         let known = self.sure_since.entry(node).or_default();
         *known = since_us.max(*known);
     }
 
-    /// One end of a message between this node and another one, or a client. Gives what can be told at once.
+    /// Records one end of a message. Returns the message if it can be reported now.
     pub fn see(&mut self, own: NodeId, other: Option<NodeId>, sight: Sight) -> Option<Flight> {
         let Sight { is_sent, at_us, hash, kind, term, text, .. } = sight;
         let (from, to) = if is_sent { (Some(own), other) } else { (other, Some(own)) };
@@ -79,13 +79,13 @@ impl Flights {
             return None;
         }
         let Some(known) = self.known.get_mut(&key) else { return Some(flight) };
-        // A second copy is told again.
+        // A duplicate is reported again.
         known.received_us = Some(at_us);
         known.lost = false;
         Some(known.clone())
     }
 
-    /// What has not arrived by now, and how many may have arrived unseen.
+    /// Returns the messages that are now lost, and how many may have arrived unobserved.
     pub fn lose(&mut self, now_us: u64) -> (Vec<Flight>, u64) {
         let (mut lost, mut unsure) = (Vec::new(), 0);
         while let Some((sent_us, key)) = self.open.front().copied()
@@ -115,9 +115,9 @@ impl Flights {
     }
 }
 
-/// What has not arrived by then is lost.
+/// A message counts as lost after this time.
 const LOST_AFTER_US: u64 = 1_000_000;
-/// A node that was paused receives late what waited in its socket.
+/// A paused node receives its queued datagrams late.
 const FORGOTTEN_AFTER_US: u64 = 20_000_000;
 const MOST_OPEN: usize = 8192;
 const MOST_KEPT: usize = 4096;
@@ -176,7 +176,7 @@ mod tests {
         flights.see(ONE, Some(TWO), sight(true, 10, 7));
         flights.be_sure(TWO, 20);
         assert_eq!(flights.lose(u64::MAX / 2), (Vec::new(), 1));
-        // Nobody looks at node 3, nor at a client.
+        // Neither node 3 nor a client is observed.
         for other in [Some(NodeId(3)), None] {
             let flight = flights.see(ONE, other, sight(true, 10, 8)).unwrap();
             assert_eq!((flight.received_us, flight.lost), (None, false));

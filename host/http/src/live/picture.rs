@@ -1,4 +1,4 @@
-//! The state of a cluster, as the stream tells it.
+//! The state of a cluster, as it appears in the stream.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ pub struct Picture {
     weather: Vec<String>,
 }
 
-/// A node. What it said last stays when it falls silent.
+/// A node. Its last status remains when it falls silent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Node {
     id: u32,
@@ -33,7 +33,7 @@ struct Node {
     condition: Option<String>,
 }
 
-/// What nodes have said.
+/// The last status of each node.
 #[derive(Default)]
 pub struct Answers(HashMap<NodeId, Answer>);
 
@@ -44,21 +44,21 @@ struct Answer {
 }
 
 impl Answers {
-    /// A node has said this, or nothing.
+    /// Records a node's status, or its silence.
     pub fn take(&mut self, id: NodeId, status: Option<Status>) {
         let answer = self.0.entry(id).or_default();
         answer.is_silent = status.is_none();
         answer.last = status.or(answer.last);
     }
 
-    /// Whether it was asked, and has answered or not.
+    /// Whether a poll of the node has finished, with or without an answer.
     pub fn has_asked(&self, id: NodeId) -> bool {
         self.0.contains_key(&id)
     }
 }
 
 impl Picture {
-    /// What the program knows, and what the nodes say.
+    /// Combines the program's view with the nodes' statuses.
     pub fn new(scene: &Scene, answers: &Answers) -> Self {
         let ids = |group: &Vec<NodeId>| group.iter().map(|id| id.0).collect();
         Self {

@@ -1,19 +1,20 @@
-//! The nodes of a cluster and the network between them, as the program that runs them knows them.
+//! The nodes and the network, as the program that runs them sees them.
 
 use std::net::SocketAddr;
 
 use coracle::NodeId;
 
-/// What the program behind a gateway knows of its cluster without asking a node.
+/// The hosting program's view of its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scene {
-    /// Whether it runs all nodes. Then it sees both ends of each message, and takes lines of the prompt.
+    /// Whether the program runs all nodes. It then sees both ends of each message, and has a
+    /// prompt.
     pub is_whole: bool,
     /// The nodes.
     pub nodes: Vec<Actor>,
-    /// The parts of the network that are cut off from each other; none when nothing is cut.
+    /// The network's partitions; empty if there are none.
     pub groups: Vec<Vec<NodeId>>,
-    /// What else is wrong with the network, a line for each.
+    /// Descriptions of other network faults, one per line.
     pub weather: Vec<String>,
 }
 
@@ -22,23 +23,23 @@ pub struct Scene {
 pub struct Actor {
     /// Its id.
     pub id: NodeId,
-    /// Where it takes datagrams.
+    /// Its UDP address.
     pub address: SocketAddr,
-    /// What is known of its process.
+    /// The state of its process.
     pub fate: Fate,
-    /// The number of its process, by which a restart is noticed; zero where that is not known.
+    /// Its process id, which reveals restarts; zero if unknown.
     pub process: u32,
 }
 
-/// What is known of a node's process.
+/// The state of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Nothing: whether it answers tells.
+    /// Unknown: only its answers show that it runs.
     Unknown,
-    /// It runs.
+    /// The process is running.
     Running,
-    /// It is stopped, and does not notice.
+    /// The process is suspended.
     Paused,
-    /// There is none.
+    /// The process has exited.
     Ended,
 }

@@ -1,4 +1,4 @@
-//! One end of a message: a datagram that a node has sent or received, in words.
+//! Describes a datagram that a node has sent or received.
 
 use std::hash::{DefaultHasher, Hasher};
 use std::net::SocketAddr;
@@ -12,25 +12,25 @@ use serde::{Deserialize, Serialize};
 /// A datagram that a node has sent or received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sight {
-    /// Whether the node has sent it.
+    /// Whether it was sent rather than received.
     pub is_sent: bool,
     /// When, by the [clock](super::clock::now_us) of the machine.
     pub at_us: u64,
-    /// Where it went, or where it came from.
+    /// Its destination or source.
     pub other: SocketAddr,
-    /// Of its bytes: the same at both ends.
+    /// The hash of its bytes, which is equal at both ends.
     pub hash: u64,
-    /// What it is.
+    /// Its kind.
     pub kind: Kind,
-    /// Its term, if it has one; that of a vote is the one that was asked for.
+    /// Its term, if it has one. For a vote this is the requested term.
     pub term: Option<u64>,
-    /// Of the answer to a candidate: whether it has the vote.
+    /// For a vote reply, whether the vote was granted.
     pub granted: Option<bool>,
-    /// What it says.
+    /// A description for people.
     pub text: String,
 }
 
-/// What a message says, apart from its way and time.
+/// The description of a message, without its route and time.
 pub struct Words {
     pub kind: Kind,
     pub term: Option<u64>,
@@ -43,8 +43,7 @@ pub fn elects(datagram: &[u8]) -> bool {
     datagram.get(1).is_some_and(|code| matches!(code & 0x3f, 5..=8 | 17))
 }
 
-/// Puts a datagram in words. None is for those that ask for a node's state: whoever watches a cluster sends them
-/// all the time.
+/// Describes a datagram. Returns `None` for status polls, which observers send all the time.
 pub fn words(datagram: &[u8]) -> Option<Words> {
     let Ok((_, message)) = decode(datagram, &FastChecksum) else {
         let text = beside(datagram);
@@ -74,7 +73,7 @@ const fn has_state(answer: &Answer<'_>) -> bool {
     )
 }
 
-/// What only members know how to read.
+/// Describes the messages that only members decode.
 fn beside(datagram: &[u8]) -> String {
     match datagram.get(1).map(|code| code & 0x3f) {
         Some(18) => "tells which commands it knows".to_owned(),
@@ -84,7 +83,7 @@ fn beside(datagram: &[u8]) -> String {
     }
 }
 
-/// The same number for the same bytes, in every process of this program.
+/// A hash that is equal in every process of this program.
 pub fn hash(datagram: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(datagram);

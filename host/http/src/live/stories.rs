@@ -1,4 +1,4 @@
-//! Tells what happens in sentences: who leads, and why.
+//! Narrates events in sentences: who leads, and why.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
@@ -9,40 +9,40 @@ use serde::Serialize;
 use super::scene::{Fate, Scene};
 use super::sight::{Kind, Sight};
 
-/// A sentence, as the stream tells it.
+/// A sentence, as it appears in the stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Story {
     at_us: u64,
-    /// The node that it is about, if it is one.
+    /// The node that it is about, if any.
     node: Option<u32>,
     text: String,
 }
 
-/// What must be known to tell the next one.
+/// The context needed for further stories.
 #[derive(Default)]
 pub struct Stories {
     told: Vec<Story>,
-    /// When each node heard a leader last, and which one.
+    /// When each node last heard a leader, and which one.
     heard: HashMap<NodeId, (u64, NodeId)>,
-    /// What was told of candidates: each in its term.
+    /// The candidate events already reported, by term.
     seen: HashSet<(Kind, NodeId, u64)>,
-    /// Which votes each candidate has got, and when the last one.
+    /// Each candidate's voters, and the time of the last vote.
     votes: HashMap<(NodeId, u64), (Vec<NodeId>, u64)>,
-    /// Who was told to take over, by whom and in which term.
+    /// The last leadership transfer: from, to, and the term.
     handover: Option<(NodeId, NodeId, u64)>,
     leader: Option<(NodeId, u64)>,
     leads: HashMap<NodeId, u64>,
 }
 
 impl Stories {
-    /// Takes what is to be told now: all that happened before this moment, in order.
+    /// Removes and returns the stories up to this time, in order.
     pub fn take(&mut self, until_us: u64) -> Vec<Story> {
         self.told.sort_by_key(|story| story.at_us);
         let ripe = self.told.partition_point(|story| story.at_us <= until_us);
         self.told.drain(..ripe).collect()
     }
 
-    /// Nobody looks for a while: what was heard last says nothing later.
+    /// Discards state that goes stale while nobody is observing.
     pub fn pause(&mut self) {
         self.heard.clear();
         self.leads.clear();
@@ -54,7 +54,7 @@ impl Stories {
         }
     }
 
-    /// A node has sent or received something, after all that was seen before.
+    /// Records a datagram. Calls must be in time order.
     pub fn see(&mut self, own: NodeId, other: Option<NodeId>, sight: &Sight) {
         let (Some(other), Some(term)) = (other, sight.term) else { return };
         let (from, to) = if sight.is_sent { (own, other) } else { (other, own) };
@@ -106,13 +106,13 @@ impl Stories {
         }
     }
 
-    /// Somebody leads in this term.
+    /// Records the leader of a term.
     fn follow(&mut self, (leader, term): (NodeId, u64), at_us: u64) {
         if self.leader.is_some_and(|(_, known)| term <= known) {
             return;
         }
         let is_first = self.leader.replace((leader, term)).is_none();
-        // Where the election was long ago it is told as of then.
+        // A past election keeps its original time.
         let (mut votes, at_us) = self.votes.remove(&(leader, term)).unwrap_or((Vec::new(), at_us));
         votes.sort_unstable();
         self.heard.remove(&leader);
@@ -125,7 +125,7 @@ impl Stories {
             }
         };
         self.tell(at_us, Some(leader), format!("node {leader} leads in term {term}{why}"));
-        // What belongs to earlier terms is over.
+        // Earlier terms no longer matter.
         self.votes.retain(|(_, of), _| *of > term);
         self.seen.retain(|(_, _, of)| *of > term);
         self.handover = None;
@@ -147,13 +147,13 @@ impl Stories {
         self.seen.insert((kind, node, term))
     }
 
-    /// A node has said how it is.
+    /// Records a node's status.
     pub fn hear(&mut self, id: NodeId, status: &Status, at_us: u64) {
         if status.role == RoleName::Leader {
             self.leads.insert(id, status.term.0);
         } else if let Some(term) = self.leads.remove(&id)
             && status.term.0 == term
-            // One that was restarted has never led.
+            // A restarted node has never led.
             && status.counters.leaderships > 0
         {
             let text = format!(
@@ -163,7 +163,7 @@ impl Stories {
         }
     }
 
-    /// The program has done something to the nodes or the network.
+    /// Reports the differences between two scenes.
     pub fn change(&mut self, before: &Scene, now: &Scene, at_us: u64) {
         for node in &now.nodes {
             let known = before.nodes.iter().find(|known| known.id == node.id);
@@ -213,9 +213,9 @@ fn list(ids: &[impl Display]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// In one go. More would not be read.
+/// The maximum number of pending stories. Nobody would read more.
 const MOST_AT_ONCE: usize = 20;
-/// What elections without a leader may leave behind.
+/// Bounds the state that failed elections leave behind.
 const MOST_SEEN: usize = 4096;
 
 #[cfg(test)]
@@ -263,7 +263,7 @@ mod tests {
         }
         pass(&mut stories, (3, 2), 216_000, (Kind::VoteReply, 4));
         pass(&mut stories, (2, 3), 218_000, (Kind::Append, 4));
-        // What an earlier leader still says changes nothing.
+        // Messages from a former leader change nothing.
         pass(&mut stories, (1, 3), 219_000, (Kind::Append, 3));
         assert_eq!(
             texts(&mut stories),

@@ -1,4 +1,4 @@
-//! What each browser is sent: the same events for all, less what a slow one has no time for.
+//! Each browser's event stream. A slow browser skips events.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use futures_util::Stream;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, mpsc};
 
-/// Something that browsers are told.
+/// An event for browsers.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The object of `event: cluster`.
@@ -17,7 +17,7 @@ pub enum Event {
     /// The list of `event: messages`.
     Messages {
         list: Arc<str>,
-        /// How many messages there have been up to here, those that were left out as well.
+        /// The number of messages so far, including omitted ones.
         total: u64,
         /// How many of them are in the list.
         told: u64,
@@ -26,11 +26,11 @@ pub enum Event {
     Story(Arc<str>),
 }
 
-/// One browser's stream, in pieces.
+/// One browser's stream of encoded events.
 pub struct Watcher(mpsc::Receiver<Bytes>);
 
 impl Watcher {
-    /// Sends what was prepared, and then what comes. It ends with the events, or when nobody reads it.
+    /// Sends `first`, and then new events, until either side closes.
     pub fn new(first: Vec<Event>, total: u64, mut events: broadcast::Receiver<Event>) -> Self {
         let (pieces, stream) = mpsc::channel(MOST_AHEAD);
         tokio::spawn(async move {
@@ -43,7 +43,7 @@ impl Watcher {
             loop {
                 let event = match events.recv().await {
                     Ok(event) => event,
-                    // This browser was too slow, and goes on with what there is now.
+                    // The browser lags, so it skips ahead.
                     Err(RecvError::Lagged(_)) => continue,
                     Err(RecvError::Closed) => return,
                 };
@@ -65,7 +65,7 @@ impl Stream for Watcher {
 }
 
 impl Event {
-    /// As it is sent to a browser that knows of the messages up to `known`.
+    /// Encodes the event for a browser that has counted `known` messages.
     fn piece(&self, known: &mut u64) -> Bytes {
         let text = match self {
             Self::Cluster(object) => format!("event: cluster\ndata: {object}\n\n"),
@@ -80,7 +80,7 @@ impl Event {
     }
 }
 
-/// Pieces that wait for one browser.
+/// The number of events buffered per browser.
 const MOST_AHEAD: usize = 4;
 
 #[cfg(test)]

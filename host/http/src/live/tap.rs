@@ -1,4 +1,4 @@
-//! Where a node's datagrams are looked at while they pass.
+//! Captures a node's datagrams.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use super::clock::now_us;
 use super::sight::{Sight, Words, elects, hash, words};
 
-/// Looks at what a node sends and receives, while somebody wants to know. It never holds the node up: what does
-/// not fit a queue is counted, and not looked at.
+/// Captures the datagrams of a node while it is open. It never blocks the node: what does not fit
+/// its queue is only counted.
 ///
-/// While it is closed a datagram costs two branches. Only the last votes are kept, so that those who come after an
-/// election learn why it was.
+/// While it is closed, a datagram costs two branches. It keeps only the last votes, to explain an
+/// election to those who connect later.
 #[derive(Clone, Debug, Default)]
 pub struct Tap(Arc<Inner>);
 
@@ -32,19 +32,19 @@ struct Inner {
     votes: Mutex<VecDeque<Passed>>,
 }
 
-/// What a node has sent and received within a moment.
+/// A batch of datagrams that a node has sent and received.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// When the node began to be looked at.
+    /// When the capture started.
     pub(crate) since_us: u64,
     pub(crate) sights: Vec<Sight>,
-    /// How many more it has sent.
+    /// The number of sent datagrams that were omitted.
     pub(crate) unsent: u32,
-    /// How many more it has received.
+    /// The number of received datagrams that were omitted.
     pub(crate) unreceived: u32,
 }
 
-/// A datagram, copied while it passed.
+/// A captured datagram.
 #[derive(Clone, Debug)]
 struct Passed {
     is_sent: bool,
@@ -54,16 +54,16 @@ struct Passed {
 }
 
 impl Tap {
-    /// For [`Server::observe`](coracle_server::Server::observe).
+    /// Returns the callback for [`Server::observe`](coracle_server::Server::observe).
     pub fn observer(&self) -> impl FnMut(&Seen<'_>) + Send + 'static {
         let inner = Arc::clone(&self.0);
         move |seen| inner.see(seen.way, seen.other, seen.datagram)
     }
 
-    /// Tells what passes from now on, on a thread of its own, which may be held up.
+    /// Starts capturing. `tell` runs on its own thread, so it may block.
     ///
     /// # Errors
-    /// When there is no thread for it.
+    /// If the thread cannot be started.
     pub fn open(&self, tell: impl FnMut(Report) + Send + 'static) -> io::Result<()> {
         let (queue, passed) = sync_channel(MOST_WAITING);
         let inner = Arc::clone(&self.0);
@@ -73,7 +73,7 @@ impl Tap {
         Ok(())
     }
 
-    /// Looks at nothing any more.
+    /// Stops capturing.
     pub fn close(&self) {
         self.0.is_open.store(false, Ordering::Relaxed);
         *self.0.queue.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -95,7 +95,7 @@ impl Inner {
         if !self.is_open.load(Ordering::Relaxed) {
             return;
         }
-        // The lock is held only while it opens or closes, and even that is not waited for.
+        // Only opening and closing contend for the lock, and the node does not wait for them.
         let is_taken = self.queue.try_lock().is_ok_and(|queue| {
             queue.as_ref().is_some_and(|queue| queue.try_send(passed()).is_ok())
         });
@@ -109,7 +109,7 @@ impl Inner {
         count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Until it closes.
+    /// Reports captured datagrams until the tap closes.
     fn read(&self, passed: &Receiver<Passed>, mut tell: impl FnMut(Report)) {
         let since_us = now_us();
         let mut budget = Budget::default();
@@ -119,7 +119,7 @@ impl Inner {
             unsent: self.unsent.swap(0, Ordering::Relaxed),
             unreceived: self.unreceived.swap(0, Ordering::Relaxed),
         };
-        // This also says from when on all is told.
+        // The first report also marks the start of the capture.
         let past = self.votes.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let past = past.into_iter().filter(|passed| passed.at_us < since_us);
         tell(told(past.filter_map(|passed| sight(&passed)).collect()));
@@ -147,7 +147,7 @@ fn sight(passed: &Passed) -> Option<Sight> {
     Some(Sight { is_sent, at_us, other, hash, kind, term, granted, text })
 }
 
-/// What a busy node tells: everything in quiet times, then the same share at both ends of a link.
+/// Limits a busy node's reports. Sampling by hash selects the same datagrams at both ends.
 #[derive(Default)]
 struct Budget {
     window: u64,
@@ -167,16 +167,16 @@ impl Budget {
     }
 }
 
-/// Datagrams that wait to be looked at.
+/// The capacity of the queue.
 const MOST_WAITING: usize = 1024;
-/// Gathers what passes, so that one line or message has it all.
+/// The delay that batches datagrams into one report.
 const MOMENT: Duration = Duration::from_millis(5);
 const WINDOW_US: u64 = 100_000;
-/// In each window: all up to here, then one in `SAMPLE`.
+/// In each window, the first `ALL` datagrams are reported, and then one in `SAMPLE`.
 const ALL: u32 = 200;
 const MOST: u32 = 400;
 const SAMPLE: u64 = 16;
-/// Of the last elections.
+/// The number of election datagrams kept.
 const MOST_VOTES: usize = 64;
 
 #[cfg(test)]
@@ -186,7 +186,7 @@ mod tests {
 
     use super::*;
 
-    /// Of an election, by its second byte.
+    /// The second byte marks it as part of an election.
     const VOTE: [u8; 3] = [1, 7, 0];
 
     fn other() -> SocketAddr {

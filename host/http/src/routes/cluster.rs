@@ -47,7 +47,7 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
         .share(lookouts)
 }
 
-/// What all requests share.
+/// The queries that requests share.
 #[derive(Clone)]
 struct Lookouts {
     report: Arc<Lookout<Report>>,
@@ -72,7 +72,7 @@ async fn ready(
     probed(looked.and_then(|report| readiness(&report.status)))
 }
 
-/// The answer to a probe: its status counts, and its line is for people.
+/// Responds to a probe. Load balancers read the status, and people the text.
 fn probed(told: Result<String, String>) -> Response {
     let (status, line) = match told {
         Ok(line) => (StatusCode::OK, line),
@@ -81,7 +81,7 @@ fn probed(told: Result<String, String>) -> Response {
     (status, format!("{line}\n")).into_response()
 }
 
-/// Whether a node takes part and has a leader, so that it can serve; or why not.
+/// Describes why a node is ready to serve, or why it is not.
 fn readiness(status: &Status) -> Result<String, String> {
     let (NodeId(id), term) = (status.member.id, status.term);
     let why = match status.condition {
@@ -137,7 +137,7 @@ async fn cluster_health(
     object(lookouts.health.look(clients).await)
 }
 
-/// As the program prints it, in the same order.
+/// Serializes like the command line, with the same order of fields.
 fn object<T: Serialize>(looked: Result<Arc<T>, String>) -> Response {
     let written = |seen: Arc<T>| serde_json::to_string(&*seen).map_err(|error| error.to_string());
     match looked.and_then(written) {

@@ -1,4 +1,4 @@
-//! `/v1/live`: what happens in the cluster, as it happens. `/v1/prompt`: what shall happen.
+//! `/v1/live`, the event stream of the live page, and `/v1/prompt`, its commands.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ fn subscribe(clients: &Arc<Clients>, live: &Arc<Live>) -> Result<Body, Problem> 
     Ok(Body::from_stream(watcher))
 }
 
-/// Has the prompt answer a line, in text as it would print it.
+/// Runs a line of the prompt, and returns its output as text.
 async fn order(
     State(clients): State<Arc<Clients>>,
     Extension(places): Extension<Arc<Semaphore>>,
@@ -61,12 +61,12 @@ async fn order(
     }
 }
 
-/// Whatever stands in it, a browser shows it as text.
+/// Builds a response that browsers always show as plain text.
 fn text(status: StatusCode, text: String) -> Response {
     (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response()
 }
 
-/// Lines that wait for the prompt at a time, which answers one after the other.
+/// The maximum number of queued lines. The prompt runs one at a time.
 const MOST_ORDERS: usize = 8;
-/// More than a line has.
+/// The maximum size of a line.
 const MOST_BYTES: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! `/`: the live page, and the files below `/page/` that it is made of.
+//! `/`: the live page, and its files under `/page/`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -20,7 +20,7 @@ fn file(name: &str) -> Response {
     let Some((_, text)) = FILES.iter().find(|(known, _)| *known == name) else {
         return Problem::new(StatusCode::NOT_FOUND, "the page has no such file").into_response();
     };
-    // The browser asks each time, so that a page never has files of two versions of the program.
+    // Browsers revalidate every time, so a page never mixes files of two versions.
     let common = [
         (header::ETAG, tag(text)),
         (header::CACHE_CONTROL, "no-cache".to_owned()),
@@ -45,7 +45,7 @@ fn kind(name: &str) -> &'static str {
     }
 }
 
-/// The page uses its own files and its own cluster, and no text of it can become markup or a program.
+/// The page may load only its own files, and cannot turn text into markup or scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
@@ -54,7 +54,7 @@ macro_rules! files {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!("../page/", $name)))),*] };
 }
 
-/// Each by its name.
+/// The files, by name.
 const FILES: &[(&str, &str)] = files! {
     "index.html" "icon.svg" "style.css" "diagrams.css"
     "main.js" "elements.js" "meanings.js" "nodes.js" "operations.js" "past.js" "player.js" "prompt.js"

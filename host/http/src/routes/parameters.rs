@@ -1,4 +1,4 @@
-//! What stands in the first line of a request: keys of any bytes in its path, and parameters behind it.
+//! Parses request targets: binary keys in the path, and query parameters.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub fn key(uri: &Uri) -> Result<Vec<u8>, Problem> {
     checked(decode(key)?)
 }
 
-/// The same key, if it is one of the users'. Places in line for a lock, for example, are nobody's to change.
+/// Rejects internal keys, such as those of locks.
 pub fn checked(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
     if key.first() == Some(&0) {
         return Err(Problem::bad(
@@ -24,7 +24,7 @@ pub fn checked(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
     Ok(key)
 }
 
-/// Whether the answer should be JSON.
+/// Whether the client wants JSON.
 pub fn wants_json(headers: &HeaderMap) -> bool {
     accepts(headers, "application/json")
 }
@@ -35,8 +35,8 @@ pub fn accepts(headers: &HeaderMap, wanted: &str) -> bool {
     accepted.flat_map(|value| value.split([',', ';'])).any(|kind| kind.trim() == wanted)
 }
 
-/// The parameters behind a path. Each is taken once; one that is left over is an error, lest a condition that is
-/// spelt wrongly is none.
+/// The query parameters. Each is consumed once. An unknown one is an error, so that a misspelt
+/// condition is not ignored.
 #[derive(Debug)]
 pub struct Parameters(Vec<(String, Vec<u8>)>);
 
@@ -59,7 +59,7 @@ impl Parameters {
         Some(self.0.swap_remove(place).1)
     }
 
-    /// One that has no value.
+    /// Takes a parameter without a value.
     pub fn flag(&mut self, name: &str) -> Result<bool, Problem> {
         match self.take(name) {
             None => Ok(false),
@@ -83,12 +83,12 @@ impl Parameters {
         value.map(|value| span(&String::from_utf8_lossy(&value))).transpose()
     }
 
-    /// How long a key lives.
+    /// Takes a key's lifetime.
     pub fn life(&mut self) -> Result<Life, Problem> {
         life(self.span("ttl")?, self.number("lease")?)
     }
 
-    /// There are no others.
+    /// Fails if any parameter is left.
     pub fn end(self) -> Result<(), Problem> {
         match self.0.first() {
             None => Ok(()),
@@ -99,7 +99,7 @@ impl Parameters {
     }
 }
 
-/// How long a key lives that is told one of these at most.
+/// Builds a lifetime from a TTL or a lease, but not both.
 pub fn life(span: Option<Duration>, lease: Option<u64>) -> Result<Life, Problem> {
     match (span, lease) {
         (None, None) => Ok(Life::Forever),
@@ -109,7 +109,7 @@ pub fn life(span: Option<Duration>, lease: Option<u64>) -> Result<Life, Problem>
     }
 }
 
-/// A span of time: a number and its unit, or seconds.
+/// Parses a duration. The default unit is seconds.
 pub fn span(text: &str) -> Result<Duration, Problem> {
     let span = Span::read_seconds(text).map(|span| Duration::from_micros(span.0));
     span.ok_or_else(|| {
@@ -117,19 +117,19 @@ pub fn span(text: &str) -> Result<Duration, Problem> {
     })
 }
 
-/// Decimal digits and nothing else.
+/// Parses decimal digits, without a sign.
 pub fn number(text: &[u8]) -> Option<u64> {
     let is_number = text.iter().all(u8::is_ascii_digit);
     str::from_utf8(text).ok().filter(|_| is_number)?.parse().ok()
 }
 
-/// A version: decimal digits, a tag, or the `ETag` of a key as JSON.
+/// Parses a number, a tag, or the `ETag` of a key as JSON.
 pub fn version(text: &[u8]) -> Option<Version> {
     let text = str::from_utf8(text).ok().filter(|text| !text.starts_with('+'))?;
     text.split(JSON_SUFFIX).next()?.parse().ok()
 }
 
-/// The bytes of text in which some are `%` and two hexadecimal digits.
+/// Decodes percent-encoding.
 pub fn decode(text: &str) -> Result<Vec<u8>, Problem> {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();

@@ -6,7 +6,7 @@ use coracle_store::{Client, StoreError, Usage};
 use super::exposition::Page;
 use crate::routes::locks::{holder, lines, waiting};
 
-/// What the replicated state holds.
+/// A summary of the replicated state.
 pub struct Contents {
     /// `None` if the node that answered is of an earlier version.
     usage: Option<Usage>,

@@ -1,6 +1,6 @@
-//! What the counters of a node count, for those that see only their names.
+//! Help texts for a node's counters.
 
-/// What this counter counts. A new one is shown as well, until it has its line here.
+/// The help text of a counter, or a generic one.
 pub fn help(name: &str) -> &'static str {
     let known = HELP.iter().find(|(known, _)| *known == name);
     known.map_or("A counter of coracle status.", |(_, help)| help)

@@ -1,8 +1,8 @@
-//! Prometheus' text form.
+//! The Prometheus text format.
 
 use std::fmt::{Display, Write};
 
-/// What Prometheus calls it.
+/// The media type of the format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// A page of metrics.
@@ -12,19 +12,19 @@ pub struct Page {
 }
 
 impl Page {
-    /// A number that may fall.
+    /// Writes a gauge.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "gauge", help);
         self.line(name, &[], value);
     }
 
-    /// A number that only rises; its name ends with `_total`.
+    /// Writes a counter, whose name ends with `_total`.
     pub fn counter(&mut self, name: &str, help: &str, value: impl Display) {
         self.family(name, "counter", help);
         self.line(name, &[], value);
     }
 
-    /// What does not change, in labels.
+    /// Writes constant information as labels.
     pub fn info(&mut self, name: &str, help: &str, labels: &[(&str, &dyn Display)]) {
         self.family(name, "gauge", help);
         self.line(name, labels, 1);
@@ -45,7 +45,7 @@ impl Page {
         }
     }
 
-    /// A gauge for each value of a label; nothing without any.
+    /// Writes one gauge per label value, or nothing if there are none.
     pub fn gauges<L: Display, V: Display>(
         &mut self,
         (name, help): (&str, &str),
@@ -61,12 +61,12 @@ impl Page {
         }
     }
 
-    /// The page as it is sent.
+    /// Returns the text.
     pub fn finish(self) -> String {
         self.text
     }
 
-    // A string takes whatever is written to it.
+    // Writing to a string cannot fail.
     fn family(&mut self, name: &str, kind: &str, help: &str) {
         let _written = write!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
     }
@@ -86,7 +86,7 @@ fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// A span in microseconds, in seconds.
+/// Displays microseconds as seconds.
 pub struct Seconds(pub u64);
 
 impl Display for Seconds {

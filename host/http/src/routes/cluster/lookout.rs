@@ -1,4 +1,4 @@
-//! Looks at the cluster, shared by all requests that come at the same time.
+//! Monitoring queries that concurrent requests share.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,35 +9,34 @@ use tokio::task::spawn_blocking;
 
 use crate::clients::Clients;
 
-/// Asks a node one question at a time, whatever the number of requests: a load balancer that asks too often costs
-/// the node nothing. It has a session of its own, and waits for no other request.
+/// Runs one query at a time and caches the result briefly, so frequent probes cost the node
+/// nothing. It has its own session, and never queues behind other requests.
 pub struct Lookout<T> {
     ask: fn(&mut Client) -> Result<T, StoreError>,
     latest: Mutex<Latest<T>>,
 }
 
-/// What was seen last, and when that was over.
+/// The last result and when it arrived, and the client for the next query.
 struct Latest<T> {
     seen: Option<(Instant, Seen<T>)>,
     client: Option<Client>,
 }
 
-/// What there is to see, or why there is nothing.
+/// A result, or an error message.
 type Seen<T> = Result<Arc<T>, String>;
 
 impl<T: Send + Sync + 'static> Lookout<T> {
-    /// One that asks this.
+    /// Creates a cache for this query.
     pub fn new(ask: fn(&mut Client) -> Result<T, StoreError>) -> Arc<Self> {
         Arc::new(Self { ask, latest: Mutex::new(Latest { seen: None, client: None }) })
     }
 
-    /// What is to be seen now, or was a moment ago.
+    /// Returns a fresh or very recent result.
     ///
     /// # Errors
-    /// Says why there is no answer, after [`PATIENCE`] at the latest where the node is stuck.
+    /// If the query fails. A stuck node takes at most [`PATIENCE`].
     pub async fn look(self: &Arc<Self>, clients: Arc<Clients>) -> Seen<T> {
-        // In a task of its own: a client that gives up does not leave a look behind that nobody waits for, while the
-        // next one begins another.
+        // A separate task survives a disconnect, so that abandoned queries do not pile up.
         let looks = tokio::spawn(Arc::clone(self).take_turn(clients, Instant::now()));
         looks.await.unwrap_or_else(|error| Err(error.to_string()))
     }
@@ -80,7 +79,7 @@ fn open(clients: &Clients) -> Result<Client, String> {
     Ok(Client::new(session))
 }
 
-/// How long the node may take. Kubernetes gives a probe a second.
+/// The timeout of a query. Kubernetes gives a probe one second.
 pub const PATIENCE: Duration = Duration::from_millis(700);
-/// What was seen is as good as new for this long.
+/// How long a result is cached.
 const FRESH: Duration = Duration::from_millis(100);

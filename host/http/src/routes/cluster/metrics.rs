@@ -1,4 +1,4 @@
-//! `/metrics`: what an operator watches, and what alerts are made of.
+//! `/metrics`: the node's state, for dashboards and alerts.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::exposition::{Page, Seconds};
 use super::process;
 use crate::gateway::Expiry;
 
-/// The page; of a node that does not answer it says that, and has only what this process knows without it.
+/// Renders the metrics. Without a report from the node, only those of the process remain.
 pub fn page(
     report: Option<&Report>,
     traffic: Option<Counted>,
@@ -137,7 +137,7 @@ fn write_upgrade(page: &mut Page, status: &Status) {
     }
 }
 
-/// What a leader knows of its followers, and any node of whether the others answer.
+/// Writes whether peers answer and, on a leader, their replication progress.
 fn write_peers(page: &mut Page, report: &Report) {
     // An incarnation that is being replaced has the same id as the one that replaces it.
     let mut peers: BTreeMap<u32, &PeerStatus> = BTreeMap::new();

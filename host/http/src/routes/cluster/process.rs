@@ -1,10 +1,10 @@
-//! What the system says of this process, under the names that Prometheus' own clients use.
+//! Process metrics, under the names that the Prometheus client libraries use.
 
 use std::fs;
 
 use super::exposition::Page;
 
-/// Writes what is known: on systems other than Linux nothing.
+/// Writes the available metrics; there are none outside Linux.
 pub fn write(page: &mut Page) {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     if let Some(bytes) = kibibytes(&status, "VmRSS:") {
@@ -14,7 +14,7 @@ pub fn write(page: &mut Page) {
         page.gauge("process_virtual_memory_bytes", "Address space in use.", bytes);
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        // One of them is that of the directory itself.
+        // Excludes the descriptor of the directory itself.
         let open = open.count().saturating_sub(1);
         page.gauge("process_open_fds", "Open file descriptors.", open);
     }
@@ -23,7 +23,7 @@ pub fn write(page: &mut Page) {
         page.gauge("process_max_fds", "Most file descriptors that may be open.", most);
     }
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The name before it may hold spaces and brackets.
+    // The preceding command name may contain spaces and brackets.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
     let field = |place| fields.split(' ').nth(place).and_then(number);
     if let (Some(user), Some(system)) = (field(USER_TIME), field(SYSTEM_TIME)) {
@@ -42,7 +42,7 @@ fn kibibytes(text: &str, name: &str) -> Option<u64> {
     word(text, name).and_then(number).map(|count| count * 1024)
 }
 
-/// The word behind this name at the beginning of a line.
+/// The first word after `name`, on the line that starts with it.
 fn word<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()
 }
@@ -51,7 +51,7 @@ fn number(word: &str) -> Option<u64> {
     word.parse().ok()
 }
 
-/// Times of `/proc`, whose unit is a hundredth of a second whatever the kernel's own is.
+/// A time from `/proc`, which always counts hundredths of a second.
 struct Hundredths(u64);
 
 impl std::fmt::Display for Hundredths {
@@ -60,7 +60,7 @@ impl std::fmt::Display for Hundredths {
     }
 }
 
-/// Places in `/proc/self/stat`, counted from the one behind the name.
+/// Field positions in `/proc/self/stat`, counted from the first after the name.
 const USER_TIME: usize = 11;
 const SYSTEM_TIME: usize = 12;
 const START_TIME: usize = 19;

@@ -1,4 +1,4 @@
-//! Changes, and what is answered to them.
+//! Commits changes, and builds their responses.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use crate::reply::{Problem, object};
 /// A change that has taken effect.
 pub struct Done {
     applied: Applied,
-    /// Its epoch, if the cluster has versions, so that its index is the version of the keys.
+    /// Its epoch, or `None` if keys have no versions yet.
     epoch: Option<Epoch>,
 }
 
-/// Has a change done. `lines` are the places of its conditions in what the client has sent.
+/// Commits a change. `lines` has the position of each condition in the request.
 ///
 /// # Errors
-/// When it was not done, or may not have been.
+/// If it was refused, or its outcome is unknown.
 pub async fn commit(
     clients: &Arc<Clients>,
     mut change: Change,
@@ -49,8 +49,7 @@ pub async fn commit(
     Ok(done.await??)
 }
 
-/// Brings the cluster to where keys have versions. While a member does not know them, short values can still be
-/// set.
+/// Enables versions if all members support them. Short values can be set either way.
 fn has_versions(client: &mut Client) -> Result<bool, StoreError> {
     match client.need_versions() {
         Ok(()) => Ok(true),
@@ -60,7 +59,7 @@ fn has_versions(client: &mut Client) -> Result<bool, StoreError> {
 }
 
 impl Done {
-    /// What is answered, with the version as an `ETag` if there is one key that has it now.
+    /// Builds the response. If a single key was set, its version is the `ETag`.
     pub fn answer(&self, is_set: bool) -> Response {
         let Applied { entry, was_set, .. } = self.applied;
         let mut response = object(StatusCode::OK, &tagged(applied(entry, was_set), self.epoch));

@@ -30,13 +30,13 @@ pub async fn get(
     });
     let integer = integer.await?.to_string();
     if is_json {
-        // As text, for it may be longer than what readers of JSON take.
+        // A string, since it may exceed the range of JSON numbers.
         return Ok(object(StatusCode::OK, &json!({ "integer": integer })));
     }
     Ok(format!("{integer}\n").into_response())
 }
 
-/// Has one command done: `add`, `sub` or `mul` with its operand.
+/// Commits one of `add`, `sub` and `mul`.
 pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let mut parameters = Parameters::of(&uri)?;
     let operands = ["add", "sub", "mul"].map(|verb| parameters.take(verb));

@@ -1,4 +1,4 @@
-//! `/v1/leases`: keys that end with the program that they stand for.
+//! `/v1/leases`: grants, renews and revokes leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub async fn grant(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Resp
     Ok(object(StatusCode::OK, &json!({ "lease": id })))
 }
 
-/// Says for how long it can be counted on since the request came.
+/// Renews a lease, and reports how long it remains valid.
 pub async fn keep_alive(
     State(clients): State<Arc<Clients>>,
     uri: Uri,

@@ -1,5 +1,5 @@
-//! `/v1/kv`: the keys with a prefix. A long list is read while it is sent, so that no more than a part of it is
-//! here at a time.
+//! `/v1/kv`: lists the keys with a prefix. A long list is streamed, so only part of it is in
+//! memory.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,19 +18,19 @@ use crate::clients::{Clients, Trouble};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
-/// What is left of a list.
+/// The unsent part of a list.
 struct Rest {
     prefix: Vec<u8>,
     after: Option<Vec<u8>>,
-    /// How many keys are wanted at most.
+    /// The maximum number of further keys.
     most: usize,
     with_values: bool,
     at_hand: VecDeque<Item>,
-    /// Whether there are no keys behind those at hand.
+    /// Whether no keys follow the buffered ones.
     is_last: bool,
     is_begun: bool,
     is_ended: bool,
-    /// That of the first keys. Later parts may be read by other clients.
+    /// The epoch of the first keys. Other clients may read later parts.
     epoch: Option<Epoch>,
 }
 
@@ -71,7 +71,7 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
                 return Ok(None);
             }
             let part = clients.with(move |client| Ok((rest.part(client)?, rest))).await;
-            // The end of the connection is all that can still tell of it.
+            // Closing the connection is the only way left to report it.
             let (part, rest) =
                 part.map_err(|trouble: Trouble| io::Error::other(format!("{trouble:?}")))?;
             Ok(Some((part, (clients, rest))))
@@ -90,10 +90,10 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
 }
 
 impl Rest {
-    /// Gets the first keys, and the version from which on changes may not be among them. If there are few keys, all
-    /// are as of one version.
+    /// Fetches the first keys, and returns the first version that they may not reflect. A short
+    /// list is a consistent snapshot.
     fn begin(&mut self, client: &mut Client, is_whole: bool) -> Result<u64, StoreError> {
-        // The shortest list says at which version the cluster is.
+        // An empty listing reveals the current version.
         let now = client.outline(UNLIKELY, |_| ())?.next().version;
         self.epoch = client.epoch();
         self.fetch(client)?;
@@ -121,7 +121,7 @@ impl Rest {
         if client.epoch() == self.epoch { Ok(()) } else { Err(StoreError::FormedAnew) }
     }
 
-    /// The next part of the text.
+    /// Renders the next part of the body.
     fn part(&mut self, client: &mut Client) -> Result<Vec<u8>, StoreError> {
         let mut text = Vec::new();
         while text.len() < PART {
@@ -146,8 +146,8 @@ impl Rest {
         Ok(text)
     }
 
-    /// The same key with its whole value. One that has been replaced and forgotten meanwhile comes with its new
-    /// version, and none if it is gone.
+    /// Fetches a key's long value. If that version is gone, it returns the current one, or `None`
+    /// if the key was deleted.
     fn completed(&self, mut item: Item, client: &mut Client) -> Result<Option<Item>, StoreError> {
         if !self.with_values || item.value.whole().is_some() {
             return Ok(Some(item));
@@ -163,13 +163,13 @@ impl Rest {
     }
 }
 
-/// The version from which on changes are to be watched to miss none.
+/// The version to watch from, to miss no change.
 const NEXT: HeaderName = HeaderName::from_static("coracle-next");
-/// The same with its epoch.
+/// That version with its epoch.
 const NEXT_TAG: HeaderName = HeaderName::from_static("coracle-next-tag");
-/// How many keys are asked for at a time.
+/// The number of keys fetched at a time.
 const PAGE: usize = 1000;
-/// How long a part of the text is, but for a longer value.
+/// The target size of one part of the body.
 const PART: usize = 32 << 10;
-/// No text begins with this.
+/// A prefix that no UTF-8 key has.
 const UNLIKELY: [u8; 16] = [0xff; 16];

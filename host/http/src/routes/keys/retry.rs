@@ -1,4 +1,4 @@
-//! `/v1/retry`: what has become of a command whose outcome was unknown.
+//! `/v1/retry`: resolves a command whose outcome is unknown.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::clients::Clients;
 use crate::reply::{Problem, object};
 use crate::routes::parameters::Parameters;
 
-/// The body is the token. Whether the command has taken effect or does so now: it does so once.
+/// Resumes the command of the token in the body. It takes effect at most once.
 pub async fn retry(
     State(clients): State<Arc<Clients>>,
     uri: Uri,
@@ -37,7 +37,7 @@ pub async fn retry(
     Ok(object(StatusCode::OK, &outcome.await???))
 }
 
-/// What the first request would have been answered.
+/// Builds the response that the original request would have had.
 fn answer(
     command: Option<Command<'_>>,
     (entry, epoch): (EntryId, Option<Epoch>),

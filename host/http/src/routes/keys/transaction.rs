@@ -1,5 +1,4 @@
-//! `/v1/txn`: conditions and operations, all at once or not at all. They are the lines of `coracle client txn`,
-//! each as an object.
+//! `/v1/txn`: transactions. Each JSON object is one line of `coracle client txn`.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::clients::Clients;
 use crate::reply::Problem;
 use crate::routes::parameters::{JSON_SUFFIX, Parameters, checked, life, span};
 
-/// A line. Bytes that are no text stand in hexadecimal digits under the name with `_hex`.
+/// A condition or an operation. Fields that end in `_hex` hold binary data.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case", deny_unknown_fields)]
 enum Line {
@@ -52,7 +51,7 @@ enum Line {
     },
 }
 
-/// A version.
+/// A version, as a number or a tag.
 #[derive(Debug, Deserialize)]
 #[serde(untagged, expecting = "a version is a number or a tag")]
 enum Stated {
@@ -70,7 +69,7 @@ pub async fn commit(
     Ok(change::commit(&clients, change, lines, None).await?.answer(false))
 }
 
-/// The change, and the places of its conditions.
+/// Parses a change, and returns it with the positions of its conditions.
 fn read(text: &[u8]) -> Result<(Change, Vec<usize>), Problem> {
     let lines: Vec<Line> = serde_json::from_slice(text).map_err(|error| {
         let form = r#"[{"op":"if-absent","key":"a"},{"op":"set","key":"a","value":"1"}]"#;
@@ -138,7 +137,7 @@ fn key_of(key: Option<String>, hex: Option<String>) -> Result<Vec<u8>, Problem> 
     if key.is_empty() { Err(Problem::bad("a key has one byte at least")) } else { Ok(key) }
 }
 
-/// The bytes of a text, or of hexadecimal digits.
+/// Decodes a field that is given as either text or hexadecimal.
 fn bytes(name: &str, text: Option<String>, hex: Option<String>) -> Result<Vec<u8>, Problem> {
     match (text, hex) {
         (Some(text), None) => Ok(text.into_bytes()),

@@ -16,7 +16,7 @@ use crate::clients::Clients;
 use crate::reply::{Problem, object};
 use crate::routes::parameters::{Parameters, key, wants_json};
 
-/// A value, and its version and life where the cluster has versions.
+/// A value, with its version and lifetime if keys have versions.
 type Read = (Vec<u8>, Option<(u64, Life)>);
 
 pub async fn get(
@@ -82,19 +82,19 @@ pub async fn delete(
     Ok(done.answer(false))
 }
 
-/// Reads a key without bringing the cluster to a level.
+/// Reads a key without raising the cluster's level.
 fn read(client: &mut Client, key: &[u8]) -> Result<Option<Read>, StoreError> {
     match client.read_at(key, 0) {
         Err(StoreError::OldMember) => Ok(client.value(key)?.map(|value| (value, None))),
         found => Ok(found?.map(|found| {
-            // Before there are versions they are zero.
+            // Versions are zero below level 2.
             let details = (found.version > 0).then_some((found.version, found.life));
             (found.value, details)
         })),
     }
 }
 
-/// When a key ends, as a header.
+/// The header that describes a key's expiry.
 fn end(life: Life) -> Option<(HeaderName, HeaderValue)> {
     match life {
         Life::Span(left) => Some((TTL, left.into())),
@@ -103,7 +103,7 @@ fn end(life: Life) -> Option<(HeaderName, HeaderValue)> {
     }
 }
 
-/// What must hold of a key before it is changed.
+/// Takes the conditions from the query parameters.
 fn conditions(key: &[u8], parameters: &mut Parameters) -> Result<Vec<(Vec<u8>, Is)>, Problem> {
     let mut all = Vec::new();
     all.extend(parameters.flag("if-absent")?.then_some(Is::Absent));
@@ -113,7 +113,7 @@ fn conditions(key: &[u8], parameters: &mut Parameters) -> Result<Vec<(Vec<u8>, I
     Ok(all.into_iter().map(|is| (key.to_vec(), is)).collect())
 }
 
-/// How many milliseconds are left of a key's life.
+/// The key's remaining lifetime, in milliseconds.
 const TTL: HeaderName = HeaderName::from_static("coracle-ttl-ms");
-/// The lease with which a key ends.
+/// The key's lease.
 const LEASE: HeaderName = HeaderName::from_static("coracle-lease");
