@@ -39,7 +39,7 @@ struct Idle {
 
 /// Why a request has no outcome.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum RequestError {
     /// As the client says, with the token that finds out the outcome where that is unknown.
     Store(StoreError, Option<String>),
     /// More requests than the gateway takes at a time wait for the cluster; nothing happened.
@@ -60,7 +60,7 @@ enum Aim {
 impl Clients {
     /// None yet.
     pub fn new(backend: Arc<dyn Backend>) -> Arc<Self> {
-        let places = Arc::new(Semaphore::new(MOST_AT_ONCE));
+        let places = Arc::new(Semaphore::new(MAX_AT_ONCE));
         let is_silent = AtomicBool::new(false);
         Arc::new(Self {
             backend,
@@ -84,7 +84,7 @@ impl Clients {
     pub async fn with<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, RequestError> {
         self.run(Aim::Read, work).await
     }
 
@@ -96,7 +96,7 @@ impl Clients {
     pub async fn change<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, RequestError> {
         self.run(Aim::Change, work).await
     }
 
@@ -107,7 +107,7 @@ impl Clients {
     pub async fn resume<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, RequestError> {
         self.run(Aim::Resume, work).await
     }
 
@@ -115,22 +115,22 @@ impl Clients {
         self: &Arc<Self>,
         aim: Aim,
         work: impl FnOnce(&mut Client) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, RequestError> {
         let place = timeout(LONGEST_WAIT, Arc::clone(&self.places).acquire_owned()).await;
-        let Ok(Ok(place)) = place else { return Err(Trouble::Busy) };
+        let Ok(Ok(place)) = place else { return Err(RequestError::Busy) };
         let clients = Arc::clone(self);
         let (sender, outcome) = oneshot::channel();
         let job = move || {
-            let idle = clients.take(aim).map_err(Trouble::NoClient);
+            let idle = clients.take(aim).map_err(RequestError::NoClient);
             let outcome = idle.and_then(|idle| clients.done(aim, idle, work));
             drop(place);
             // Nobody may wait for it any more.
             let _sent = sender.send(outcome);
         };
-        self.threads.run(job).map_err(Trouble::NoClient)?;
+        self.threads.run(job).map_err(RequestError::NoClient)?;
         outcome.await.unwrap_or_else(|_| {
             let why = "the request has failed".to_owned();
-            Err(Trouble::Store(Failure::Unknown(why).into(), None))
+            Err(RequestError::Store(Failure::Unknown(why).into(), None))
         })
     }
 
@@ -139,14 +139,14 @@ impl Clients {
         aim: Aim,
         mut idle: Idle,
         work: impl FnOnce(&mut Client) -> Result<T, StoreError>,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, RequestError> {
         if aim == Aim::Change
             && self.is_in_doubt(&idle)
             && let Err(failure) = wake(&mut idle.client)
         {
             self.is_silent.store(true, Ordering::Relaxed);
             self.lock().push(idle);
-            return Err(Trouble::Store(failure.into(), None));
+            return Err(RequestError::Store(failure.into(), None));
         }
         let result = work(&mut idle.client);
         if aim == Aim::Change {
@@ -164,7 +164,7 @@ impl Clients {
                 None
             }
         };
-        result.map_err(|error| Trouble::Store(error, token))
+        result.map_err(|error| RequestError::Store(error, token))
     }
 
     /// Whether its session may have ended, or the cluster may not answer.
@@ -221,7 +221,7 @@ fn wake(client: &mut Client) -> Result<(), Failure> {
 }
 
 /// Requests that the cluster is asked for at a time; more wait for their turn.
-const MOST_AT_ONCE: usize = 64;
+const MAX_AT_ONCE: usize = 64;
 /// How long a request waits for its turn.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 /// How long the cluster may take for one.

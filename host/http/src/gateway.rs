@@ -1,15 +1,15 @@
 //! Starts and stops the HTTP server.
 
 mod access;
-mod answer;
 mod bodies;
 mod certificate;
 mod connection;
 mod files;
+mod frontend;
 mod listener;
-mod patience;
-mod places;
 mod settings;
+mod slots;
+mod write_timeout;
 
 pub use access::{operator_token, token};
 pub use certificate::Expiry;
@@ -31,10 +31,10 @@ use crate::backend::Backend;
 use crate::clients::Clients;
 use crate::routes::{self, Failovers};
 use access::Access;
-use answer::Front;
+use frontend::Frontend;
 use listener::accept;
-use places::Places;
 use settings::Limits;
+use slots::Slots;
 
 /// A running gateway, which stops when it is dropped.
 #[derive(Debug)]
@@ -101,15 +101,16 @@ impl Gateway {
         let runtime = threads?;
         if let Some(files) = access.files() {
             let staleness = settings.staleness.clone();
-            runtime.spawn(files::watch(files, limits.look, staleness, Staleness::set_tokens));
+            runtime.spawn(files::watch(files, limits.reload, staleness, Staleness::set_tokens));
         }
         if let Some(certificate) = &certificate {
-            runtime.spawn(certificate.watch(limits.look, settings.staleness.clone()));
+            runtime.spawn(certificate.watch(limits.reload, settings.staleness.clone()));
         }
-        let places = Arc::new(Places::new(settings.connections));
-        let ending = Ending { wanted: Arc::new(watch::Sender::new(false)), places };
-        let front = Front::new(routes, access, limits, certificate, ending.wanted.subscribe());
-        runtime.spawn(accept(listener, Arc::clone(&ending.places), Arc::new(front)));
+        let slots = Arc::new(Slots::new(settings.connections));
+        let ending = Ending { wanted: Arc::new(watch::Sender::new(false)), slots };
+        let frontend =
+            Frontend::new(routes, access, limits, certificate, ending.wanted.subscribe());
+        runtime.spawn(accept(listener, Arc::clone(&ending.slots), Arc::new(frontend)));
         Ok(Self { runtime: Some(runtime), address, ending, link })
     }
 
@@ -136,7 +137,7 @@ impl Drop for Gateway {
     fn drop(&mut self) {
         self.ending.end();
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(LAST_CALLS);
+            runtime.shutdown_timeout(BLOCKING_GRACE_PERIOD);
         }
     }
 }
@@ -145,24 +146,24 @@ impl Drop for Gateway {
 #[derive(Clone, Debug)]
 pub struct Ending {
     wanted: Arc<watch::Sender<bool>>,
-    places: Arc<Places>,
+    slots: Arc<Slots>,
 }
 
 impl Ending {
     /// Stops accepting connections, and waits up to a second for requests in progress.
     pub fn end(&self) {
         self.wanted.send_replace(true);
-        let deadline = Instant::now() + LAST_MOMENT;
-        while !self.places.are_free() && Instant::now() < deadline {
+        let deadline = Instant::now() + GRACE_PERIOD;
+        while !self.slots.are_free() && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(2));
         }
     }
 }
 
 /// How long requests in progress may take during shutdown.
-const LAST_MOMENT: Duration = Duration::from_secs(1);
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// How long blocking tasks may take after that.
-const LAST_CALLS: Duration = Duration::from_millis(100);
+const BLOCKING_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests;

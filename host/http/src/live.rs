@@ -3,13 +3,13 @@
 //! Nothing is observed until a browser connects. A thread then collects the nodes' reports, polls
 //! their status, and broadcasts ten times a second. A slow browser misses some events.
 
-mod asking;
 mod clock;
-mod director;
+mod collector;
 mod flights;
-mod picture;
+mod observation;
+mod polling;
 mod scene;
-mod sight;
+mod state;
 mod stories;
 mod stream;
 mod tap;
@@ -24,7 +24,7 @@ use coracle::NodeId;
 use tokio::sync::broadcast;
 
 use crate::clients::Clients;
-use director::Director;
+use collector::Collector;
 pub use scene::{Actor, Fate, Scene};
 use stories::Stories;
 use stream::Event;
@@ -41,18 +41,18 @@ pub struct Live {
 #[derive(Default)]
 struct State {
     /// Whether the collector thread is running.
-    is_directed: bool,
+    is_collecting: bool,
     cluster: Option<Arc<str>>,
     /// The most recent stories.
     stories: VecDeque<Arc<str>>,
     /// The number of messages so far.
     total: u64,
-    past: Past,
+    past: Carryover,
 }
 
 /// The state that one collector thread leaves to the next.
 #[derive(Default)]
-struct Past {
+struct Carryover {
     stories: Stories,
     scene: Scene,
     /// Everything before this time has been reported.
@@ -62,7 +62,7 @@ struct Past {
 impl Live {
     /// Creates a stream without subscribers.
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { events: broadcast::Sender::new(MOST_BEHIND), state: Mutex::default() })
+        Arc::new(Self { events: broadcast::Sender::new(MAX_BEHIND), state: Mutex::default() })
     }
 
     /// Subscribes a browser, or returns `None` if there are too many.
@@ -71,15 +71,15 @@ impl Live {
     /// If the collector thread cannot be started.
     pub fn watch(self: &Arc<Self>, clients: &Arc<Clients>) -> io::Result<Option<Watcher>> {
         let mut state = self.state();
-        if self.events.receiver_count() >= MOST_WATCHERS {
+        if self.events.receiver_count() >= MAX_WATCHERS {
             return Ok(None);
         }
         let events = self.events.subscribe();
-        if !state.is_directed {
+        if !state.is_collecting {
             let (live, clients) = (Arc::clone(self), Arc::clone(clients));
-            let director = thread::Builder::new().name("live".to_owned());
-            director.spawn(move || Director::new(live, clients).run())?;
-            (state.is_directed, state.cluster) = (true, None);
+            let collector = thread::Builder::new().name("live".to_owned());
+            collector.spawn(move || Collector::new(live, clients).run())?;
+            (state.is_collecting, state.cluster) = (true, None);
         }
         let cluster = state.cluster.iter().cloned().map(Event::Cluster);
         let first = cluster.chain(state.stories.iter().cloned().map(Event::Story)).collect();
@@ -96,7 +96,7 @@ impl Live {
             Event::Cluster(object) => state.cluster = Some(Arc::clone(object)),
             Event::Messages { total, .. } => state.total = *total,
             Event::Story(object) => {
-                if state.stories.len() == MOST_STORIES {
+                if state.stories.len() == MAX_STORIES {
                     state.stories.pop_front();
                 }
                 state.stories.push_back(Arc::clone(object));
@@ -111,12 +111,12 @@ impl Live {
     }
 
     /// Retires the collector thread, unless a browser has connected again.
-    fn end(&self, past: &mut Past) -> bool {
+    fn end(&self, past: &mut Carryover) -> bool {
         let mut state = self.state();
         if self.is_watched() {
             return false;
         }
-        state.is_directed = false;
+        state.is_collecting = false;
         std::mem::swap(&mut state.past, past);
         true
     }
@@ -131,7 +131,7 @@ pub struct Sightings {
 
 impl Sightings {
     fn new() -> (Self, Receiver<(NodeId, Report)>) {
-        let (reports, told) = sync_channel(MOST_REPORTS);
+        let (reports, told) = sync_channel(MAX_REPORTS);
         (Self { reports, has_missed: Arc::default() }, told)
     }
 
@@ -149,7 +149,7 @@ impl Sightings {
 }
 
 /// How many events a slow browser may lag.
-const MOST_BEHIND: usize = 64;
-const MOST_STORIES: usize = 32;
-const MOST_WATCHERS: usize = 64;
-const MOST_REPORTS: usize = 1024;
+const MAX_BEHIND: usize = 64;
+const MAX_STORIES: usize = 32;
+const MAX_WATCHERS: usize = 64;
+const MAX_REPORTS: usize = 1024;

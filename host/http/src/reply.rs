@@ -6,7 +6,7 @@ use coracle_store::json::Unmet;
 use coracle_store::{Refusal, StoreError};
 use serde_json::{Value, json};
 
-use crate::clients::Trouble;
+use crate::clients::RequestError;
 
 /// Builds a response with one line of JSON.
 pub fn object(status: StatusCode, object: &Value) -> Response {
@@ -62,15 +62,15 @@ impl From<StoreError> for Problem {
     }
 }
 
-impl From<Trouble> for Problem {
-    fn from(trouble: Trouble) -> Self {
+impl From<RequestError> for Problem {
+    fn from(trouble: RequestError) -> Self {
         match trouble {
-            Trouble::Store(error, token) => Self { token, ..error.into() },
-            Trouble::Busy => Self::new(
+            RequestError::Store(error, token) => Self { token, ..error.into() },
+            RequestError::Busy => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many requests wait for the cluster; nothing happened",
             ),
-            Trouble::NoClient(error) => Self::new(
+            RequestError::NoClient(error) => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!("no socket for a client: {error}; nothing happened"),
             ),

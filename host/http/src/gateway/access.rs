@@ -14,7 +14,7 @@ use coracle::Key;
 use coracle_server::Keyring;
 use subtle::ConstantTimeEq as _;
 
-use super::files::{Look, Watched, named, read_bounded};
+use super::files::{Reload, Watched, named, read_bounded};
 use super::settings::{Settings, Tokens};
 use crate::reply::Problem;
 
@@ -78,7 +78,7 @@ impl Access {
     }
 
     /// The files to reload when they change.
-    pub fn files(&self) -> Option<Arc<dyn Look>> {
+    pub fn files(&self) -> Option<Arc<dyn Reload>> {
         match &self.tokens {
             Source::File(file) => Some(Arc::clone(file) as _),
             Source::Open | Source::Keys(_) => None,
@@ -94,7 +94,7 @@ impl Access {
                 "the request is for another host than this machine; --http-host NAME allows a name",
             );
         }
-        if !self.is_of_this_site(request.method(), headers, host.first()) {
+        if !self.is_same_site(request.method(), headers, host.first()) {
             return refused("the request comes from a page of another site");
         }
         if self.is_open() || is_public(request) {
@@ -136,12 +136,7 @@ impl Access {
     }
 
     /// Rejects cross-site requests. Only browsers report a request's origin.
-    fn is_of_this_site(
-        &self,
-        method: &Method,
-        headers: &HeaderMap,
-        host: Option<&Authority>,
-    ) -> bool {
+    fn is_same_site(&self, method: &Method, headers: &HeaderMap, host: Option<&Authority>) -> bool {
         if let Some(origin) = headers.get(header::ORIGIN) {
             let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
             // A page in a sandbox or a file has the origin `null`.
@@ -241,7 +236,7 @@ fn read_tokens<const ALLOW_READABLE: bool>(paths: &[PathBuf]) -> io::Result<Vec<
         let tokens: Option<Vec<_>> = lines.map(parse_token).collect();
         tokens.filter(|tokens| !tokens.is_empty()).ok_or_else(|| {
             let why = format!(
-                "it must have a token on each line, of at least {SHORTEST} letters and digits, such as \
+                "it must have a token on each line, of at least {MIN_TOKEN_BYTES} letters and digits, such as \
                  `openssl rand -hex 32` prints"
             );
             Error::new(ErrorKind::InvalidData, why)
@@ -255,7 +250,7 @@ fn parse_token(line: &str) -> Option<Token> {
         Some(("operator", token)) => (Role::Operator, token.trim_start()),
         _ => (Role::Client, line),
     };
-    let is_valid = token.len() >= SHORTEST && token.bytes().all(|it| it.is_ascii_graphic());
+    let is_valid = token.len() >= MIN_TOKEN_BYTES && token.bytes().all(|it| it.is_ascii_graphic());
     is_valid.then(|| (role, token.to_owned()))
 }
 
@@ -281,4 +276,4 @@ fn check_mode(_: &std::path::Path, _: bool) -> io::Result<()> {
 }
 
 /// Shorter tokens could be guessed.
-const SHORTEST: usize = 16;
+const MIN_TOKEN_BYTES: usize = 16;

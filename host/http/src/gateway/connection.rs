@@ -12,38 +12,38 @@ use tokio::net::TcpStream;
 use tokio::select;
 use tokio::time::timeout;
 
-use super::LAST_MOMENT;
-use super::answer::Front;
-use super::patience::{Patient, Stream};
-use super::places::{Claim, Place};
+use super::GRACE_PERIOD;
+use super::frontend::Frontend;
 use super::settings::MAX_HEAD_BYTES;
+use super::slots::{Slot, SlotGuard};
+use super::write_timeout::{Stream, WriteTimeout};
 
 /// Serves requests until the connection closes or is evicted.
-pub async fn serve(stream: TcpStream, claim: Claim, front: Arc<Front>) {
+pub async fn serve(stream: TcpStream, claim: SlotGuard, frontend: Arc<Frontend>) {
     select! {
-        () = talk(stream, &claim.place, &front) => {}
-        () = claim.place.wanted() => {}
+        () = exchange(stream, &claim.slot, &frontend) => {}
+        () = claim.slot.evicted() => {}
     }
 }
 
-async fn talk(stream: TcpStream, place: &Arc<Place>, front: &Arc<Front>) {
-    let Some(stream) = encrypted(stream, front).await else { return };
-    let stream = Patient::new(stream, front.limits.answer);
+async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>) {
+    let Some(stream) = encrypted(stream, frontend).await else { return };
+    let stream = WriteTimeout::new(stream, frontend.limits.answer);
     let service = service_fn(|request| {
-        let (front, place) = (Arc::clone(front), Arc::clone(place));
-        Box::pin(async move { Ok::<_, hyper::Error>(front.answer(request, &place).await) })
+        let (frontend, slot) = (Arc::clone(frontend), Arc::clone(slot));
+        Box::pin(async move { Ok::<_, hyper::Error>(frontend.answer(request, &slot).await) })
     });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(front.limits.head)
+        .header_read_timeout(frontend.limits.head)
         .max_header_size(MAX_HEAD_BYTES)
         .max_buf_size(4 * MAX_HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let result = select! {
         result = poll_fn(|context| connection.poll_without_shutdown(context)) => result,
-        () = front.ended() => {
+        () = frontend.ended() => {
             Pin::new(&mut connection).graceful_shutdown();
-            let moment = if place.is_answering() { LAST_MOMENT } else { INSTANT };
+            let moment = if slot.is_answering() { GRACE_PERIOD } else { BRIEF_LINGER };
             let rest = poll_fn(|context| connection.poll_without_shutdown(context));
             timeout(moment, rest).await.unwrap_or(Ok(()))
         }
@@ -53,12 +53,12 @@ async fn talk(stream: TcpStream, place: &Arc<Place>, front: &Arc<Front>) {
     if result.is_err_and(|error| error.is_timeout()) && !rest.read_buf.is_empty() {
         let _gone = stream.write_all(message(LATE).as_bytes()).await;
     }
-    linger(stream, if front.is_ending() { INSTANT } else { LINGER }).await;
+    linger(stream, if frontend.is_ending() { BRIEF_LINGER } else { LINGER }).await;
 }
 
 /// Performs the TLS handshake, if there is a certificate.
-async fn encrypted(stream: TcpStream, front: &Front) -> Option<Box<dyn Stream>> {
-    let Some(encryption) = &front.certificate else { return Some(Box::new(stream)) };
+async fn encrypted(stream: TcpStream, frontend: &Frontend) -> Option<Box<dyn Stream>> {
+    let Some(encryption) = &frontend.certificate else { return Some(Box::new(stream)) };
     let mut first = [0];
     timeout(HANDSHAKE, stream.peek(&mut first)).await.ok()?.ok()?;
     if first != [TLS_HANDSHAKE] {
@@ -85,8 +85,8 @@ fn message(parts: &str) -> String {
 }
 
 /// Drains the input before closing. Otherwise the reset could discard the response.
-async fn linger(mut stream: impl Stream, patience: Duration) {
-    let _time = timeout(patience, async {
+async fn linger(mut stream: impl Stream, duration: Duration) {
+    let _time = timeout(duration, async {
         let mut rest = [0; 1024];
         if stream.shutdown().await.is_ok() {
             while let Ok(1..) = stream.read(&mut rest).await {}
@@ -100,6 +100,6 @@ const TLS_HANDSHAKE: u8 = 22;
 const HANDSHAKE: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(1);
 /// Enough for data that is already in flight.
-const INSTANT: Duration = Duration::from_millis(20);
+const BRIEF_LINGER: Duration = Duration::from_millis(20);
 const LATE: &str = "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
 const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: ask for https://\"}";

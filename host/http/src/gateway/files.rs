@@ -35,13 +35,13 @@ impl<T> Watched<T> {
 }
 
 /// A value that can be reloaded.
-pub trait Look: Send + Sync {
+pub trait Reload: Send + Sync {
     /// Reloads the files if they have changed. Returns whether that failed, so that the old content stays in use.
-    fn look(&self) -> bool;
+    fn reload(&self) -> bool;
 }
 
-impl<T: Send + Sync> Look for Watched<T> {
-    fn look(&self) -> bool {
+impl<T: Send + Sync> Reload for Watched<T> {
+    fn reload(&self) -> bool {
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         // The second of two files may be about to change.
         if watch.is_settled() {
@@ -60,7 +60,7 @@ impl<T: Send + Sync> Look for Watched<T> {
 
 /// Polls these files for as long as the runtime runs, and reports whether they are stale.
 pub async fn watch(
-    files: Arc<dyn Look>,
+    files: Arc<dyn Reload>,
     interval: Duration,
     staleness: Option<Staleness>,
     report: impl Fn(&Staleness, bool),
@@ -69,7 +69,7 @@ pub async fn watch(
         sleep(interval).await;
         let files = Arc::clone(&files);
         // An attempt that panicked has loaded nothing.
-        let is_stale = spawn_blocking(move || files.look()).await.unwrap_or(true);
+        let is_stale = spawn_blocking(move || files.reload()).await.unwrap_or(true);
         if let Some(staleness) = &staleness {
             report(staleness, is_stale);
         }

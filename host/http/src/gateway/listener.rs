@@ -10,9 +10,9 @@ use tokio::select;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::answer::Front;
 use super::connection::{self, refuse};
-use super::places::Places;
+use super::frontend::Frontend;
+use super::slots::Slots;
 
 /// Accepts connections until shutdown.
 ///
@@ -20,8 +20,8 @@ use super::places::Places;
 /// If the listener cannot be registered with the runtime.
 pub async fn accept(
     listener: std::net::TcpListener,
-    places: Arc<Places>,
-    front: Arc<Front>,
+    slots: Arc<Slots>,
+    frontend: Arc<Frontend>,
 ) -> io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
     let mut is_failing = false;
@@ -29,45 +29,50 @@ pub async fn accept(
     loop {
         let accepted = select! {
             accepted = listener.accept() => accepted,
-            () = front.ended() => return Ok(()),
+            () = frontend.ended() => return Ok(()),
         };
         match accepted {
             Ok((stream, _)) => {
                 if std::mem::take(&mut is_failing) {
                     info!("HTTP takes connections again");
                 }
-                take(stream, &places, &front, &refusals);
+                take(stream, &slots, &frontend, &refusals);
             }
-            Err(error) if is_of_one(error.kind()) => {}
+            Err(error) if is_connection_error(error.kind()) => {}
             Err(error) => {
                 if !std::mem::replace(&mut is_failing, true) {
                     warn!("HTTP takes no connection at the moment: {error}");
                 }
                 // File descriptors may have run out, and the node needs some too.
-                places.give_up_one();
+                slots.evict_idle();
                 sleep(PAUSE).await;
             }
         }
     }
 }
 
-fn take(stream: TcpStream, places: &Arc<Places>, front: &Arc<Front>, refusals: &Arc<Semaphore>) {
+fn take(
+    stream: TcpStream,
+    slots: &Arc<Slots>,
+    frontend: &Arc<Frontend>,
+    refusals: &Arc<Semaphore>,
+) {
     // Responses are written whole, and events must not be delayed.
     let _slower = stream.set_nodelay(true);
-    if let Some(claim) = places.claim() {
-        tokio::spawn(connection::serve(stream, claim, Arc::clone(front)));
-    } else if let Ok(place) = Arc::clone(refusals).try_acquire_owned()
-        && !front.is_encrypted()
+    if let Some(claim) = slots.claim() {
+        tokio::spawn(connection::serve(stream, claim, Arc::clone(frontend)));
+    } else if let Ok(slot) = Arc::clone(refusals).try_acquire_owned()
+        && !frontend.is_encrypted()
     {
         tokio::spawn(async move {
             refuse(stream, FULL).await;
-            drop(place);
+            drop(slot);
         });
     }
 }
 
 /// Whether the error concerns only the connection being accepted.
-const fn is_of_one(kind: ErrorKind) -> bool {
+const fn is_connection_error(kind: ErrorKind) -> bool {
     matches!(
         kind,
         ErrorKind::ConnectionAborted

@@ -97,7 +97,7 @@ pub struct Limits {
     /// For a client that reads nothing.
     pub answer: Duration,
     /// The interval between checks for changed files.
-    pub look: Duration,
+    pub reload: Duration,
 }
 
 impl Default for Limits {
@@ -106,7 +106,7 @@ impl Default for Limits {
             head: Duration::from_secs(75),
             body: Duration::from_secs(30),
             answer: Duration::from_secs(30),
-            look: Duration::from_secs(1),
+            reload: Duration::from_secs(1),
         }
     }
 }

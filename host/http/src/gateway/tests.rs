@@ -19,13 +19,13 @@ const SHORT: Limits = Limits {
     head: Duration::from_millis(300),
     body: Duration::from_millis(300),
     answer: Duration::from_millis(300),
-    look: Duration::from_millis(10),
+    reload: Duration::from_millis(10),
 };
 const PATIENT: Limits = Limits {
     head: Duration::from_secs(60),
     body: Duration::from_secs(60),
     answer: Duration::from_secs(60),
-    look: Duration::from_millis(10),
+    reload: Duration::from_millis(10),
 };
 
 fn local() -> Settings {
@@ -148,7 +148,7 @@ fn a_client_that_does_not_take_its_answer_is_closed() {
     stuck.write_all(b"GET /long HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
     stuck.read_exact(&mut [0; 12]).unwrap();
     let start = Instant::now();
-    while !gateway.ending.places.are_free() {
+    while !gateway.ending.slots.are_free() {
         assert!(start.elapsed() < Duration::from_secs(20), "it holds its place");
         std::thread::sleep(Duration::from_millis(10));
     }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use coracle::NodeId;
 use serde::Serialize;
 
-use super::sight::{Kind, Sight};
+use super::observation::{Kind, Observation};
 
 /// A message, as it appears in the stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -38,7 +38,7 @@ pub struct Flights {
     open: VecDeque<(u64, Key)>,
     kept: VecDeque<(u64, Key)>,
     /// The time since which each node has reported everything it receives.
-    sure_since: HashMap<NodeId, u64>,
+    observed_since: HashMap<NodeId, u64>,
 }
 
 /// The hash of the bytes, the sender and the receiver.
@@ -46,14 +46,19 @@ type Key = (u64, NodeId, NodeId);
 
 impl Flights {
     /// Records that a node has reported everything it received since this time.
-    pub fn be_sure(&mut self, node: NodeId, since_us: u64) {
-        let known = self.sure_since.entry(node).or_default();
+    pub fn observe_since(&mut self, node: NodeId, since_us: u64) {
+        let known = self.observed_since.entry(node).or_default();
         *known = since_us.max(*known);
     }
 
     /// Records one end of a message. Returns the message if it can be reported now.
-    pub fn see(&mut self, own: NodeId, other: Option<NodeId>, sight: Sight) -> Option<Flight> {
-        let Sight { is_sent, at_us, hash, kind, term, text, .. } = sight;
+    pub fn see(
+        &mut self,
+        own: NodeId,
+        other: Option<NodeId>,
+        sight: Observation,
+    ) -> Option<Flight> {
+        let Observation { is_sent, at_us, hash, kind, term, text, .. } = sight;
         let (from, to) = if is_sent { (Some(own), other) } else { (other, Some(own)) };
         let (sent_us, received_us) =
             if is_sent { (Some(at_us), None) } else { (None, Some(at_us)) };
@@ -71,7 +76,7 @@ impl Flights {
         let (Some(from), Some(to)) = (from, to) else { return Some(flight) };
         let key = (hash, from, to);
         if is_sent {
-            if !self.sure_since.contains_key(&to) {
+            if !self.observed_since.contains_key(&to) {
                 return Some(flight);
             }
             self.known.insert(key, flight);
@@ -89,7 +94,7 @@ impl Flights {
     pub fn lose(&mut self, now_us: u64) -> (Vec<Flight>, u64) {
         let (mut lost, mut unsure) = (Vec::new(), 0);
         while let Some((sent_us, key)) = self.open.front().copied()
-            && (sent_us + LOST_AFTER_US < now_us || self.open.len() > MOST_OPEN)
+            && (sent_us + LOST_AFTER_US < now_us || self.open.len() > MAX_OPEN)
         {
             self.open.pop_front();
             self.kept.push_back((sent_us, key));
@@ -97,7 +102,7 @@ impl Flights {
             if flight.received_us.is_some() {
                 continue;
             }
-            let is_sure = self.sure_since.get(&key.2).is_some_and(|since| *since <= sent_us);
+            let is_sure = self.observed_since.get(&key.2).is_some_and(|since| *since <= sent_us);
             if is_sure && sent_us + LOST_AFTER_US < now_us {
                 flight.lost = true;
                 lost.push(flight.clone());
@@ -106,7 +111,7 @@ impl Flights {
             }
         }
         while let Some((sent_us, key)) = self.kept.front().copied()
-            && (sent_us + FORGOTTEN_AFTER_US < now_us || self.kept.len() > MOST_KEPT)
+            && (sent_us + FORGOTTEN_AFTER_US < now_us || self.kept.len() > MAX_KEPT)
         {
             self.kept.pop_front();
             self.known.remove(&key);
@@ -119,8 +124,8 @@ impl Flights {
 const LOST_AFTER_US: u64 = 1_000_000;
 /// A paused node receives its queued datagrams late.
 const FORGOTTEN_AFTER_US: u64 = 20_000_000;
-const MOST_OPEN: usize = 8192;
-const MOST_KEPT: usize = 4096;
+const MAX_OPEN: usize = 8192;
+const MAX_KEPT: usize = 4096;
 
 #[cfg(test)]
 mod tests {
@@ -128,10 +133,10 @@ mod tests {
 
     use super::*;
 
-    fn sight(is_sent: bool, at_us: u64, hash: u64) -> Sight {
+    fn sight(is_sent: bool, at_us: u64, hash: u64) -> Observation {
         let other = SocketAddr::from(([127, 0, 0, 1], 1));
         let (kind, text) = (Kind::Append, "heartbeat".to_owned());
-        Sight { is_sent, at_us, other, hash, kind, term: Some(1), granted: None, text }
+        Observation { is_sent, at_us, other, hash, kind, term: Some(1), granted: None, text }
     }
 
     const ONE: NodeId = NodeId(1);
@@ -139,8 +144,8 @@ mod tests {
 
     fn both_seen() -> Flights {
         let mut flights = Flights::default();
-        flights.be_sure(ONE, 0);
-        flights.be_sure(TWO, 0);
+        flights.observe_since(ONE, 0);
+        flights.observe_since(TWO, 0);
         flights
     }
 
@@ -174,7 +179,7 @@ mod tests {
     fn nothing_is_called_lost_that_may_have_arrived_unseen() {
         let mut flights = both_seen();
         flights.see(ONE, Some(TWO), sight(true, 10, 7));
-        flights.be_sure(TWO, 20);
+        flights.observe_since(TWO, 20);
         assert_eq!(flights.lose(u64::MAX / 2), (Vec::new(), 1));
         // Neither node 3 nor a client is observed.
         for other in [Some(NodeId(3)), None] {
@@ -190,6 +195,6 @@ mod tests {
             flights.see(ONE, Some(TWO), sight(true, 10, hash));
             flights.lose(20);
         }
-        assert!(flights.known.len() <= MOST_OPEN + MOST_KEPT + 1, "{}", flights.known.len());
+        assert!(flights.known.len() <= MAX_OPEN + MAX_KEPT + 1, "{}", flights.known.len());
     }
 }

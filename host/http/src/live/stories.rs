@@ -6,8 +6,8 @@ use std::fmt::Display;
 use coracle::{NodeId, RoleName, Status};
 use serde::Serialize;
 
+use super::observation::{Kind, Observation};
 use super::scene::{Fate, Scene};
-use super::sight::{Kind, Sight};
 
 /// A sentence, as it appears in the stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -49,13 +49,13 @@ impl Stories {
     }
 
     fn tell(&mut self, at_us: u64, node: Option<NodeId>, text: String) {
-        if self.told.len() < MOST_AT_ONCE {
+        if self.told.len() < MAX_AT_ONCE {
             self.told.push(Story { at_us, node: node.map(|id| id.0), text });
         }
     }
 
     /// Records a datagram. Calls must be in time order.
-    pub fn see(&mut self, own: NodeId, other: Option<NodeId>, sight: &Sight) {
+    pub fn see(&mut self, own: NodeId, other: Option<NodeId>, sight: &Observation) {
         let (Some(other), Some(term)) = (other, sight.term) else { return };
         let (from, to) = if sight.is_sent { (own, other) } else { (other, own) };
         let at_us = sight.at_us;
@@ -140,7 +140,7 @@ impl Stories {
     }
 
     fn is_new(&mut self, kind: Kind, node: NodeId, term: u64) -> bool {
-        if self.seen.len() >= MOST_SEEN {
+        if self.seen.len() >= MAX_SEEN {
             self.seen.clear();
             self.votes.clear();
         }
@@ -214,9 +214,9 @@ fn list(ids: &[impl Display]) -> String {
 }
 
 /// The maximum number of pending stories. Nobody would read more.
-const MOST_AT_ONCE: usize = 20;
+const MAX_AT_ONCE: usize = 20;
 /// Bounds the state that failed elections leave behind.
-const MOST_SEEN: usize = 4096;
+const MAX_SEEN: usize = 4096;
 
 #[cfg(test)]
 mod tests {
@@ -230,7 +230,7 @@ mod tests {
         let granted = matches!(kind, Kind::VoteReply).then_some(true);
         let (from, to) = (NodeId(from), NodeId(to));
         for is_sent in [true, false] {
-            let sight = Sight {
+            let sight = Observation {
                 is_sent,
                 at_us: if is_sent { at_us } else { at_us + 1000 },
                 other: SocketAddr::from(([127, 0, 0, 1], 1)),

@@ -32,7 +32,7 @@ pub struct Watcher(mpsc::Receiver<Bytes>);
 impl Watcher {
     /// Sends `first`, and then new events, until either side closes.
     pub fn new(first: Vec<Event>, total: u64, mut events: broadcast::Receiver<Event>) -> Self {
-        let (pieces, stream) = mpsc::channel(MOST_AHEAD);
+        let (pieces, stream) = mpsc::channel(MAX_AHEAD);
         tokio::spawn(async move {
             let mut total = total;
             for event in first {
@@ -81,7 +81,7 @@ impl Event {
 }
 
 /// The number of events buffered per browser.
-const MOST_AHEAD: usize = 4;
+const MAX_AHEAD: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -122,7 +122,7 @@ mod tests {
                 let count = text.split("\"dropped\":").nth(1).unwrap().split(',').next().unwrap();
                 (told, dropped) = (told + 1, dropped + count.parse::<u64>().unwrap());
             }
-            assert!(told <= 8 + 2 + MOST_AHEAD as u64, "{told}");
+            assert!(told <= 8 + 2 + MAX_AHEAD as u64, "{told}");
             assert_eq!(told + dropped, 10_000);
         });
     }

@@ -13,7 +13,7 @@ use coracle_server::{Seen, Way};
 use serde::{Deserialize, Serialize};
 
 use super::clock::now_us;
-use super::sight::{Sight, Words, elects, hash, words};
+use super::observation::{Description, Observation, elects, hash, words};
 
 /// Captures the datagrams of a node while it is open. It never blocks the node: what does not fit
 /// its queue is only counted.
@@ -26,10 +26,10 @@ pub struct Tap(Arc<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     is_open: AtomicBool,
-    queue: Mutex<Option<SyncSender<Passed>>>,
+    queue: Mutex<Option<SyncSender<Captured>>>,
     unsent: AtomicU32,
     unreceived: AtomicU32,
-    votes: Mutex<VecDeque<Passed>>,
+    votes: Mutex<VecDeque<Captured>>,
 }
 
 /// A batch of datagrams that a node has sent and received.
@@ -37,7 +37,7 @@ struct Inner {
 pub struct Report {
     /// When the capture started.
     pub(crate) since_us: u64,
-    pub(crate) sights: Vec<Sight>,
+    pub(crate) sights: Vec<Observation>,
     /// The number of sent datagrams that were omitted.
     pub(crate) unsent: u32,
     /// The number of received datagrams that were omitted.
@@ -46,7 +46,7 @@ pub struct Report {
 
 /// A captured datagram.
 #[derive(Clone, Debug)]
-struct Passed {
+struct Captured {
     is_sent: bool,
     at_us: u64,
     other: SocketAddr,
@@ -65,9 +65,11 @@ impl Tap {
     /// # Errors
     /// If the thread cannot be started.
     pub fn open(&self, tell: impl FnMut(Report) + Send + 'static) -> io::Result<()> {
-        let (queue, passed) = sync_channel(MOST_WAITING);
+        let (queue, captured) = sync_channel(MAX_WAITING);
         let inner = Arc::clone(&self.0);
-        thread::Builder::new().name("live".to_owned()).spawn(move || inner.read(&passed, tell))?;
+        thread::Builder::new()
+            .name("live".to_owned())
+            .spawn(move || inner.read(&captured, tell))?;
         *self.0.queue.lock().unwrap_or_else(PoisonError::into_inner) = Some(queue);
         self.0.is_open.store(true, Ordering::Relaxed);
         Ok(())
@@ -83,21 +85,21 @@ impl Tap {
 impl Inner {
     fn see(&self, way: Way, other: SocketAddr, datagram: &[u8]) {
         let is_sent = way == Way::Out;
-        let passed = || Passed { is_sent, at_us: now_us(), other, datagram: datagram.into() };
+        let captured = || Captured { is_sent, at_us: now_us(), other, datagram: datagram.into() };
         if elects(datagram)
             && let Ok(mut votes) = self.votes.try_lock()
         {
-            if votes.len() == MOST_VOTES {
+            if votes.len() == MAX_VOTES {
                 votes.pop_front();
             }
-            votes.push_back(passed());
+            votes.push_back(captured());
         }
         if !self.is_open.load(Ordering::Relaxed) {
             return;
         }
         // Only opening and closing contend for the lock, and the node does not wait for them.
         let is_taken = self.queue.try_lock().is_ok_and(|queue| {
-            queue.as_ref().is_some_and(|queue| queue.try_send(passed()).is_ok())
+            queue.as_ref().is_some_and(|queue| queue.try_send(captured()).is_ok())
         });
         if !is_taken {
             self.miss(is_sent);
@@ -110,10 +112,10 @@ impl Inner {
     }
 
     /// Reports captured datagrams until the tap closes.
-    fn read(&self, passed: &Receiver<Passed>, mut tell: impl FnMut(Report)) {
+    fn read(&self, captured: &Receiver<Captured>, mut tell: impl FnMut(Report)) {
         let since_us = now_us();
         let mut budget = Budget::default();
-        let told = |sights: Vec<Sight>| Report {
+        let told = |sights: Vec<Observation>| Report {
             since_us,
             sights,
             unsent: self.unsent.swap(0, Ordering::Relaxed),
@@ -121,13 +123,13 @@ impl Inner {
         };
         // The first report also marks the start of the capture.
         let past = self.votes.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let past = past.into_iter().filter(|passed| passed.at_us < since_us);
-        tell(told(past.filter_map(|passed| sight(&passed)).collect()));
-        while let Ok(first) = passed.recv() {
-            thread::sleep(MOMENT);
-            let all = std::iter::once(first).chain(passed.try_iter().take(MOST_WAITING));
-            let sights = all.filter_map(|passed| {
-                let sight = sight(&passed)?;
+        let past = past.into_iter().filter(|captured| captured.at_us < since_us);
+        tell(told(past.filter_map(|captured| sight(&captured)).collect()));
+        while let Ok(first) = captured.recv() {
+            thread::sleep(BATCH_DELAY);
+            let all = std::iter::once(first).chain(captured.try_iter().take(MAX_WAITING));
+            let sights = all.filter_map(|captured| {
+                let sight = sight(&captured)?;
                 if !sight.kind.elects() && !budget.allows(sight.hash, sight.at_us) {
                     self.miss(sight.is_sent);
                     return None;
@@ -140,11 +142,11 @@ impl Inner {
     }
 }
 
-fn sight(passed: &Passed) -> Option<Sight> {
-    let Passed { is_sent, at_us, other, ref datagram } = *passed;
-    let Words { kind, term, granted, text } = words(datagram)?;
+fn sight(captured: &Captured) -> Option<Observation> {
+    let Captured { is_sent, at_us, other, ref datagram } = *captured;
+    let Description { kind, term, granted, text } = words(datagram)?;
     let hash = hash(datagram);
-    Some(Sight { is_sent, at_us, other, hash, kind, term, granted, text })
+    Some(Observation { is_sent, at_us, other, hash, kind, term, granted, text })
 }
 
 /// Limits a busy node's reports. Sampling by hash selects the same datagrams at both ends.
@@ -168,16 +170,16 @@ impl Budget {
 }
 
 /// The capacity of the queue.
-const MOST_WAITING: usize = 1024;
+const MAX_WAITING: usize = 1024;
 /// The delay that batches datagrams into one report.
-const MOMENT: Duration = Duration::from_millis(5);
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 const WINDOW_US: u64 = 100_000;
 /// In each window, the first `ALL` datagrams are reported, and then one in `SAMPLE`.
 const ALL: u32 = 200;
 const MOST: u32 = 400;
 const SAMPLE: u64 = 16;
 /// The number of election datagrams kept.
-const MOST_VOTES: usize = 64;
+const MAX_VOTES: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -217,7 +219,7 @@ mod tests {
             told += report.sights.len();
             missed += usize::try_from(report.unsent).unwrap();
         }
-        assert!((1..=2 * MOST_WAITING).contains(&told), "{told}");
+        assert!((1..=2 * MAX_WAITING).contains(&told), "{told}");
         tap.close();
         assert!(reports.recv_timeout(Duration::from_secs(30)).is_err(), "its thread ends");
     }
@@ -233,7 +235,7 @@ mod tests {
         thread::sleep(Duration::from_millis(1));
         tap.open(move |report| tell.send(report).unwrap()).unwrap();
         let first = reports.recv_timeout(Duration::from_secs(30)).unwrap();
-        assert_eq!(first.sights.len(), MOST_VOTES);
+        assert_eq!(first.sights.len(), MAX_VOTES);
         assert!(first.sights.iter().all(|sight| sight.at_us < first.since_us));
         assert_eq!((first.unsent, first.unreceived), (0, 0));
     }

@@ -1,10 +1,10 @@
 //! Monitoring: probes, metrics, status, members, health and failovers.
 
+mod cached;
 mod contents;
 mod counters;
 mod exposition;
 mod failovers;
-mod lookout;
 mod metrics;
 mod process;
 
@@ -25,16 +25,16 @@ use super::Routes;
 use crate::clients::Clients;
 use crate::gateway::Expiry;
 use crate::reply::Problem;
+use cached::{CachedQuery, TIMEOUT};
 use contents::Contents;
 pub use failovers::Failovers;
-use lookout::{Lookout, PATIENCE};
 
 pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
-    let lookouts = Lookouts {
-        report: Lookout::new(|client| Ok(client.session().report()?)),
-        listing: Lookout::new(|client| Ok(client.session().listing(PATIENCE)?)),
-        health: Lookout::new(|client| Ok(check(client, HEALTH_STEP))),
-        contents: Lookout::new(Contents::read),
+    let queries = Queries {
+        report: CachedQuery::new(|client| Ok(client.session().report()?)),
+        listing: CachedQuery::new(|client| Ok(client.session().listing(TIMEOUT)?)),
+        health: CachedQuery::new(|client| Ok(check(client, HEALTH_STEP))),
+        contents: CachedQuery::new(Contents::read),
     };
     Routes::default()
         .route("/health", get(health))
@@ -44,36 +44,36 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
         .route("/v1/members", get(members))
         .route("/v1/health", get(cluster_health))
         .route("/v1/failovers", get(async move || object(Ok(Arc::new(failovers.recent())))))
-        .share(lookouts)
+        .share(queries)
 }
 
 /// The queries that requests share.
 #[derive(Clone)]
-struct Lookouts {
-    report: Arc<Lookout<Report>>,
-    listing: Arc<Lookout<Listing>>,
-    health: Arc<Lookout<Health>>,
-    contents: Arc<Lookout<Contents>>,
+struct Queries {
+    report: Arc<CachedQuery<Report>>,
+    listing: Arc<CachedQuery<Listing>>,
+    health: Arc<CachedQuery<Health>>,
+    contents: Arc<CachedQuery<Contents>>,
 }
 
 async fn health(
     State(clients): State<Arc<Clients>>,
-    Extension(lookouts): Extension<Lookouts>,
+    Extension(queries): Extension<Queries>,
 ) -> Response {
-    let looked = lookouts.report.look(clients).await;
-    probed(looked.map(|report| format!("node {} answers", report.status.member.id)))
+    let result = queries.report.get(clients).await;
+    probe_response(result.map(|report| format!("node {} answers", report.status.member.id)))
 }
 
 async fn ready(
     State(clients): State<Arc<Clients>>,
-    Extension(lookouts): Extension<Lookouts>,
+    Extension(queries): Extension<Queries>,
 ) -> Response {
-    let looked = lookouts.report.look(clients).await;
-    probed(looked.and_then(|report| readiness(&report.status)))
+    let result = queries.report.get(clients).await;
+    probe_response(result.and_then(|report| readiness(&report.status)))
 }
 
 /// Responds to a probe. Load balancers read the status, and people the text.
-fn probed(told: Result<String, String>) -> Response {
+fn probe_response(told: Result<String, String>) -> Response {
     let (status, line) = match told {
         Ok(line) => (StatusCode::OK, line),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
@@ -102,14 +102,14 @@ fn readiness(status: &Status) -> Result<String, String> {
 
 async fn metrics(
     State(clients): State<Arc<Clients>>,
-    Extension(lookouts): Extension<Lookouts>,
+    Extension(queries): Extension<Queries>,
     expiry: Option<Extension<Expiry>>,
 ) -> Response {
     let traffic = clients.backend().traffic();
-    let report = lookouts.report.look(Arc::clone(&clients)).await.ok();
+    let report = queries.report.get(Arc::clone(&clients)).await.ok();
     // Only the leader reports contents, so that each has one series and a cut-off node answers at once.
     let leads = report.as_ref().is_some_and(|report| report.status.role == RoleName::Leader);
-    let contents = if leads { lookouts.contents.look(clients).await.ok() } else { None };
+    let contents = if leads { queries.contents.get(clients).await.ok() } else { None };
     let expiry = expiry.map(|expiry| expiry.0);
     let page = metrics::page(report.as_deref(), traffic, contents.as_deref(), expiry);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], page).into_response()
@@ -117,30 +117,30 @@ async fn metrics(
 
 async fn status(
     State(clients): State<Arc<Clients>>,
-    Extension(lookouts): Extension<Lookouts>,
+    Extension(queries): Extension<Queries>,
 ) -> Response {
-    object(lookouts.report.look(clients).await)
+    object(queries.report.get(clients).await)
 }
 
 async fn members(
     State(clients): State<Arc<Clients>>,
-    Extension(lookouts): Extension<Lookouts>,
+    Extension(queries): Extension<Queries>,
 ) -> Response {
-    object(lookouts.listing.look(clients).await)
+    object(queries.listing.get(clients).await)
 }
 
 /// The status is 200 whatever the verdict: a probe of this would take all nodes out of service at once.
 async fn cluster_health(
     State(clients): State<Arc<Clients>>,
-    Extension(lookouts): Extension<Lookouts>,
+    Extension(queries): Extension<Queries>,
 ) -> Response {
-    object(lookouts.health.look(clients).await)
+    object(queries.health.get(clients).await)
 }
 
 /// Serializes like the command line, with the same order of fields.
-fn object<T: Serialize>(looked: Result<Arc<T>, String>) -> Response {
+fn object<T: Serialize>(result: Result<Arc<T>, String>) -> Response {
     let written = |seen: Arc<T>| serde_json::to_string(&*seen).map_err(|error| error.to_string());
-    match looked.and_then(written) {
+    match result.and_then(written) {
         Ok(json) => {
             ([(header::CONTENT_TYPE, "application/json")], format!("{json}\n")).into_response()
         }

@@ -19,9 +19,9 @@ use crate::reply::Problem;
 pub(super) fn routes() -> Routes {
     Routes::default()
         .route("/v1/live", get(watch))
-        .route("/v1/prompt", post(order).layer(DefaultBodyLimit::max(MOST_BYTES)))
+        .route("/v1/prompt", post(order).layer(DefaultBodyLimit::max(MAX_BYTES)))
         .share(Live::new())
-        .share(Arc::new(Semaphore::new(MOST_ORDERS)))
+        .share(Arc::new(Semaphore::new(MAX_ORDERS)))
 }
 
 async fn watch(
@@ -67,6 +67,6 @@ fn text(status: StatusCode, text: String) -> Response {
 }
 
 /// The maximum number of queued lines. The prompt runs one at a time.
-const MOST_ORDERS: usize = 8;
+const MAX_ORDERS: usize = 8;
 /// The maximum size of a line.
-const MOST_BYTES: usize = 16 << 10;
+const MAX_BYTES: usize = 16 << 10;

@@ -146,7 +146,7 @@ impl Waiter {
                         "a new cluster grants no lock for another {seconds}s"
                     )));
                 }
-                Stand::Coming if started.elapsed() >= wait + PATIENCE => break,
+                Stand::Coming if started.elapsed() >= wait + JOIN_TIMEOUT => break,
                 Stand::Lost(_) | Stand::Left => break,
                 Stand::Coming | Stand::Waiting { .. } | Stand::Closed { .. } => {}
             }
@@ -214,5 +214,5 @@ fn milliseconds(span: Duration) -> u64 {
 const MAX_WAITING: usize = 64;
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 /// How long the cluster may take to tell a place where it stands.
-const PATIENCE: Duration = Duration::from_secs(5);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

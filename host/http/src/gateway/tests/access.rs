@@ -145,13 +145,13 @@ fn a_file_has_a_token_on_each_line_and_is_read_again() {
     assert_eq!([with("first-first-first"), with("second-second-second")], [200, 200]);
     let files = access.files().unwrap();
     write("bad");
-    files.look();
-    files.look();
+    files.reload();
+    files.reload();
     assert_eq!(with("first-first-first"), 200, "what is of no use is not taken");
     write("third-third-third-third");
-    files.look();
+    files.reload();
     assert_eq!(with("first-first-first"), 200, "the file may still be written");
-    files.look();
+    files.reload();
     assert_eq!([with("first-first-first"), with("third-third-third-third")], [401, 200]);
 }
 
@@ -167,7 +167,7 @@ fn a_token_file_that_was_refused_for_its_mode_is_loaded_after_chmod() {
     let access = access(&settings, true);
     let old = || status(&access, "/v1/kv/a", &[("authorization", "Bearer first-first-first")]);
     let files = access.files().unwrap();
-    let is_stale = || [files.look(), files.look()][1];
+    let is_stale = || [files.reload(), files.reload()][1];
     fs::write(&path, "second-second-second").unwrap();
     chmod(0o644);
     assert_eq!((is_stale(), old()), (true, 200));

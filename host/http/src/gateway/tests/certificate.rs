@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use super::{HELLO, PATIENT, SHORT, ask, connect, expect, local, start};
 use crate::gateway::certificate::{Expiry, open, provider};
-use crate::gateway::files::Look as _;
+use crate::gateway::files::Reload as _;
 use crate::gateway::settings::Certificate;
 
 struct Files {
@@ -167,6 +167,6 @@ fn a_chain_expires_with_its_first_certificate_and_a_renewal_is_noticed() {
     assert_eq!(watched.value().expiry, Some(Expiry(1_577_836_800)));
     // From 2050 on, dates have another encoding.
     fs::write(&files.certificate.chain, until(2060)).unwrap();
-    assert_eq!([watched.look(), watched.look()], [false; 2]);
+    assert_eq!([watched.reload(), watched.reload()], [false; 2]);
     assert_eq!(watched.value().expiry, Some(Expiry(2_840_140_800)));
 }

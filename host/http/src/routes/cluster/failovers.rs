@@ -11,7 +11,7 @@ use coracle::NodeId;
 use serde::Serialize;
 use tokio::time::sleep;
 
-use super::lookout::Lookout;
+use super::cached::CachedQuery;
 use crate::clients::Clients;
 use crate::routes::locks::{holder, lines};
 
@@ -53,13 +53,13 @@ impl Failovers {
 
     /// Records failovers for as long as the runtime runs.
     pub async fn record(self: Arc<Self>, clients: Arc<Clients>) {
-        let status = Lookout::new(|client| Ok(client.session().status_of_any()?));
-        let locks = Lookout::new(|client| lines(client, None));
+        let status = CachedQuery::new(|client| Ok(client.session().status_of_any()?));
+        let locks = CachedQuery::new(|client| lines(client, None));
         let mut read_at = None;
         loop {
             sleep(INTERVAL).await;
             // A node that does not answer is reported by the probes. The next round tries again.
-            let Ok(status) = status.look(Arc::clone(&clients)).await else { continue };
+            let Ok(status) = status.get(Arc::clone(&clients)).await else { continue };
             let Some(leader) = status.leader else { continue };
             self.history().see_leader(leader, status.term.0);
             let position = Some((status.epoch, status.commit));
@@ -69,7 +69,7 @@ impl Failovers {
             if position == read_at || is_witness || !may_have_locks {
                 continue;
             }
-            let Ok(lines) = locks.look(Arc::clone(&clients)).await else { continue };
+            let Ok(lines) = locks.get(Arc::clone(&clients)).await else { continue };
             let holders = lines.iter().filter_map(|line| {
                 holder(line).map(|place| (line.name.clone(), (place.who.clone(), place.token)))
             });

@@ -14,7 +14,7 @@ use coracle_store::{Client, Content, Item, StoreError, Version, json};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 
-use crate::clients::{Clients, Trouble};
+use crate::clients::{Clients, RequestError};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
@@ -73,7 +73,7 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
             let part = clients.with(move |client| Ok((rest.part(client)?, rest))).await;
             // Closing the connection is the only way left to report it.
             let (part, rest) =
-                part.map_err(|trouble: Trouble| io::Error::other(format!("{trouble:?}")))?;
+                part.map_err(|trouble: RequestError| io::Error::other(format!("{trouble:?}")))?;
             Ok(Some((part, (clients, rest))))
         });
         Body::from_stream(iter([Ok::<_, io::Error>(first)]).chain(others))

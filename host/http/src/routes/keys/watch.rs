@@ -17,14 +17,14 @@ use serde_json::json;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::clients::{Clients, Trouble};
+use crate::clients::{Clients, RequestError};
 use crate::reply::Problem;
 use crate::routes::events::{self, LAST_ID, RETRY_MS, comment};
 use crate::routes::parameters::{Parameters, checked, number, version};
 
 /// How far a client has been told: what it has seen of this version, and all before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Place {
+struct Position {
     version: u64,
     /// How many changes of this version it knows.
     known: u32,
@@ -33,7 +33,7 @@ struct Place {
 /// A watch in a thread of its own, and its client.
 struct Teller {
     watch: Watch,
-    place: Place,
+    position: Position,
     /// How many changes of the first version are not told again.
     skipped: u32,
     client: Sender<String>,
@@ -50,25 +50,25 @@ async fn start(clients: &Arc<Clients>, uri: &Uri, headers: &HeaderMap) -> Result
     let prefix = parameters.take("prefix").map(checked).transpose()?;
     let from = parameters
         .version("from")?
-        .map(|from| (Place { version: from.number, known: 0 }, from.epoch));
+        .map(|from| (Position { version: from.number, known: 0 }, from.epoch));
     parameters.end()?;
     if key.is_some() && prefix.is_some() {
         return Err(Problem::bad("watch a key or a prefix, not both"));
     }
     let last = headers.get(LAST_ID).filter(|id| !id.is_empty());
     let wrong = || Problem::bad("Last-Event-ID is not the id of an event");
-    let last = last.map(|id| Place::read(id.as_bytes()).ok_or_else(wrong)).transpose()?;
+    let last = last.map(|id| Position::read(id.as_bytes()).ok_or_else(wrong)).transpose()?;
     let from = last.or(from);
     let permit = WATCHES.try_acquire().map_err(|_| {
-        let why = format!("this node's {MOST_WATCHES} watches are taken: ask another one");
+        let why = format!("this node's {MAX_WATCHES} watches are taken: ask another one");
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
     let begun = clients.with(move |client| {
         let is_prefix = key.is_none();
         let key = key.or(prefix).unwrap_or_default();
         let mut watch = match from {
-            Some((place, epoch)) => {
-                client.watch_from(key, is_prefix, Version { number: place.version, epoch })?
+            Some((position, epoch)) => {
+                client.watch_from(key, is_prefix, Version { number: position.version, epoch })?
             }
             None => client.watch(key, is_prefix, None)?,
         };
@@ -81,20 +81,20 @@ async fn start(clients: &Arc<Clients>, uri: &Uri, headers: &HeaderMap) -> Result
         }
     });
     let (watch, first) = begun.await.map_err(|trouble| match trouble {
-        Trouble::Store(StoreError::FormedAnew, _) => Problem::new(
+        RequestError::Store(StoreError::FormedAnew, _) => Problem::new(
             StatusCode::GONE,
             "the cluster has not got to that version, or was formed anew: list the keys, and watch from there",
         ),
-        Trouble::Store(error @ StoreError::OtherEpoch, _) => Problem::new(StatusCode::GONE, error.to_string()),
+        RequestError::Store(error @ StoreError::OtherEpoch, _) => Problem::new(StatusCode::GONE, error.to_string()),
         other => other.into(),
     })?;
-    let place = from.map_or_else(
-        || Place { version: watch.next_cursor().version, known: 0 },
-        |(place, _)| place,
+    let position = from.map_or_else(
+        || Position { version: watch.next_cursor().version, known: 0 },
+        |(position, _)| position,
     );
     let (client, told) = channel(1);
-    let skipped = place.known;
-    let mut teller = Teller { watch, place, skipped, client, _permit: permit };
+    let skipped = position.known;
+    let mut teller = Teller { watch, position, skipped, client, _permit: permit };
     thread::Builder::new()
         .name("watch".to_owned())
         .stack_size(STACK)
@@ -144,14 +144,14 @@ impl Teller {
 
     /// What is told of a change, if the client does not know it.
     fn event(&mut self, event: &Event) -> Option<String> {
-        if event.version != self.place.version {
-            (self.place, self.skipped) = (Place { version: event.version, known: 0 }, 0);
+        if event.version != self.position.version {
+            (self.position, self.skipped) = (Position { version: event.version, known: 0 }, 0);
         }
         if self.skipped > 0 {
             self.skipped -= 1;
             return None;
         }
-        self.place.known += 1;
+        self.position.known += 1;
         let data = json::tagged(json::event(event), Some(self.watch.epoch()));
         Some(format!("id: {}\ndata: {data}\n\n", self.id()))
     }
@@ -160,15 +160,15 @@ impl Teller {
     /// may be forgotten when it asks again.
     fn silence(&mut self) -> String {
         let next = self.watch.next_cursor();
-        if next.skip > 0 || next.version <= self.place.version {
+        if next.skip > 0 || next.version <= self.position.version {
             return ":\n\n".to_owned();
         }
-        (self.place, self.skipped) = (Place { version: next.version, known: 0 }, 0);
+        (self.position, self.skipped) = (Position { version: next.version, known: 0 }, 0);
         format!("id: {}\n\n", self.id())
     }
 
     fn id(&self) -> String {
-        self.place.id(self.watch.epoch())
+        self.position.id(self.watch.epoch())
     }
 
     /// Waits until there is room for it. False if the client has gone; one that takes nothing is closed.
@@ -177,7 +177,7 @@ impl Teller {
     }
 }
 
-impl Place {
+impl Position {
     fn id(self, epoch: Epoch) -> String {
         let (version, known) = (Version { number: self.version, epoch: Some(epoch) }, self.known);
         if known == 0 { version.to_string() } else { format!("{version}.{known}") }
@@ -193,8 +193,8 @@ impl Place {
 }
 
 /// Each takes a thread, two sockets and a connection.
-const MOST_WATCHES: usize = 200;
-static WATCHES: Semaphore = Semaphore::const_new(MOST_WATCHES);
+const MAX_WATCHES: usize = 200;
+static WATCHES: Semaphore = Semaphore::const_new(MAX_WATCHES);
 const STACK: usize = 256 << 10;
 /// How long the first changes are waited for when there may be some.
 const FIRST_LOOK: Duration = Duration::from_millis(200);
@@ -207,12 +207,15 @@ mod tests {
 
     #[test]
     fn an_id_is_the_place_behind_its_event() {
-        for place in [Place { version: 12, known: 0 }, Place { version: 12, known: 3 }] {
-            assert_eq!(Place::read(place.id(Epoch(7)).as_bytes()), Some((place, Some(Epoch(7)))));
+        for position in [Position { version: 12, known: 0 }, Position { version: 12, known: 3 }] {
+            assert_eq!(
+                Position::read(position.id(Epoch(7)).as_bytes()),
+                Some((position, Some(Epoch(7))))
+            );
         }
-        assert_eq!(Place::read(b"12.3"), Some((Place { version: 12, known: 3 }, None)));
+        assert_eq!(Position::read(b"12.3"), Some((Position { version: 12, known: 3 }, None)));
         for id in ["", ".", "1.", ".1", "1.2.3", "-1", "1.99999999999"] {
-            assert_eq!(Place::read(id.as_bytes()), None, "{id}");
+            assert_eq!(Position::read(id.as_bytes()), None, "{id}");
         }
     }
 }

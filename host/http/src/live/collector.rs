@@ -10,36 +10,36 @@ use std::time::{Duration, Instant};
 use coracle::NodeId;
 use serde::Serialize;
 
-use super::asking::Asking;
 use super::clock::now_us;
 use super::flights::{Flight, Flights};
-use super::picture::{Answers, Picture};
+use super::observation::Observation;
+use super::polling::Pollers;
 use super::scene::Fate;
-use super::sight::Sight;
+use super::state::{Answers, ClusterState};
 use super::stream::Event;
 use super::tap::Report;
-use super::{Live, Past, Sightings};
+use super::{Carryover, Live, Sightings};
 use crate::clients::Clients;
 
 /// Combines reports and statuses into events.
-pub struct Director {
+pub struct Collector {
     live: Arc<Live>,
     clients: Arc<Clients>,
     sightings: Sightings,
     reports: Receiver<(NodeId, Report)>,
-    asking: Asking,
+    asking: Pollers,
     answers: Answers,
     /// The current stories and scene.
-    past: Past,
+    past: Carryover,
     /// Current and former addresses, since reports may arrive late.
     addresses: HashMap<SocketAddr, NodeId>,
     /// Recent observations, held until all earlier ones have arrived.
-    sights: Vec<(NodeId, Sight)>,
+    sights: Vec<(NodeId, Observation)>,
     flights: Flights,
     total: u64,
     since_us: u64,
     started: Instant,
-    told: Option<(Picture, Instant)>,
+    told: Option<(ClusterState, Instant)>,
 }
 
 /// `event: cluster`.
@@ -47,10 +47,10 @@ pub struct Director {
 struct Now<'a> {
     now_us: u64,
     #[serde(flatten)]
-    picture: &'a Picture,
+    picture: &'a ClusterState,
 }
 
-impl Director {
+impl Collector {
     /// Takes over the previous thread's state.
     pub fn new(live: Arc<Live>, clients: Arc<Clients>) -> Self {
         let (sightings, reports) = Sightings::new();
@@ -59,7 +59,7 @@ impl Director {
         drop(state);
         Self {
             live,
-            asking: Asking::new(Arc::clone(&clients)),
+            asking: Pollers::new(Arc::clone(&clients)),
             clients,
             sightings,
             reports,
@@ -82,7 +82,7 @@ impl Director {
         loop {
             if self.live.is_watched() {
                 watched = Instant::now();
-            } else if watched.elapsed() >= PATIENCE {
+            } else if watched.elapsed() >= LINGER {
                 self.past.stories.pause();
                 self.past.until_us = now_us();
                 if self.live.end(&mut self.past) {
@@ -124,7 +124,7 @@ impl Director {
         if !is_known && self.started.elapsed() < FIRST_LIMIT {
             return;
         }
-        let picture = Picture::new(&self.past.scene, &self.answers);
+        let picture = ClusterState::new(&self.past.scene, &self.answers);
         let is_news = self
             .told
             .as_ref()
@@ -139,14 +139,14 @@ impl Director {
         let now = now_us();
         let mut missed = 0;
         // Bounded, however fast reports arrive.
-        for (node, report) in self.reports.try_iter().take(super::MOST_REPORTS) {
+        for (node, report) in self.reports.try_iter().take(super::MAX_REPORTS) {
             let Report { since_us, sights, unsent, unreceived } = report;
-            self.flights.be_sure(node, if unreceived > 0 { now } else { since_us });
+            self.flights.observe_since(node, if unreceived > 0 { now } else { since_us });
             missed += u64::from(unsent);
             self.sights.extend(sights.into_iter().map(|sight| (node, sight)));
         }
         if self.sightings.take_missed() {
-            self.past.scene.nodes.iter().for_each(|node| self.flights.be_sure(node.id, now));
+            self.past.scene.nodes.iter().for_each(|node| self.flights.observe_since(node.id, now));
         }
         self.sights.sort_by_key(|(_, sight)| sight.at_us);
         let settled = now.saturating_sub(SETTLED_AFTER_US);
@@ -167,7 +167,7 @@ impl Director {
         flights.extend(lost);
         let count = |flights: &[Flight]| u64::try_from(flights.len()).unwrap_or(u64::MAX);
         self.total += count(&flights) + missed + unsure;
-        let flights = chosen(flights);
+        let flights = sample(flights);
         if flights.is_empty() && missed + unsure == 0 {
             return;
         }
@@ -179,19 +179,19 @@ impl Director {
 }
 
 /// Selects as many messages as a browser can show: elections first, then a sample of the rest.
-fn chosen(mut flights: Vec<Flight>) -> Vec<Flight> {
+fn sample(mut flights: Vec<Flight>) -> Vec<Flight> {
     flights.sort_by_key(Flight::at_us);
-    if flights.len() <= MOST_MESSAGES {
+    if flights.len() <= MAX_MESSAGES {
         return flights;
     }
     let is_rare = |flight: &Flight| flight.kind.elects();
-    let rare = flights.iter().filter(|flight| is_rare(flight)).count().min(MOST_MESSAGES);
+    let rare = flights.iter().filter(|flight| is_rare(flight)).count().min(MAX_MESSAGES);
     let lost = flights.iter().filter(|flight| flight.lost && !is_rare(flight)).count();
     // Losses may take half of what is left.
-    let lost = Share::new(lost, lost.min((MOST_MESSAGES - rare) / 2));
+    let lost = Sampler::new(lost, lost.min((MAX_MESSAGES - rare) / 2));
     let others = flights.len() - rare - lost.of;
-    let others = Share::new(others, MOST_MESSAGES - rare - lost.most);
-    let (mut rare, mut lost, mut others) = (Share::new(rare, rare), lost, others);
+    let others = Sampler::new(others, MAX_MESSAGES - rare - lost.most);
+    let (mut rare, mut lost, mut others) = (Sampler::new(rare, rare), lost, others);
     flights.retain(|flight| {
         let share = if is_rare(flight) {
             &mut rare
@@ -206,13 +206,13 @@ fn chosen(mut flights: Vec<Flight>) -> Vec<Flight> {
 }
 
 /// Selects `most` out of `of` items, evenly spaced.
-struct Share {
+struct Sampler {
     of: usize,
     most: usize,
     seen: usize,
 }
 
-impl Share {
+impl Sampler {
     const fn new(of: usize, most: usize) -> Self {
         Self { of, most, seen: 0 }
     }
@@ -230,18 +230,18 @@ fn json(value: &impl Serialize) -> Option<Arc<str>> {
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for a browser to reconnect.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LINGER: Duration = Duration::from_secs(3);
 const LONGEST_SILENCE: Duration = Duration::from_secs(2);
 /// How long the first picture waits for silent nodes.
 const FIRST_LIMIT: Duration = Duration::from_secs(1);
 /// The delay after which all nodes' reports have arrived.
 const SETTLED_AFTER_US: u64 = 50_000;
 /// The maximum number of messages in one event.
-const MOST_MESSAGES: usize = 200;
+const MAX_MESSAGES: usize = 200;
 
 #[cfg(test)]
 mod tests {
-    use super::super::sight::Kind;
+    use super::super::observation::Kind;
     use super::*;
 
     fn flight(at_us: u64, kind: Kind, lost: bool) -> Flight {
@@ -257,21 +257,21 @@ mod tests {
             1..100 => flight(at, Kind::Append, true),
             _ => flight(at, Kind::Append, false),
         });
-        let chosen = chosen(all.collect());
-        assert_eq!(chosen.len(), MOST_MESSAGES);
-        let count = |which: fn(&Flight) -> bool| chosen.iter().filter(|it| which(it)).count();
+        let sample = sample(all.collect());
+        assert_eq!(sample.len(), MAX_MESSAGES);
+        let count = |which: fn(&Flight) -> bool| sample.iter().filter(|it| which(it)).count();
         assert_eq!(count(|flight| flight.kind == Kind::Vote), 10);
         assert_eq!(count(|flight| flight.lost), 95);
-        assert!(chosen.is_sorted_by_key(Flight::at_us));
+        assert!(sample.is_sorted_by_key(Flight::at_us));
         // The sample covers the whole period.
-        assert!(chosen.last().unwrap().at_us() > 9_800);
+        assert!(sample.last().unwrap().at_us() > 9_800);
     }
 
     #[test]
     fn a_few_are_all_told() {
         let few: Vec<Flight> = (0..200).map(|at| flight(at, Kind::Append, false)).collect();
-        assert_eq!(chosen(few.clone()), few);
+        assert_eq!(sample(few.clone()), few);
         let storm = (0..500).map(|at| flight(at, Kind::Vote, at % 2 == 0)).collect();
-        assert_eq!(chosen(storm).len(), MOST_MESSAGES);
+        assert_eq!(sample(storm).len(), MAX_MESSAGES);
     }
 }

@@ -16,11 +16,11 @@ use tokio::sync::watch;
 use super::access::Access;
 use super::bodies::Bodies;
 use super::certificate::Encryption;
-use super::places::Place;
 use super::settings::Limits;
+use super::slots::Slot;
 
 /// The state that all connections share.
-pub struct Front {
+pub struct Frontend {
     routes: TowerToHyperService<Router>,
     access: Access,
     bodies: Bodies,
@@ -29,7 +29,7 @@ pub struct Front {
     ending: watch::Receiver<bool>,
 }
 
-impl Front {
+impl Frontend {
     pub fn new(
         routes: Router,
         access: Access,
@@ -55,13 +55,9 @@ impl Front {
         *self.ending.borrow()
     }
 
-    pub async fn answer(
-        &self,
-        request: Request<Incoming>,
-        place: &Arc<Place>,
-    ) -> Response<Tracked> {
-        place.begin();
-        let place = Arc::clone(place);
+    pub async fn answer(&self, request: Request<Incoming>, slot: &Arc<Slot>) -> Response<Tracked> {
+        slot.begin();
+        let slot = Arc::clone(slot);
         let mut response = match self.access.refusal(&request) {
             Some(refusal) => refusal,
             None => self.routed(request).await,
@@ -71,9 +67,9 @@ impl Front {
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
         if response.body().size_hint().exact().is_none() {
-            place.stream();
+            slot.stream();
         }
-        response.map(|body| Tracked { body, place })
+        response.map(|body| Tracked { body, slot })
     }
 
     async fn routed(&self, request: Request<Incoming>) -> Response<Body> {
@@ -95,7 +91,7 @@ impl Front {
 /// A response body that marks its connection as idle when it is dropped.
 pub struct Tracked {
     body: Body,
-    place: Arc<Place>,
+    slot: Arc<Slot>,
 }
 
 impl HttpBody for Tracked {
@@ -120,6 +116,6 @@ impl HttpBody for Tracked {
 
 impl Drop for Tracked {
     fn drop(&mut self) {
-        self.place.end();
+        self.slot.end();
     }
 }

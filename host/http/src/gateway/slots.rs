@@ -8,22 +8,22 @@ use tokio::sync::Notify;
 
 /// The slots of all connections.
 #[derive(Debug)]
-pub struct Places {
-    most: usize,
-    taken: Mutex<Taken>,
+pub struct Slots {
+    limit: usize,
+    taken: Mutex<Occupied>,
 }
 
 #[derive(Debug, Default)]
-struct Taken {
+struct Occupied {
     next: u64,
-    places: HashMap<u64, Arc<Place>>,
+    slots: HashMap<u64, Arc<Slot>>,
 }
 
 /// The slot of one connection.
 #[derive(Debug)]
-pub struct Place {
+pub struct Slot {
     state: Mutex<State>,
-    wanted: Notify,
+    evicted: Notify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,60 +38,60 @@ enum State {
 
 /// Frees its slot when it is dropped.
 #[derive(Debug)]
-pub struct Claim {
-    places: Arc<Places>,
+pub struct SlotGuard {
+    slots: Arc<Slots>,
     id: u64,
-    pub place: Arc<Place>,
+    pub slot: Arc<Slot>,
 }
 
-impl Places {
-    pub fn new(most: usize) -> Self {
-        Self { most, taken: Mutex::default() }
+impl Slots {
+    pub fn new(limit: usize) -> Self {
+        Self { limit, taken: Mutex::default() }
     }
 
     /// Takes a free slot, or evicts the connection that has been idle longest. `None` if all are
     /// busy.
-    pub fn claim(self: &Arc<Self>) -> Option<Claim> {
+    pub fn claim(self: &Arc<Self>) -> Option<SlotGuard> {
         let mut taken = self.lock();
-        if taken.places.len() >= self.most {
-            taken.give_up_one()?;
+        if taken.slots.len() >= self.limit {
+            taken.evict_idle()?;
         }
         let id = taken.next;
         taken.next += 1;
         let state = Mutex::new(State::Waiting(Instant::now()));
-        let place = Arc::new(Place { state, wanted: Notify::new() });
-        taken.places.insert(id, Arc::clone(&place));
+        let slot = Arc::new(Slot { state, evicted: Notify::new() });
+        taken.slots.insert(id, Arc::clone(&slot));
         drop(taken);
-        Some(Claim { places: Arc::clone(self), id, place })
+        Some(SlotGuard { slots: Arc::clone(self), id, slot })
     }
 
     /// Closes the connection that has been idle longest, if there is one.
-    pub fn give_up_one(&self) -> bool {
-        self.lock().give_up_one().is_some()
+    pub fn evict_idle(&self) -> bool {
+        self.lock().evict_idle().is_some()
     }
 
     pub fn are_free(&self) -> bool {
-        self.lock().places.is_empty()
+        self.lock().slots.is_empty()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Taken> {
+    fn lock(&self) -> MutexGuard<'_, Occupied> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Taken {
-    fn give_up_one(&mut self) -> Option<()> {
-        let idle = self.places.iter().filter_map(|(id, place)| match place.state() {
-            State::Waiting(since) if since.elapsed() >= SHORTEST_WAIT => Some((since, *id)),
+impl Occupied {
+    fn evict_idle(&mut self) -> Option<()> {
+        let idle = self.slots.iter().filter_map(|(id, slot)| match slot.state() {
+            State::Waiting(since) if since.elapsed() >= MIN_IDLE => Some((since, *id)),
             State::Waiting(_) | State::Answering | State::Streaming => None,
         });
         let (_, id) = idle.min()?;
-        self.places.remove(&id)?.wanted.notify_one();
+        self.slots.remove(&id)?.evicted.notify_one();
         Some(())
     }
 }
 
-impl Place {
+impl Slot {
     /// Marks the start of a request.
     pub fn begin(&self) {
         self.set(State::Answering);
@@ -113,8 +113,8 @@ impl Place {
     }
 
     /// Waits until the connection is evicted.
-    pub async fn wanted(&self) {
-        self.wanted.notified().await;
+    pub async fn evicted(&self) {
+        self.evicted.notified().await;
     }
 
     fn state(&self) -> State {
@@ -126,11 +126,11 @@ impl Place {
     }
 }
 
-impl Drop for Claim {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
-        self.places.lock().places.remove(&self.id);
+        self.slots.lock().slots.remove(&self.id);
     }
 }
 
 /// A connection that has been idle for less time may be about to send a request.
-const SHORTEST_WAIT: Duration = Duration::from_secs(1);
+const MIN_IDLE: Duration = Duration::from_secs(1);

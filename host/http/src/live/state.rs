@@ -9,7 +9,7 @@ use super::scene::{Actor, Fate, Scene};
 
 /// All nodes and the network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Picture {
+pub struct ClusterState {
     can_order: bool,
     nodes: Vec<Node>,
     groups: Vec<Vec<u32>>,
@@ -57,7 +57,7 @@ impl Answers {
     }
 }
 
-impl Picture {
+impl ClusterState {
     /// Combines the program's view with the nodes' statuses.
     pub fn new(scene: &Scene, answers: &Answers) -> Self {
         let ids = |group: &Vec<NodeId>| group.iter().map(|id| id.0).collect();

@@ -15,29 +15,29 @@ use super::scene::Scene;
 use crate::clients::Clients;
 
 /// A node's status, or `None` if it did not answer.
-pub type Said = (NodeId, Option<Status>);
+pub type Polled = (NodeId, Option<Status>);
 
 /// The set of polled nodes.
-pub struct Asking {
+pub struct Pollers {
     clients: Arc<Clients>,
-    asked: HashMap<NodeId, (SocketAddr, Wanted)>,
-    tell: SyncSender<Said>,
-    said: Receiver<Said>,
+    asked: HashMap<NodeId, (SocketAddr, StopOnDrop)>,
+    tell: SyncSender<Polled>,
+    said: Receiver<Polled>,
 }
 
 /// Stops a node's polling thread when it is dropped.
-struct Wanted(Arc<AtomicBool>);
+struct StopOnDrop(Arc<AtomicBool>);
 
-impl Drop for Wanted {
+impl Drop for StopOnDrop {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Relaxed);
     }
 }
 
-impl Asking {
+impl Pollers {
     /// Creates an empty set.
     pub fn new(clients: Arc<Clients>) -> Self {
-        let (tell, said) = sync_channel(MOST_ANSWERS);
+        let (tell, said) = sync_channel(MAX_ANSWERS);
         Self { clients, asked: HashMap::new(), tell, said }
     }
 
@@ -49,16 +49,16 @@ impl Asking {
         for node in &scene.nodes {
             if !self.asked.contains_key(&node.id) {
                 let wanted = Arc::new(AtomicBool::new(true));
-                let asker = Asker {
+                let poller = Poller {
                     clients: Arc::clone(&self.clients),
                     node: (node.id, node.address),
                     wanted: Arc::clone(&wanted),
                     tell: self.tell.clone(),
                 };
                 let name = format!("asks {}", node.id);
-                match thread::Builder::new().name(name).spawn(move || asker.run()) {
+                match thread::Builder::new().name(name).spawn(move || poller.run()) {
                     Ok(_) => {
-                        self.asked.insert(node.id, (node.address, Wanted(wanted)));
+                        self.asked.insert(node.id, (node.address, StopOnDrop(wanted)));
                     }
                     Err(error) => debug!("no thread to ask node {}: {error}", node.id),
                 }
@@ -67,19 +67,19 @@ impl Asking {
     }
 
     /// The results since the last call.
-    pub fn answers(&self) -> impl Iterator<Item = Said> {
-        self.said.try_iter().take(MOST_ANSWERS)
+    pub fn answers(&self) -> impl Iterator<Item = Polled> {
+        self.said.try_iter().take(MAX_ANSWERS)
     }
 }
 
-struct Asker {
+struct Poller {
     clients: Arc<Clients>,
     node: (NodeId, SocketAddr),
     wanted: Arc<AtomicBool>,
-    tell: SyncSender<Said>,
+    tell: SyncSender<Polled>,
 }
 
-impl Asker {
+impl Poller {
     fn run(self) {
         let (id, address) = self.node;
         let session = self.clients.backend().session();
@@ -100,4 +100,4 @@ impl Asker {
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const SILENT_INTERVAL: Duration = Duration::from_millis(300);
-const MOST_ANSWERS: usize = 256;
+const MAX_ANSWERS: usize = 256;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A datagram that a node has sent or received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sight {
+pub struct Observation {
     /// Whether it was sent rather than received.
     pub is_sent: bool,
     /// When, by the [clock](super::clock::now_us) of the machine.
@@ -31,7 +31,7 @@ pub struct Sight {
 }
 
 /// The description of a message, without its route and time.
-pub struct Words {
+pub struct Description {
     pub kind: Kind,
     pub term: Option<u64>,
     pub granted: Option<bool>,
@@ -44,10 +44,10 @@ pub fn elects(datagram: &[u8]) -> bool {
 }
 
 /// Describes a datagram. Returns `None` for status polls, which observers send all the time.
-pub fn words(datagram: &[u8]) -> Option<Words> {
+pub fn words(datagram: &[u8]) -> Option<Description> {
     let Ok((_, message)) = decode(datagram, &FastChecksum) else {
         let text = beside(datagram);
-        return Some(Words { kind: Kind::Other, term: None, granted: None, text });
+        return Some(Description { kind: Kind::Other, term: None, granted: None, text });
     };
     let (mut term, mut granted) = (common::term(&message), None);
     match &message {
@@ -59,7 +59,7 @@ pub fn words(datagram: &[u8]) -> Option<Words> {
         _ => {}
     }
     let (kind, text) = (Kind::of(&message), common::text(&message));
-    Some(Words { kind, term: term.map(|term| term.0), granted, text })
+    Some(Description { kind, term: term.map(|term| term.0), granted, text })
 }
 
 const fn is_about_state(want: &Want<'_>) -> bool {
