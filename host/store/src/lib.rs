@@ -11,6 +11,7 @@ pub mod direct;
 pub mod health;
 pub mod integer;
 pub mod json;
+mod local;
 pub mod lock;
 mod machine;
 mod numbers;
@@ -24,6 +25,7 @@ pub use client::{
 };
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
+pub use local::{CommandError, Committed, LocalClient, LocalWatch};
 pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store};
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;

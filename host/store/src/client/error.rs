@@ -65,7 +65,7 @@ impl StoreError {
     }
 
     /// The error for a change whose command has `bytes`, more than `limit`.
-    pub(super) fn too_long(change: &Change, bytes: usize, limit: usize) -> Self {
+    pub(crate) fn too_long(change: &Change, bytes: usize, limit: usize) -> Self {
         let (conditions, operations) = (conditions(&change.conditions), operations(change, None));
         let conditions = (1..).zip(&conditions).map(|(place, it)| (size(it), "condition", place));
         let operations = (1..).zip(&operations).map(|(place, it)| (size(it), "operation", place));

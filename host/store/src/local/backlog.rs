@@ -1,0 +1,80 @@
+//! The changes that a member has applied and its feed has yet to dispatch.
+
+use std::sync::Arc;
+
+use coracle_machines::store::Cursor;
+
+use crate::direct::Recorded;
+use crate::{Content, Event, Store, What};
+
+/// Collected after each round of the member's loop, because a few long values can push a change
+/// out of the history before the feed's thread runs.
+#[derive(Debug)]
+pub(super) struct Backlog {
+    pub(super) entries: Vec<Entry>,
+    /// The version after the entries, if it left the history before it was collected.
+    pub(super) missed: Option<u64>,
+    /// The first version that has been neither collected nor missed.
+    pub(super) next: u64,
+}
+
+/// A change without its long value, which a stalled watch would otherwise keep in memory.
+#[derive(Debug)]
+pub(super) struct Entry {
+    change: Recorded,
+    omitted_bytes: Option<usize>,
+}
+
+impl Backlog {
+    pub(super) const fn new(next: u64) -> Self {
+        Self { entries: Vec::new(), missed: None, next }
+    }
+
+    /// Adds the store's new changes, unless it is full.
+    pub(super) fn collect(&mut self, store: &Store) {
+        if self.entries.len() < MAX_ENTRIES {
+            self.catch_up(store);
+        }
+    }
+
+    /// Removes everything up to the store's present version.
+    pub(super) fn take(&mut self, store: &Store) -> Self {
+        self.catch_up(store);
+        std::mem::replace(self, Self::new(self.next))
+    }
+
+    fn catch_up(&mut self, store: &Store) {
+        if self.missed.is_none() {
+            match store.changes_since(&[], true, Cursor { version: self.next, skip: 0 }, usize::MAX)
+            {
+                Ok(new) => self.entries.extend(new.changes.into_iter().map(Entry::from)),
+                Err(_) => self.missed = Some(self.next),
+            }
+        }
+        self.next = self.next.max(store.version() + 1);
+    }
+}
+
+impl Entry {
+    pub(super) fn key(&self) -> &[u8] {
+        &self.change.key
+    }
+
+    pub(super) fn event(&self) -> Arc<Event> {
+        let mut event = self.change.to_event();
+        if let Some(length) = self.omitted_bytes {
+            event.what = What::Set(Content::Long(length));
+        }
+        Arc::new(event)
+    }
+}
+
+impl From<Recorded> for Entry {
+    fn from(mut change: Recorded) -> Self {
+        let long = change.value.take_if(|value| value.len() > MAX_INLINE_BYTES);
+        Self { change, omitted_bytes: long.map(|value| value.len()) }
+    }
+}
+
+const MAX_INLINE_BYTES: usize = 1024;
+const MAX_ENTRIES: usize = 16_384;

@@ -1,0 +1,282 @@
+//! The thread that distributes a member's changes to its watches.
+//!
+//! The member's loop only signals this thread and clones references to changes. It never takes a
+//! watch's lock, so neither slow nor numerous watches can delay it.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use coracle::Epoch;
+use coracle_machines::store::Cursor;
+use coracle_server::{Failure, Handle};
+
+use super::backlog::{Backlog, Entry};
+use super::inbox::{Fetched, Inbox};
+use super::lock;
+use crate::direct::Changes;
+use crate::{Store, StoreError};
+
+/// The watches of one epoch. Its thread exits soon after it is dropped.
+#[derive(Debug)]
+pub(super) struct Feed {
+    epoch: Epoch,
+    /// All changes before this version have been dispatched.
+    next_version: AtomicU64,
+    /// Locked only by the member's thread.
+    backlog: Arc<Mutex<Backlog>>,
+    /// `None` once the feed has failed.
+    index: Mutex<Option<Index>>,
+    /// The watches that wait for changes from the history.
+    fetching: Mutex<VecDeque<Weak<Subscription>>>,
+    signal: SyncSender<()>,
+}
+
+/// The part of a watch that the feed shares.
+#[derive(Debug)]
+pub(super) struct Subscription {
+    key: Arc<[u8]>,
+    is_prefix: bool,
+    inbox: Mutex<Inbox>,
+}
+
+/// Finds the subscriptions of a key, at a cost that does not depend on unrelated ones.
+#[derive(Debug, Default)]
+struct Index {
+    /// Grouped by key or prefix, and then identified by their address.
+    groups: HashMap<Arc<[u8]>, HashMap<usize, Arc<Subscription>>>,
+    /// The number of watched prefixes of each length.
+    prefix_lengths: BTreeMap<usize, usize>,
+}
+
+impl Subscription {
+    pub(super) const fn new(key: Arc<[u8]>, is_prefix: bool, inbox: Inbox) -> Self {
+        Self { key, is_prefix, inbox: Mutex::new(inbox) }
+    }
+
+    pub(super) fn inbox(&self) -> MutexGuard<'_, Inbox> {
+        lock(&self.inbox)
+    }
+}
+
+impl Feed {
+    /// Starts a feed at `version`, which must not be beyond the member's next one.
+    pub(super) fn start(
+        member: Handle<Store>,
+        epoch: Epoch,
+        version: u64,
+        first: &Arc<Subscription>,
+    ) -> Result<Arc<Self>, StoreError> {
+        let (signal, signals) = sync_channel(1);
+        let mut index = Index::default();
+        index.insert(first);
+        let backlog = Arc::new(Mutex::new(Backlog::new(version)));
+        let feed = Arc::new(Self {
+            epoch,
+            backlog: Arc::clone(&backlog),
+            next_version: AtomicU64::new(version),
+            index: Mutex::new(Some(index)),
+            fetching: Mutex::default(),
+            signal: signal.clone(),
+        });
+        member.follow(move |node| {
+            lock(&backlog).collect(node.machine());
+            signal.try_send(()) != Err(TrySendError::Disconnected(()))
+        });
+        let weak = Arc::downgrade(&feed);
+        thread::Builder::new()
+            .name("watches".to_owned())
+            .spawn(move || run(&weak, &member, &signals))
+            .map_err(|error| Failure::Refused(format!("no thread for watches: {error}")))?;
+        Ok(feed)
+    }
+
+    pub(super) const fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    pub(super) fn next_version(&self) -> u64 {
+        self.next_version.load(Ordering::Acquire)
+    }
+
+    /// Adds a watch. Returns false if the feed has failed.
+    pub(super) fn subscribe(&self, subscription: &Arc<Subscription>) -> bool {
+        lock(&self.index).as_mut().map(|index| index.insert(subscription)).is_some()
+    }
+
+    pub(super) fn unsubscribe(&self, subscription: &Arc<Subscription>) {
+        if let Some(index) = &mut *lock(&self.index) {
+            index.remove(subscription);
+        }
+    }
+
+    /// Schedules a read of the history for a watch.
+    pub(super) fn fetch_for(&self, subscription: &Arc<Subscription>) {
+        lock(&self.fetching).push_back(Arc::downgrade(subscription));
+        self.wake();
+    }
+
+    fn wake(&self) {
+        // If this fails, a signal is already waiting, or the thread has ended all watches.
+        let _sent = self.signal.try_send(());
+    }
+
+    /// Reads the new changes and some watches' history from one state of the store, so that a
+    /// watch that catches up joins the live changes without a gap.
+    fn advance(&self, member: &Handle<Store>) -> Result<(), StoreError> {
+        let (epoch, backlog, batch) = (self.epoch, Arc::clone(&self.backlog), self.take_fetches());
+        let pending = member.begin_look(move |node| {
+            let store = node.machine();
+            let fetch = |(watch, cursor): (Arc<Subscription>, Cursor)| {
+                (store.changes_since(&watch.key, watch.is_prefix, cursor, FETCHED_CHANGES), watch)
+            };
+            (node.raft().hard_state().epoch == epoch).then(|| {
+                (lock(&backlog).take(store), batch.into_iter().map(fetch).collect::<Vec<_>>())
+            })
+        });
+        let (live, fetched) = pending.wait()?.ok_or(StoreError::FormedAnew)?;
+        live.entries.iter().for_each(|entry| self.dispatch(entry));
+        if let Some(missed) = live.missed {
+            // Each watch finds out whether that affects it.
+            let index = lock(&self.index);
+            index.iter().flat_map(Index::all).for_each(|watch| watch.inbox().fall_back(missed));
+        }
+        self.next_version.store(live.next, Ordering::Release);
+        for (changes, watch) in fetched {
+            match changes {
+                Ok(Changes { next, has_more, changes, .. }) => {
+                    let events = changes.into_iter().map(|it| Entry::from(it).event()).collect();
+                    watch.inbox().finish_fetch(Fetched { events, next, has_more });
+                }
+                Err(from) => watch.inbox().end(&StoreError::Forgotten { from }),
+            }
+        }
+        Ok(())
+    }
+
+    fn take_fetches(&self) -> Vec<(Arc<Subscription>, Cursor)> {
+        let mut fetching = lock(&self.fetching);
+        let count = fetching.len().min(FETCHES_PER_ROUND);
+        let batch: Vec<_> = fetching.drain(..count).filter_map(|watch| watch.upgrade()).collect();
+        if !fetching.is_empty() {
+            self.wake();
+        }
+        drop(fetching);
+        let with_cursor = |watch: Arc<Subscription>| {
+            let cursor = watch.inbox().cursor()?;
+            Some((watch, cursor))
+        };
+        batch.into_iter().filter_map(with_cursor).collect()
+    }
+
+    fn dispatch(&self, entry: &Entry) {
+        let (index, mut shared) = (lock(&self.index), None);
+        for watch in index.iter().flat_map(|index| index.matching(entry.key())) {
+            watch.inbox().push(shared.get_or_insert_with(|| entry.event()));
+        }
+    }
+
+    fn fail(&self, error: &StoreError) {
+        let index = lock(&self.index).take();
+        index.iter().flat_map(Index::all).for_each(|watch| watch.inbox().end(error));
+    }
+}
+
+fn run(feed: &Weak<Feed>, member: &Handle<Store>, signals: &Receiver<()>) {
+    let mut checked = Instant::now();
+    let confirmed = Arc::new(Mutex::new(checked));
+    loop {
+        // A timeout is as good as a signal: it only leads to another look.
+        let _signal = signals.recv_timeout(CHECK_INTERVAL.saturating_sub(checked.elapsed()));
+        let Some(feed) = feed.upgrade() else { return };
+        if let Err(error) = feed.advance(member) {
+            return feed.fail(&error);
+        }
+        // Silence on a member that is cut off would look like "no changes".
+        if lock(&confirmed).elapsed() >= MAX_SILENCE {
+            return feed.fail(&Failure::Refused("the cluster does not answer".to_owned()).into());
+        }
+        if checked.elapsed() >= CHECK_INTERVAL {
+            checked = Instant::now();
+            let confirmed = Arc::clone(&confirmed);
+            member.begin_read_node_within(MAX_SILENCE, |_| ()).then(move |outcome| {
+                if outcome.is_ok() {
+                    *lock(&confirmed) = Instant::now();
+                }
+            });
+        }
+    }
+}
+
+impl Index {
+    fn insert(&mut self, watch: &Arc<Subscription>) {
+        let group = self.groups.entry(Arc::clone(&watch.key)).or_default();
+        group.insert(Arc::as_ptr(watch).addr(), Arc::clone(watch));
+        if watch.is_prefix {
+            *self.prefix_lengths.entry(watch.key.len()).or_default() += 1;
+        }
+    }
+
+    fn remove(&mut self, watch: &Arc<Subscription>) {
+        let Some(group) = self.groups.get_mut(&watch.key) else { return };
+        group.remove(&Arc::as_ptr(watch).addr());
+        if group.is_empty() {
+            self.groups.remove(&watch.key);
+        }
+        if watch.is_prefix
+            && let Some(count) = self.prefix_lengths.get_mut(&watch.key.len())
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.prefix_lengths.remove(&watch.key.len());
+            }
+        }
+    }
+
+    fn matching<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Arc<Subscription>> {
+        let group = |key: &[u8]| self.groups.get(key).into_iter().flat_map(HashMap::values);
+        let shorter = self.prefix_lengths.range(..key.len()).map(|(length, _)| &key[..*length]);
+        group(key).chain(shorter.flat_map(group).filter(|watch| watch.is_prefix))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Arc<Subscription>> {
+        self.groups.values().flat_map(HashMap::values)
+    }
+}
+
+/// These two bound the work that lagging watches add to one round of the member's loop.
+const FETCHES_PER_ROUND: usize = 64;
+const FETCHED_CHANGES: usize = 16;
+/// The interval between checks that the member still reaches a majority.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_SILENCE: Duration = Duration::from_secs(12);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_matches_its_own_watches_and_those_of_its_prefixes() {
+        let mut index = Index::default();
+        let watches = ["", "*", "a", "a*", "ab", "ab*", "abc*", "b*"].map(|name| {
+            let key = name.trim_end_matches('*').as_bytes().into();
+            (name, Arc::new(Subscription::new(key, name.ends_with('*'), Inbox::new(1))))
+        });
+        watches.iter().for_each(|(_, watch)| index.insert(watch));
+        let matching = |index: &Index, key: &str| -> Vec<&str> {
+            let name = |found| watches.iter().find(|(_, it)| Arc::ptr_eq(it, found)).unwrap().0;
+            let mut names: Vec<_> = index.matching(key.as_bytes()).map(name).collect();
+            names.sort_unstable();
+            names
+        };
+        assert_eq!(matching(&index, "ab"), ["*", "a*", "ab", "ab*"]);
+        assert_eq!(matching(&index, ""), ["", "*"]);
+        index.remove(&watches[7].1);
+        assert_eq!(matching(&index, "abcd"), ["*", "a*", "ab*", "abc*"]);
+        watches[..7].iter().for_each(|(_, watch)| index.remove(watch));
+        assert!(index.groups.is_empty() && index.prefix_lengths.is_empty());
+    }
+}
