@@ -76,7 +76,7 @@ impl HttpArguments {
         if let (Some(chain), Some(key)) = (&self.http_cert, &self.http_key) {
             settings.certificate = Some(Certificate { chain: chain.clone(), key: key.clone() });
         }
-        settings.connections = settings.connections.min(open_files() / 2);
+        settings.connections = settings.connections.min(connection_limit(open_files()));
         let gateway = Gateway::start(&settings, backend())?;
         let _first = ENDING.set(gateway.ending());
         Ok(Some(gateway))
@@ -88,6 +88,11 @@ pub fn end() {
     if let Some(ending) = ENDING.get() {
         ending.end();
     }
+}
+
+/// Leaves some file descriptors to the node itself.
+fn connection_limit(files: usize) -> usize {
+    files - (files / 2).min(NODE_FILES)
 }
 
 /// Raises the limit on open files as far as needed and allowed, and returns it.
@@ -118,7 +123,8 @@ impl Backend for Node {
     }
 }
 
-/// Enough for all connections, and as many again for the node.
-const MANY_FILES: u64 = 16_384;
+/// Enough for all connections and the node.
+const MANY_FILES: u64 = 32_768;
+const NODE_FILES: usize = 2048;
 
 static ENDING: OnceLock<Ending> = OnceLock::new();

@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 use coracle::NodeId;
 use coracle_http::{Actor, Backend, Fate, Scene, Sightings, Tap};
 use coracle_server::address::{from_here, place};
-use coracle_server::{Counted, Roster, Session, Traffic};
+use coracle_server::{Counted, Handle, Roster, Session, Traffic};
+use coracle_store::Store;
 
 use crate::http;
 
 /// The node behind a gateway.
 pub struct Node {
     node: http::Node,
+    /// `None` for a witness.
+    member: Option<Handle<Store>>,
     id: NodeId,
     /// The addresses that this node was started with.
     told: Vec<(NodeId, SocketAddr)>,
@@ -31,12 +34,12 @@ struct Members {
 
 impl Node {
     /// Creates the backend for the node of this roster.
-    pub fn new(roster: &Roster, traffic: Traffic, tap: Tap) -> Self {
+    pub fn new(roster: &Roster, member: Option<Handle<Store>>, traffic: Traffic, tap: Tap) -> Self {
         let own = (roster.id, from_here(roster.listen));
         let others = roster.others.iter().filter_map(|peer| Some((peer.id, peer.address?)));
         let told = std::iter::once(own).chain(others).collect();
         let node = http::Node { listen: roster.listen, traffic };
-        Self { node, id: roster.id, told, members: Mutex::default(), tap }
+        Self { node, member, id: roster.id, told, members: Mutex::default(), tap }
     }
 
     /// The current members, refreshed periodically.
@@ -62,6 +65,10 @@ impl Node {
 impl Backend for Node {
     fn session(&self) -> io::Result<Session> {
         self.node.session()
+    }
+
+    fn member(&self) -> Option<Handle<Store>> {
+        self.member.clone()
     }
 
     fn traffic(&self) -> Option<Counted> {

@@ -55,7 +55,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
         let server = || arguments.apply_to_witness(Server::witness());
         let Some(opened) = open(arguments, timing, server)? else { return Ok(()) };
         #[cfg(feature = "http")]
-        let _gateway = opened.answer_http(arguments)?;
+        let _gateway = opened.answer_http(arguments, None)?;
         let Opened { mut steps, faults, .. } = opened;
         if !arguments.is_durable() {
             warn!(
@@ -78,7 +78,7 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     };
     let Some(opened) = open(arguments, timing, server)? else { return Ok(()) };
     #[cfg(feature = "http")]
-    let _gateway = opened.answer_http(arguments)?;
+    let _gateway = opened.answer_http(arguments, Some(opened.steps.handle()))?;
     let Opened { mut steps, faults, roster, .. } = opened;
     if !arguments.is_durable() {
         // At a console that is most often meant.
@@ -132,9 +132,13 @@ struct Opened<M: ThreadMachine> {
 #[cfg(feature = "http")]
 impl<M: ThreadMachine> Opened<M> {
     /// Answers HTTP beside the node, if that is asked for, until what this gives is dropped.
-    fn answer_http(&self, arguments: &NodeArguments) -> io::Result<Option<Gateway>> {
+    fn answer_http(
+        &self,
+        arguments: &NodeArguments,
+        member: Option<Member>,
+    ) -> io::Result<Option<Gateway>> {
         let Self { steps, roster, tap, .. } = self;
-        let node = || live::Node::new(roster, steps.traffic().clone(), tap.clone());
+        let node = || live::Node::new(roster, member, steps.traffic().clone(), tap.clone());
         arguments.http.start(Some(steps.staleness().clone()), || Arc::new(node()))
     }
 }

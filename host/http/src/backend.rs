@@ -2,7 +2,8 @@
 
 use std::io;
 
-use coracle_server::{Counted, Session};
+use coracle_server::{Counted, Handle, Session};
+use coracle_store::Store;
 
 use crate::live::{Scene, Sightings};
 
@@ -13,6 +14,15 @@ pub trait Backend: Send + Sync + 'static {
     /// # Errors
     /// If no socket is available.
     fn session(&self) -> io::Result<Session>;
+
+    /// The member that runs in this process, if there is one. The gateway asks once, and keeps the
+    /// handle until it stops.
+    ///
+    /// With a member, the store's requests need no thread and no socket, and a gateway serves
+    /// 10,000 watches instead of 200.
+    fn member(&self) -> Option<Handle<Store>> {
+        None
+    }
 
     /// The local node's traffic counters, for its metrics. `None` if the gateway serves a whole
     /// cluster.

@@ -29,7 +29,7 @@ use tokio::sync::watch;
 
 use crate::backend::Backend;
 use crate::clients::Clients;
-use crate::routes::{self, Failovers};
+use crate::routes::{self, Dispatcher, Failovers};
 use access::Access;
 use frontend::Frontend;
 use listener::accept;
@@ -53,8 +53,10 @@ impl Gateway {
     /// could connect without a token.
     pub fn start(settings: &Settings, backend: Arc<dyn Backend>) -> io::Result<Self> {
         let (clients, failovers) = (Clients::new(backend), Arc::new(Failovers::default()));
-        let routes = routes::all(Arc::clone(&clients), Arc::clone(&failovers));
-        let gateway = Self::with_routes(settings, routes)?;
+        let routes =
+            routes::all(Arc::clone(&clients), Arc::clone(&failovers), settings.connections);
+        let routes = Dispatcher::with_store(routes, Arc::clone(&clients));
+        let gateway = Self::serve(settings, Limits::default(), routes)?;
         if let Some(runtime) = &gateway.runtime {
             runtime.spawn(failovers.record(clients));
         }
@@ -63,10 +65,10 @@ impl Gateway {
 
     /// Like `start`, but serves other routes.
     pub(crate) fn with_routes(settings: &Settings, routes: Router) -> io::Result<Self> {
-        Self::serve(settings, Limits::default(), routes)
+        Self::serve(settings, Limits::default(), routes.into())
     }
 
-    fn serve(settings: &Settings, limits: Limits, routes: Router) -> io::Result<Self> {
+    fn serve(settings: &Settings, limits: Limits, routes: Dispatcher) -> io::Result<Self> {
         let failed = |error: io::Error| {
             io::Error::new(error.kind(), format!("{}: {error}", settings.listen))
         };

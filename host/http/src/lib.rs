@@ -1,11 +1,14 @@
-//! The HTTP side of a coracle cluster.
+//! An HTTP API for a coracle cluster: the store, locks, probes, metrics and a live page.
 //!
-//! A [`Gateway`] answers HTTP beside a node or a local cluster, in threads of its own: it speaks to the nodes as
-//! any client does, by datagrams, so that nothing a browser does can hold up a node.
+//! A [`Gateway`] serves HTTP on its own thread, next to a node or a local cluster. If its
+//! [`Backend`] provides a [member](Backend::member), the store's requests go straight to it.
+//! Otherwise the gateway uses sessions, like any other client. Either way, no HTTP client can delay
+//! a node.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
 mod backend;
+mod budget;
 mod clients;
 mod gateway;
 pub mod integer;

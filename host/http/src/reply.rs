@@ -1,5 +1,6 @@
 //! JSON responses. An error has an `error` field, and a status that says whether anything happened.
 
+use axum::body::Body;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use coracle_store::json::Unmet;
@@ -10,8 +11,21 @@ use crate::clients::RequestError;
 
 /// Builds a response with one line of JSON.
 pub fn object(status: StatusCode, object: &Value) -> Response {
-    let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-    (status, kind, format!("{object}\n")).into_response()
+    json_line(status, format!("{object}\n"))
+}
+
+/// Like [`object`], for JSON that is already formatted.
+pub fn json_line(status: StatusCode, line: String) -> Response {
+    respond_with(status, "application/json", line.into())
+}
+
+/// Builds a response with space for the usual headers, so that adding them does not reallocate.
+pub fn respond_with(status: StatusCode, kind: &'static str, body: Body) -> Response {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().reserve(8);
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
 }
 
 /// An error response.

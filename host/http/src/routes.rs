@@ -3,7 +3,8 @@
 mod backup;
 mod cluster;
 mod conditions;
-mod events;
+mod dispatch;
+pub mod events;
 mod keys;
 mod live;
 mod locks;
@@ -20,10 +21,13 @@ use axum::{Extension, Router};
 use crate::clients::Clients;
 use crate::reply::Problem;
 pub use cluster::Failovers;
+pub use dispatch::Dispatcher;
+use keys::Watches;
 
-/// All routes.
-pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>) -> Router {
-    let router = table(failovers).router.route_layer(from_fn(conditions::evaluate));
+/// All routes, for a gateway with this many connections.
+pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>, connections: usize) -> Router {
+    let watches = Watches::new(clients.local().is_some(), connections);
+    let router = table(failovers, watches).router.route_layer(from_fn(conditions::evaluate));
     router
         .fallback(async || Problem::new(StatusCode::NOT_FOUND, "there is nothing at this path"))
         .method_not_allowed_fallback(async || {
@@ -32,10 +36,10 @@ pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>) -> Router {
         .with_state(clients)
 }
 
-fn table(failovers: Arc<Failovers>) -> Routes {
+fn table(failovers: Arc<Failovers>, watches: Arc<Watches>) -> Routes {
     let describe = async || ([(header::CONTENT_TYPE, "application/json")], DESCRIPTION);
     let subjects = [
-        keys::routes(),
+        keys::routes(watches),
         locks::routes(),
         cluster::routes(failovers),
         backup::routes(),

@@ -3,6 +3,7 @@
 mod conditions;
 mod epochs;
 mod faults;
+mod load;
 mod watching;
 
 use serde_json::{Value, json};
@@ -21,6 +22,14 @@ fn client(nodes: &Nodes, words: &[&str]) -> Vec<Value> {
 
 fn put(nodes: &Nodes, path: &str, value: &[u8]) -> Answer {
     ask(nodes.web[0], &format!("PUT {path}"), &[], value)
+}
+
+/// The names of a process's threads.
+fn threads(process: &Process) -> Vec<String> {
+    let tasks = std::fs::read_dir(format!("/proc/{}/task", process.id())).unwrap();
+    let names =
+        tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
+    names.map(|name| name.trim_end().to_owned()).collect()
 }
 
 /// The version that an answer names, as its `ETag` and in its object.
@@ -193,6 +202,38 @@ fn several_changes_happen_at_once_or_not_at_all() {
     assert_eq!(get(nodes.web[0], "/v1/kv/long").status, 200);
     let wrong = transact(&nodes, &json!([{ "op": "sett", "key": "a" }]));
     assert!(wrong.status == 400 && wrong.text().contains("sett"), "{wrong:?}");
+}
+
+#[test]
+fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() {
+    // A witness uses sessions.
+    let nodes = Nodes::with_witness();
+    for at in nodes.web {
+        let post = |lines: Value| ask(at, "POST /v1/txn", &[], lines.to_string().as_bytes());
+        let count =
+            |prefix| get(at, &format!("/v1/kv?prefix={prefix}")).json().as_array().unwrap().len();
+        let each = |line: fn(String) -> Value| (0..1500).map(move |it| line(format!("a/{it:04}")));
+        let set =
+            post(each(|key| json!({ "op": "set", "key": key, "value": "v".repeat(40) })).collect());
+        assert_eq!((set.status, count("a/")), (200, 1500), "{set:?}");
+        let present = each(|key| json!({ "op": "if-present", "key": key }));
+        let unmet = post(present.chain([json!({ "op": "if-present", "key": "b" })]).collect());
+        assert_eq!(unmet.json()["unmet"]["line"], 1501, "{unmet:?}");
+
+        let deleted = ask(at, "DELETE /v1/kv?prefix=a/0", &[], b"");
+        assert_eq!((&deleted.json()["deleted"], count("a/")), (&json!(1000), 500), "{deleted:?}");
+        for query in ["", "?prefix=", "?prefix=%00", "?prefix=a&limit=1"] {
+            assert_eq!(ask(at, &format!("DELETE /v1/kv{query}"), &[], b"").status, 400, "{query}");
+        }
+        assert_eq!(post(json!([{ "op": "del-prefix", "prefix": "" }])).status, 400);
+        let largest = json!({ "op": "set", "key": "a/", "value_hex": "fe".repeat(1 << 20) });
+        let replaced = post(json!([{ "op": "del-prefix", "prefix": "a/" }, largest]));
+        assert_eq!(replaced.json()["deleted"], 500, "{replaced:?}");
+        assert!(get(at, "/v1/kv/a/").body == [0xfe].repeat(1 << 20));
+        let long = json!({ "op": "set", "key": "b", "value": "v".repeat(600_000) });
+        assert_eq!(post(json!([long, long])).status, 413);
+        assert_eq!(ask(at, "DELETE /v1/kv?prefix=a", &[], b"").json()["deleted"], 1);
+    }
 }
 
 #[test]

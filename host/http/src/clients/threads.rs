@@ -1,5 +1,5 @@
-//! Threads for requests that block. The one that has ended its work last gets the next request, so that no more
-//! threads are awake than there are requests at a time: for short requests, most of the cost is waking threads.
+//! Threads for blocking requests. The most recently idle one gets the next request, because waking
+//! cold threads dominates the cost of short requests.
 
 use std::io;
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
@@ -9,21 +9,21 @@ use std::time::Duration;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Those without work, the last one behind all others.
+/// The idle threads, most recently used last.
 #[derive(Clone, Default)]
 pub struct Threads(Arc<Mutex<Vec<Sender<Job>>>>);
 
 impl Threads {
-    /// Has a thread do this.
+    /// Runs a job on an idle thread, or on a new one.
     ///
     /// # Errors
-    /// When there is none, and none can be started.
+    /// If no thread can be started.
     pub fn run(&self, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
         let mut job: Job = Box::new(job);
         while let Some(idle) = self.take() {
             match idle.send(job) {
                 Ok(()) => return Ok(()),
-                // It has waited for so long that it has ended.
+                // The thread has timed out and exited.
                 Err(SendError(undone)) => job = undone,
             }
         }
@@ -52,6 +52,6 @@ impl Threads {
     }
 }
 
-/// A thread ends after this time without work.
+/// A thread exits after this time without work.
 const LONGEST_IDLE: Duration = Duration::from_secs(10);
 const STACK: usize = 512 << 10;

@@ -196,7 +196,9 @@ pub fn operator_token(key: &Key) -> Option<String> {
 
 fn derive(secret: [u8; 32]) -> String {
     let token: [u8; 32] = hchacha::<R20>(&secret.into(), &(*b"coracle http key").into()).into();
-    token.iter().map(|byte| format!("{byte:02x}")).collect()
+    // This runs for every request, so it avoids formatting each byte.
+    let digits = token.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 /// Probes and the live page need no token. The page contains no data.

@@ -1,104 +1,120 @@
-//! The bodies of requests and answers, and how much memory they have.
+//! Buffers the bodies of requests and responses within a memory budget.
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse as _;
 use hyper::body::Incoming;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::settings::{MAX_BODY_BYTES, MAX_HELD_BYTES, SHORT_BYTES};
+use super::settings::Limits;
+use crate::budget::{BUFFER_BYTES, Budget, Reservation, SHORT_BYTES};
 use crate::reply::Problem;
 
+/// Separate budgets, so that slow downloads cannot block uploads.
 pub struct Bodies {
-    /// A permit for each byte.
-    room: Arc<Semaphore>,
-    limit: Duration,
-}
-
-/// Bytes that give their room back when nothing needs them any more.
-struct Held<T> {
-    bytes: T,
-    _room: Option<OwnedSemaphorePermit>,
-}
-
-impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
-    fn as_ref(&self) -> &[u8] {
-        self.bytes.as_ref()
-    }
+    requests: Budget,
+    responses: Budget,
+    limits: Limits,
 }
 
 impl Bodies {
-    pub fn new(limit: Duration) -> Self {
-        Self { room: Arc::new(Semaphore::new(MAX_HELD_BYTES)), limit }
+    pub fn new(limits: Limits) -> Self {
+        let budget = || Budget::new(BUFFER_BYTES, SHORT_BYTES);
+        Self { requests: budget(), responses: budget(), limits }
     }
 
-    /// Reads a request's body to its end.
+    /// Reads a request body of at most `limit` bytes. Keep the reservation until it is processed.
     ///
     /// # Errors
-    /// When it is too long, too slow, or there is no room for it.
-    pub async fn take(&self, body: Incoming) -> Result<Bytes, Problem> {
+    /// If it is too long or too slow, or no memory becomes free for it.
+    pub async fn read(
+        &self,
+        body: Incoming,
+        limit: usize,
+    ) -> Result<(Bytes, Reservation), Problem> {
         if body.is_end_stream() {
-            return Ok(Bytes::new());
+            return Ok(Default::default());
         }
         let slow =
             || Problem::new(StatusCode::REQUEST_TIMEOUT, "the request's body came too slowly");
-        timeout(self.limit, self.collect(body)).await.map_err(|_| slow())?
+        timeout(self.limits.body, self.collect(body, limit)).await.map_err(|_| slow())?
     }
 
-    async fn collect(&self, mut body: Incoming) -> Result<Bytes, Problem> {
+    async fn collect(
+        &self,
+        mut body: Incoming,
+        limit: usize,
+    ) -> Result<(Bytes, Reservation), Problem> {
         let too_long = || {
-            let why = format!("a body has at most {MAX_BODY_BYTES} bytes");
+            let why = format!("a body has at most {limit} bytes");
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, why)
         };
-        if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
-            return Err(too_long());
-        }
-        let (mut bytes, mut room) = (Vec::new(), None::<OwnedSemaphorePermit>);
+        let expected = body.size_hint().exact().map_or(Ok(limit), usize::try_from);
+        let expected = expected.ok().filter(|length| *length <= limit).ok_or_else(too_long)?;
+        let (mut bytes, mut reservation) = (Vec::new(), Reservation::default());
         while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
             let broken =
                 |error| Problem::new(StatusCode::BAD_REQUEST, format!("the body: {error}"));
             let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
-            if bytes.len() + data.len() > MAX_BODY_BYTES {
+            let length = bytes.len() + data.len();
+            if length > limit {
                 return Err(too_long());
             }
-            if bytes.len() + data.len() > SHORT_BYTES {
-                let more = self.room_for(data.len()).ok_or_else(full)?;
-                match &mut room {
-                    Some(room) => room.merge(more),
-                    None => room = Some(more),
-                }
+            // All at once, because half-read bodies could block each other. And only now, so that
+            // a mere Content-Length reserves nothing.
+            if !self.requests.is_exempt(length) && reservation.bytes() == 0 {
+                let reserved = timeout(self.limits.queue, self.requests.reserve(expected));
+                reservation = reserved.await.map_err(|_| full())?;
+                bytes.reserve_exact(expected - bytes.len());
             }
             bytes.extend_from_slice(&data);
         }
-        Ok(Bytes::from_owner(Held { bytes, _room: room }))
+        if reservation.bytes() > bytes.len() {
+            bytes.shrink_to_fit();
+            reservation.shrink_to(bytes.len());
+        }
+        Ok((bytes.into(), reservation))
     }
 
-    /// Counts the answer to a query, which its client may take as slowly as it likes.
-    pub async fn hold(&self, response: Response<Body>) -> Response<Body> {
-        let length = response.body().size_hint().exact().and_then(|it| usize::try_from(it).ok());
-        let Some(length) = length.filter(|length| *length > SHORT_BYTES) else { return response };
-        let Some(room) = self.room_for(length) else { return full().into_response() };
-        let (parts, body) = response.into_parts();
-        match to_bytes(body, length).await {
-            Ok(bytes) => {
-                let held = Held { bytes, _room: Some(room) };
-                Response::from_parts(parts, Body::from(Bytes::from_owner(held)))
+    /// Runs a read, and counts its response until the client has received it.
+    ///
+    /// A response that does not fit is dropped, and the read is repeated once there is memory.
+    /// Keeping it while waiting would defeat the budget.
+    pub async fn respond<F>(&self, read: impl Fn() -> F) -> Response<Body>
+    where
+        F: Future<Output = Response<Body>>,
+    {
+        let (mut reservation, mut deadline) = (Reservation::default(), None);
+        loop {
+            let response = read().await;
+            let length = response.body().size_hint().exact();
+            let length = length.and_then(|length| usize::try_from(length).ok());
+            let Some(length) = length.filter(|length| !self.responses.is_exempt(*length)) else {
+                return response;
+            };
+            if let Some(reservation) = self.responses.try_resize(reservation, length) {
+                return counted(response, length, reservation).await;
             }
-            Err(error) => {
-                Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response()
+            drop(response);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + self.limits.queue);
+            match timeout_at(deadline, self.responses.reserve(length)).await {
+                Ok(reserved) => reservation = reserved,
+                Err(_) => return full().into_response(),
             }
         }
     }
+}
 
-    fn room_for(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let count = u32::try_from(bytes).ok()?;
-        Arc::clone(&self.room).try_acquire_many_owned(count).ok()
+async fn counted(response: Response<Body>, length: usize, share: Reservation) -> Response<Body> {
+    let (parts, body) = response.into_parts();
+    match to_bytes(body, length).await {
+        Ok(bytes) => Response::from_parts(parts, share.attach(bytes).into()),
+        Err(error) => {
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response()
+        }
     }
 }
 

@@ -1,9 +1,12 @@
 //! Serves one connection.
 
-use std::future::poll_fn;
+use std::convert::Infallible;
+use std::future::{poll_fn, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::{Request, StatusCode};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -17,6 +20,8 @@ use super::frontend::Frontend;
 use super::settings::MAX_HEAD_BYTES;
 use super::slots::{Slot, SlotGuard};
 use super::write_timeout::{Stream, WriteTimeout};
+use crate::reply::Problem;
+use crate::routes::events;
 
 /// Serves requests until the connection closes or is evicted.
 pub async fn serve(stream: TcpStream, claim: SlotGuard, frontend: Arc<Frontend>) {
@@ -69,8 +74,25 @@ async fn encrypted(stream: TcpStream, frontend: &Frontend) -> Option<Box<dyn Str
     Some(Box::new(stream))
 }
 
+/// Tells a client that there are too many connections. It reads the request first, because an
+/// `EventSource` needs a different response to keep retrying.
+pub async fn turn_away(stream: TcpStream) {
+    let service = service_fn(|request: Request<Incoming>| {
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, FULL);
+        ready(Ok::<_, Infallible>(events::respond(request.headers(), Err(problem))))
+    });
+    let mut connection = http1::Builder::new()
+        .keep_alive(false)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service);
+    let served = poll_fn(|context| connection.poll_without_shutdown(context));
+    // Whatever happens, the connection is closed.
+    let _served = timeout(LINGER, served).await;
+    linger(connection.into_parts().io.into_inner(), LINGER).await;
+}
+
 /// Sends a fixed response, and closes the connection.
-pub async fn refuse(mut stream: TcpStream, why: &str) {
+async fn refuse(mut stream: TcpStream, why: &str) {
     let _gone = timeout(LINGER, stream.write_all(message(why).as_bytes())).await;
     linger(stream, LINGER).await;
 }
@@ -101,5 +123,6 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(1);
 /// Enough for data that is already in flight.
 const BRIEF_LINGER: Duration = Duration::from_millis(20);
+const FULL: &str = "too many connections; nothing happened";
 const LATE: &str = "408 Request Timeout\r\n\n{\"error\":\"the request's head came too slowly\"}";
 const PLAIN: &str = "400 Bad Request\r\n\n{\"error\":\"this port speaks HTTPS: ask for https://\"}";

@@ -4,24 +4,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderValue, Method, Request, Response, header};
 use axum::response::IntoResponse as _;
 use hyper::body::{Frame, Incoming, SizeHint};
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use tokio::sync::watch;
 
 use super::access::Access;
 use super::bodies::Bodies;
 use super::certificate::Encryption;
-use super::settings::Limits;
+use super::settings::{Limits, MAX_BODY_BYTES, MAX_TRANSACTION_BYTES};
 use super::slots::Slot;
+use crate::routes::Dispatcher;
 
 /// The state that all connections share.
 pub struct Frontend {
-    routes: TowerToHyperService<Router>,
+    routes: Dispatcher,
     access: Access,
     bodies: Bodies,
     pub limits: Limits,
@@ -31,14 +29,13 @@ pub struct Frontend {
 
 impl Frontend {
     pub fn new(
-        routes: Router,
+        routes: Dispatcher,
         access: Access,
         limits: Limits,
         certificate: Option<Encryption>,
         ending: watch::Receiver<bool>,
     ) -> Self {
-        let (routes, bodies) = (TowerToHyperService::new(routes), Bodies::new(limits.body));
-        Self { routes, access, bodies, limits, certificate, ending }
+        Self { routes, access, bodies: Bodies::new(limits), limits, certificate, ending }
     }
 
     pub const fn is_encrypted(&self) -> bool {
@@ -77,14 +74,18 @@ impl Frontend {
         if let Some(expiry) = self.certificate.as_ref().and_then(|it| it.files.value().expiry) {
             parts.extensions.insert(expiry);
         }
-        let is_read = matches!(parts.method, Method::GET | Method::HEAD);
-        let body = match self.bodies.take(body).await {
-            Ok(body) => Body::from(body),
+        let limit =
+            if parts.uri.path() == "/v1/txn" { MAX_TRANSACTION_BYTES } else { MAX_BODY_BYTES };
+        let (body, _reservation) = match self.bodies.read(body, limit).await {
+            Ok(read) => read,
             Err(problem) => return problem.into_response(),
         };
-        let Ok(response) = self.routes.call(Request::from_parts(parts, body)).await;
-        // A command's outcome is told in any case.
-        if is_read { self.bodies.hold(response).await } else { response }
+        if matches!(parts.method, Method::GET | Method::HEAD) {
+            self.bodies.respond(|| self.routes.call(&parts, Bytes::new())).await
+        } else {
+            // A command's response is short, and must never be dropped.
+            self.routes.call(&parts, body).await
+        }
     }
 }
 

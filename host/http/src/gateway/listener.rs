@@ -10,7 +10,7 @@ use tokio::select;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::connection::{self, refuse};
+use super::connection::{self, turn_away};
 use super::frontend::Frontend;
 use super::slots::Slots;
 
@@ -65,7 +65,7 @@ fn take(
         && !frontend.is_encrypted()
     {
         tokio::spawn(async move {
-            refuse(stream, FULL).await;
+            turn_away(stream).await;
             drop(slot);
         });
     }
@@ -86,5 +86,3 @@ const fn is_connection_error(kind: ErrorKind) -> bool {
 const PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of excess connections being sent an error. Others are just closed.
 const MAX_REFUSALS: usize = 64;
-const FULL: &str = "503 Service Unavailable\r\nretry-after: 1\r\n\
-                    \n{\"error\":\"too many connections; nothing happened\"}";

@@ -76,15 +76,13 @@ pub struct Certificate {
 }
 
 /// The default connection limit.
-const MAX_CONNECTIONS: usize = 4096;
+const MAX_CONNECTIONS: usize = 16_384;
 /// The maximum size of the request line and headers.
 pub const MAX_HEAD_BYTES: usize = 16 << 10;
 /// The maximum size of a request body.
 pub const MAX_BODY_BYTES: usize = MAX_VALUE_BYTES;
-/// The most bytes of long bodies, and of long answers, that are in memory at a time.
-pub const MAX_HELD_BYTES: usize = 64 << 20;
-/// What a body may have without counting there.
-pub const SHORT_BYTES: usize = 16 << 10;
+/// The maximum size of a transaction, whose JSON may have the largest value in hexadecimal.
+pub const MAX_TRANSACTION_BYTES: usize = 3 * MAX_VALUE_BYTES;
 
 /// Timeouts.
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +92,8 @@ pub struct Limits {
     pub head: Duration,
     /// For a whole request body.
     pub body: Duration,
+    /// For a long body or response that waits for memory.
+    pub queue: Duration,
     /// For a client that reads nothing.
     pub answer: Duration,
     /// The interval between checks for changed files.
@@ -105,6 +105,7 @@ impl Default for Limits {
         Self {
             head: Duration::from_secs(75),
             body: Duration::from_secs(30),
+            queue: Duration::from_secs(10),
             answer: Duration::from_secs(30),
             reload: Duration::from_secs(1),
         }

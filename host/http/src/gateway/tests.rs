@@ -1,6 +1,7 @@
 //! Slow, greedy and stuck clients, and the service of others meanwhile.
 
 mod access;
+mod budgets;
 mod certificate;
 
 use std::io::{Read as _, Write as _};
@@ -18,12 +19,14 @@ use super::{Gateway, Tokens};
 const SHORT: Limits = Limits {
     head: Duration::from_millis(300),
     body: Duration::from_millis(300),
+    queue: Duration::from_millis(300),
     answer: Duration::from_millis(300),
     reload: Duration::from_millis(10),
 };
 const PATIENT: Limits = Limits {
     head: Duration::from_secs(60),
     body: Duration::from_secs(60),
+    queue: Duration::from_secs(60),
     answer: Duration::from_secs(60),
     reload: Duration::from_millis(10),
 };
@@ -42,7 +45,7 @@ fn start(settings: &Settings, limits: Limits) -> Gateway {
         .route("/slow", get(slow))
         .route("/long", get(async || Body::from(vec![b'x'; LONG])))
         .route("/length", put(async |body: String| body.len().to_string()));
-    Gateway::serve(settings, limits, routes).unwrap()
+    Gateway::serve(settings, limits, routes.into()).unwrap()
 }
 
 /// More than a socket buffers.
@@ -142,6 +145,18 @@ fn an_idle_connection_gives_way_to_a_new_one_and_a_busy_one_does_not() {
 }
 
 #[test]
+fn an_event_source_keeps_retrying_when_there_are_too_many_connections() {
+    let mut settings = local();
+    settings.connections = 0;
+    let gateway = start(&settings, PATIENT);
+    let headers = "host: localhost\r\naccept: text/event-stream\r\nlast-event-id: 7";
+    let answer = ask(gateway.address(), &format!("GET / HTTP/1.1\r\n{headers}\r\n\r\n"));
+    expect(&answer, "200", "content-type: text/event-stream");
+    expect(&answer, "200", "retry: 1000\nid: 7\n: too many connections; nothing happened\n\n");
+    expect(&ask(gateway.address(), HELLO), "503", "too many connections; nothing happened");
+}
+
+#[test]
 fn a_client_that_does_not_take_its_answer_is_closed() {
     let gateway = start(&local(), SHORT);
     let mut stuck = connect(gateway.address());
@@ -173,7 +188,7 @@ fn a_request_under_way_is_answered_before_the_end_and_no_other_one_is_waited_for
 #[test]
 fn beyond_this_machine_a_token_is_needed() {
     let settings = Settings::new((Ipv4Addr::new(192, 0, 2, 1), 8080).into());
-    let error = Gateway::serve(&settings, PATIENT, Router::new()).unwrap_err();
+    let error = Gateway::serve(&settings, PATIENT, Router::new().into()).unwrap_err();
     assert!(error.to_string().contains("needs a token"), "{error}");
     assert!(matches!(settings.tokens, Tokens::None));
 }

@@ -77,8 +77,9 @@ impl Preconditions {
     }
 
     /// Sections 13.2.1 and 13.2.2: a failure comes first, then `If-Match`, then `If-None-Match`.
-    fn on_read(&self, response: Response) -> Response {
-        if !response.status().is_success() {
+    pub fn on_read(&self, response: Response) -> Response {
+        let is_conditional = self.if_match.is_some() || self.if_none_match.is_some();
+        if !is_conditional || !response.status().is_success() {
             return response;
         }
         let current =

@@ -22,7 +22,7 @@ impl Backend for NoCluster {
 }
 
 async fn call(method: &str, target: &str) -> Response<Body> {
-    let router = all(Clients::new(Arc::new(NoCluster)), Arc::default());
+    let router = all(Clients::new(Arc::new(NoCluster)), Arc::default(), 100);
     let request = Request::builder().method(method).uri(target).body(Body::empty()).unwrap();
     TowerToHyperService::new(router).call(request).await.unwrap()
 }
@@ -53,7 +53,11 @@ fn example(path: &str) -> String {
 async fn the_description_has_every_route_and_no_other() {
     let mut served = BTreeSet::new();
     // That one only explains a mistake.
-    for path in table(Arc::default()).paths.into_iter().filter(|path| *path != "/v1/kv/") {
+    for path in table(Arc::default(), Watches::new(false, 100))
+        .paths
+        .into_iter()
+        .filter(|path| *path != "/v1/kv/")
+    {
         let refusal = call("TRACE", &example(path)).await;
         let methods = refusal.headers()[header::ALLOW].to_str().unwrap().split(',');
         let methods = methods.filter(|method| *method != "HEAD");

@@ -1,13 +1,13 @@
 //! Changes as server-sent events.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use super::put;
+use super::{put, threads, transact};
 use crate::process::{PATIENCE, eventually};
 use crate::web::{Nodes, ask, get};
 
@@ -106,29 +106,68 @@ fn each_change_is_told_once_whatever_becomes_of_the_connection() {
     }
 }
 
-#[test]
-fn a_watch_ends_with_its_client() {
-    let nodes = Nodes::start(1, &[]);
-    let process = nodes.processes[0].id();
-    let threads = || {
-        let tasks = fs::read_dir(format!("/proc/{process}/task")).unwrap();
-        let names =
-            tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("comm")).ok());
-        names.filter(|name| name == "watch\n").count()
-    };
-    let mut watchers: Vec<Watcher> =
-        (0..200).map(|_| Watcher::start(nodes.web[0], "", "")).collect();
-    assert!(eventually(|| threads() == 200), "{}", threads());
-    let refused = get(nodes.web[0], "/v1/watch");
+/// Fills a node with watches, and checks that it refuses more and serves everything else.
+fn fill(at: SocketAddr, limit: usize) -> Vec<Watcher> {
+    let query = |number: usize| if number.is_multiple_of(2) { "" } else { "key=a" };
+    let mut watchers: Vec<_> = (0..limit).map(|it| Watcher::start(at, query(it), "")).collect();
+    let refused = get(at, "/v1/watch");
     assert!(refused.status == 503 && refused.header("retry-after").is_some(), "{refused:?}");
-    let refused = ask(nodes.web[0], "GET /v1/watch", &["accept: text/event-stream"], b"");
-    assert!(refused.status == 200 && refused.text().contains("200 watches"), "{refused:?}");
-    // All others are served.
-    put(&nodes, "/v1/kv/a", b"1");
-    assert_eq!(watchers[199].event()["key"], "a");
+    let refused = ask(at, "GET /v1/watch", &["accept: text/event-stream"], b"");
+    let why = format!("{limit} watches");
+    assert!(refused.status == 200 && refused.text().contains(&why), "{refused:?}");
+    // The second value is too long for the watches' queues.
+    for value in ["1".to_owned(), "2".repeat(2000)] {
+        assert_eq!(ask(at, "PUT /v1/kv/a", &[], value.as_bytes()).status, 200);
+        watchers.iter_mut().for_each(|watcher| assert_eq!(watcher.event()["value"], value));
+    }
+    watchers
+}
+
+#[test]
+fn a_node_serves_ten_thousand_watches_with_one_thread() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    assert!(maximum.is_none_or(|files| files >= 16_384), "this test needs `ulimit -Hn 16384`");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let nodes = Nodes::start(1, &[]);
+    let watchers = fill(nodes.web[0], 10_000);
+    let names = threads(&nodes.processes[0]);
+    assert!(names.len() < 20 && names.contains(&"watches".to_owned()), "{names:?}");
     drop(watchers);
-    assert!(eventually(|| threads() == 0), "{}", threads());
-    let _another = Watcher::start(nodes.web[0], "", "");
+    assert!(eventually(|| !threads(&nodes.processes[0]).contains(&"watches".to_owned())));
+    let mut another = Watcher::start(nodes.web[0], "", "");
+    put(&nodes, "/v1/kv/b", b"1");
+    assert_eq!(another.event()["key"], "b");
+}
+
+#[test]
+fn a_watch_through_a_session_ends_with_its_client() {
+    let nodes = Nodes::with_witness();
+    let count = || threads(&nodes.processes[2]).iter().filter(|name| *name == "watch").count();
+    let watchers = fill(nodes.web[2], 200);
+    assert_eq!(count(), 200);
+    drop(watchers);
+    assert!(eventually(|| count() == 0), "{}", count());
+    let _another = Watcher::start(nodes.web[2], "", "");
+}
+
+#[test]
+fn a_stalled_watch_delays_nobody_and_then_catches_up() {
+    let nodes = Nodes::start(1, &[]);
+    let [mut stalled, mut quick] = [(); 2].map(|()| Watcher::start(nodes.web[0], "", ""));
+    // More than the sockets buffer, since JSON has six bytes for each of these.
+    let (rounds, value) = (20, "\u{1}".repeat(1000));
+    let key = |round, number| format!("{round}/{number}");
+    let expect = |watcher: &mut Watcher, round| {
+        (0..100).for_each(|number| assert_eq!(watcher.event()["key"], key(round, number)));
+    };
+    for round in 0..rounds {
+        let set = |number| json!({ "op": "set", "key": key(round, number), "value": value });
+        assert_eq!(transact(&nodes, &(0..100).map(set).collect()).status, 200);
+        expect(&mut quick, round);
+    }
+    (0..rounds).for_each(|round| expect(&mut stalled, round));
+    put(&nodes, "/v1/kv/last", b"");
+    assert_eq!(stalled.event()["key"], "last");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use coracle_machines::LIMIT_BYTES;
-use coracle_machines::store::{Answer, Command, Query, Response as Outcome};
-use coracle_store::integer::{parse, to_number, value};
+use coracle_machines::store::{Command, Response as Outcome};
+use coracle_store::integer::{parse, to_number};
 use coracle_store::json::applied;
 use coracle_store::{Refusal, StoreError};
 use serde_json::json;
@@ -24,11 +24,7 @@ pub async fn get(
     let mut parameters = Parameters::of(&uri)?;
     let is_json = parameters.flag("json")? || wants_json(&headers);
     parameters.end()?;
-    let integer = clients.with(|client| {
-        let take = |answer: &[u8]| value(&postcard::from_bytes::<Answer<'_>>(answer).ok()?);
-        Ok(client.session().query(&<Query>::Integer, take)?)
-    });
-    let integer = integer.await?.to_string();
+    let integer = clients.integer().await?;
     if is_json {
         // A string, since it may exceed the range of JSON numbers.
         return Ok(object(StatusCode::OK, &json!({ "integer": integer })));
@@ -62,8 +58,7 @@ pub async fn change(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Res
         _ => Command::Mul(operand),
     };
     let command = postcard::to_stdvec(&command).unwrap_or_default();
-    let done = clients.change(move |client| Ok(client.session().change::<Outcome>(command)?));
-    match done.await? {
+    match clients.command(command).await? {
         (_, Outcome::Refused(why @ Refusal::TooLarge)) => Err(StoreError::Refused(why).into()),
         (entry, _) => Ok(object(StatusCode::OK, &applied(entry, None))),
     }

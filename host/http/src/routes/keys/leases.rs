@@ -1,12 +1,11 @@
 //! `/v1/leases`: grants, renews and revokes leases.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use coracle_store::{LeaseId, Until};
+use coracle_store::LeaseId;
 use serde_json::json;
 
 use crate::clients::Clients;
@@ -18,7 +17,7 @@ pub async fn grant(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Resp
     let span = parameters.span("ttl")?;
     parameters.end()?;
     let span = span.ok_or_else(|| Problem::bad("say how long it lasts: ?ttl=10s"))?;
-    let LeaseId(id) = clients.change(move |client| client.lease(span)).await?;
+    let LeaseId(id) = clients.grant(span).await?;
     Ok(object(StatusCode::OK, &json!({ "lease": id })))
 }
 
@@ -30,8 +29,7 @@ pub async fn keep_alive(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let id = read(&id)?;
-    let until = clients.with(move |client| client.renew(LeaseId(id))).await?;
-    let left = until.map_or(Duration::ZERO, Until::left);
+    let left = clients.renew(LeaseId(id)).await?.unwrap_or_default();
     if left.is_zero() {
         return Err(Problem::new(StatusCode::NOT_FOUND, "the lease has ended"));
     }
@@ -46,7 +44,7 @@ pub async fn revoke(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let id = read(&id)?;
-    let was_there = clients.change(move |client| client.release(LeaseId(id))).await?;
+    let was_there = clients.revoke(LeaseId(id)).await?;
     Ok(object(StatusCode::OK, &json!({ "lease": id, "was_there": was_there })))
 }
 

@@ -1,36 +1,39 @@
-//! `/v1/kv`: lists the keys with a prefix. A long list is streamed, so only part of it is in
-//! memory.
+//! `/v1/kv`: lists or deletes the keys with a prefix. A long list is streamed, so only part of it
+//! is in memory.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use coracle::Epoch;
-use coracle_store::{Client, Content, Item, StoreError, Version, json};
+use coracle_store::{Change, Content, Item, StoreError, Version, json};
 use futures_util::StreamExt as _;
 use futures_util::stream::{iter, try_unfold};
 
-use crate::clients::{Clients, RequestError};
+use super::change::{commit, respond};
+use crate::budget::{JSON_EXPANSION, Reservation};
+use crate::clients::{Clients, Listed, RequestError};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
 /// The unsent part of a list.
 struct Rest {
+    clients: Arc<Clients>,
     prefix: Vec<u8>,
     after: Option<Vec<u8>>,
     /// The maximum number of further keys.
-    most: usize,
+    limit: usize,
     with_values: bool,
-    at_hand: VecDeque<Item>,
+    buffered: VecDeque<Item>,
     /// Whether no keys follow the buffered ones.
     is_last: bool,
     is_begun: bool,
     is_ended: bool,
-    /// The epoch of the first keys. Other clients may read later parts.
+    /// The epoch of the first keys, which all later ones must share.
     epoch: Option<Epoch>,
 }
 
@@ -44,37 +47,31 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
     if limit == Some(0) {
         return Err(Problem::bad("the parameter limit is 1 at least"));
     }
-    let is_whole = limit.is_none() && after.is_none();
-    let most = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
     let mut rest = Rest {
+        clients,
         prefix,
         after,
-        most,
+        limit: limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)),
         with_values,
-        at_hand: VecDeque::new(),
+        buffered: VecDeque::new(),
         is_last: false,
         is_begun: false,
         is_ended: false,
         epoch: None,
     };
-    let first = clients.with(move |client| {
-        let next = rest.begin(client, is_whole)?;
-        Ok((next, rest.part(client)?, rest))
-    });
-    let (next, first, rest) = first.await?;
+    let next = rest.fetch().await?;
+    let first = rest.part().await?;
     let tag = HeaderValue::try_from(Version { number: next, epoch: rest.epoch }.to_string());
     let body = if rest.is_ended {
         Body::from(first)
     } else {
-        let others = try_unfold((clients, rest), |(clients, mut rest)| async move {
+        let others = try_unfold(rest, |mut rest| async move {
             if rest.is_ended {
                 return Ok(None);
             }
-            let part = clients.with(move |client| Ok((rest.part(client)?, rest))).await;
-            // Closing the connection is the only way left to report it.
-            let (part, rest) =
-                part.map_err(|trouble: RequestError| io::Error::other(format!("{trouble:?}")))?;
-            Ok(Some((part, (clients, rest))))
+            // Closing the connection is the only way left to report an error.
+            let part = rest.part().await.map_err(|error| io::Error::other(format!("{error:?}")))?;
+            Ok(Some((part, rest)))
         });
         Body::from_stream(iter([Ok::<_, io::Error>(first)]).chain(others))
     };
@@ -89,77 +86,72 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
     Ok(response)
 }
 
+/// Deletes all keys with a prefix, atomically.
+pub async fn delete(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
+    let mut parameters = Parameters::of(&uri)?;
+    let prefix = parameters.take("prefix").unwrap_or_default();
+    parameters.end()?;
+    let change = Change::new().delete_prefix(deletable(prefix)?);
+    Ok(respond(&commit(&clients, change, &[]).await?))
+}
+
+/// Rejects the empty prefix, so that an unset variable in a script cannot empty the store.
+pub fn deletable(prefix: Vec<u8>) -> Result<Vec<u8>, Problem> {
+    if prefix.is_empty() {
+        return Err(Problem::bad("the prefix to delete must not be empty; nothing happened"));
+    }
+    checked(prefix)
+}
+
 impl Rest {
-    /// Fetches the first keys, and returns the first version that they may not reflect. A short
-    /// list is a consistent snapshot.
-    fn begin(&mut self, client: &mut Client, is_whole: bool) -> Result<u64, StoreError> {
-        // An empty listing reveals the current version.
-        let now = client.outline(UNLIKELY, |_| ())?.next().version;
-        self.epoch = client.epoch();
-        self.fetch(client)?;
-        if !is_whole || !self.is_last {
-            return Ok(now);
+    /// Buffers the next page, and returns the first version that it may not reflect.
+    async fn fetch(&mut self) -> Result<u64, RequestError> {
+        let most = self.limit.min(PAGE);
+        let Listed { items, is_last, next, epoch } =
+            self.clients.page(self.prefix.clone(), self.after.clone(), most).await?;
+        if self.epoch.is_some() && self.epoch != epoch {
+            return Err(StoreError::FormedAnew.into());
         }
-        let all = client.outline(&self.prefix, |_| ())?;
-        let next = all.next().version;
-        self.at_hand = all.items.into();
+        self.epoch = epoch;
+        self.limit -= items.len();
+        self.is_last = is_last || self.limit == 0;
+        self.after = items.last().map(|item| item.key.clone()).or(self.after.take());
+        self.buffered = items.into();
         Ok(next)
     }
 
-    fn fetch(&mut self, client: &mut Client) -> Result<(), StoreError> {
-        let most = self.most.min(PAGE);
-        let page = client.page(&self.prefix, self.after.as_deref(), most)?;
-        self.check_epoch(client)?;
-        self.most -= page.items.len();
-        self.is_last = page.is_last || self.most == 0;
-        self.after = page.items.last().map(|item| item.key.clone()).or(self.after.take());
-        self.at_hand = page.items.into();
-        Ok(())
-    }
-
-    fn check_epoch(&self, client: &Client) -> Result<(), StoreError> {
-        if client.epoch() == self.epoch { Ok(()) } else { Err(StoreError::FormedAnew) }
-    }
-
     /// Renders the next part of the body.
-    fn part(&mut self, client: &mut Client) -> Result<Vec<u8>, StoreError> {
-        let mut text = Vec::new();
+    async fn part(&mut self) -> Result<Bytes, RequestError> {
+        let (mut text, mut reservation) = (Vec::new(), Reservation::default());
         while text.len() < PART {
-            let Some(item) = self.at_hand.pop_front() else {
+            let Some(mut item) = self.buffered.pop_front() else {
                 if self.is_last {
                     text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
                     self.is_ended = true;
                     break;
                 }
-                self.fetch(client)?;
+                self.fetch().await?;
                 continue;
             };
-            let Some(item) = self.completed(item, client)? else { continue };
+            if self.with_values
+                && let Content::Long(length) = item.value
+            {
+                // The text so far is short. Waiting with its reservation could deadlock.
+                drop(reservation);
+                reservation = self.clients.streams().reserve(JSON_EXPANSION * length).await;
+                // The key may have been replaced or deleted, and its old value forgotten.
+                let Some(value) = self.clients.get_listed(&item, self.epoch).await? else {
+                    continue;
+                };
+                item.version = value.details.map_or(item.version, |(version, _)| version);
+                item.value = Content::Whole(value.bytes.into());
+            }
             text.extend(if self.is_begun { b",\n" } else { b"[\n" });
-            text.extend(
-                json::tagged(json::item(&item, self.with_values), self.epoch)
-                    .to_string()
-                    .into_bytes(),
-            );
+            let object = json::tagged(json::item(&item, self.with_values), self.epoch);
+            text.extend(object.to_string().into_bytes());
             self.is_begun = true;
         }
-        Ok(text)
-    }
-
-    /// Fetches a key's long value. If that version is gone, it returns the current one, or `None`
-    /// if the key was deleted.
-    fn completed(&self, mut item: Item, client: &mut Client) -> Result<Option<Item>, StoreError> {
-        if !self.with_values || item.value.whole().is_some() {
-            return Ok(Some(item));
-        }
-        let mut found = client.read_at(&item.key, item.version)?;
-        if found.is_none() {
-            found = client.read_at(&item.key, 0)?;
-        }
-        self.check_epoch(client)?;
-        let Some(found) = found else { return Ok(None) };
-        (item.version, item.value) = (found.version, Content::Whole(found.value));
-        Ok(Some(item))
+        Ok(reservation.attach(text))
     }
 }
 
@@ -171,5 +163,3 @@ const NEXT_TAG: HeaderName = HeaderName::from_static("coracle-next-tag");
 const PAGE: usize = 1000;
 /// The target size of one part of the body.
 const PART: usize = 32 << 10;
-/// A prefix that no UTF-8 key has.
-const UNLIKELY: [u8; 16] = [0xff; 16];

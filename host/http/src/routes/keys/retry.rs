@@ -6,11 +6,11 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
-use coracle::{EntryId, Epoch};
+use coracle::{EntryId, Epoch, Ticket};
 use coracle_machines::store::{Command, LeaseId, Response as Outcome};
 use coracle_server::decode_token;
-use coracle_store::json::{Unmet, applied, tagged};
-use coracle_store::{StoreError, lease_id};
+use coracle_store::json::{applied, change, tagged};
+use coracle_store::{StoreError, direct, lease_id};
 use serde_json::{Value, json};
 
 use crate::clients::Clients;
@@ -25,22 +25,17 @@ pub async fn retry(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let ticket = decode_token(&String::from_utf8_lossy(&token)).map_err(Problem::bad)?;
-    let outcome = clients.resume(move |client| {
-        let (command, (entry, outcome)) = client.session().resume::<Outcome>(&ticket)?;
-        let command = postcard::from_bytes(&command).ok();
-        if let Outcome::Unmet { condition, version } = outcome {
-            let key = command.map_or(&[][..], |command| key_of(&command, usize::from(condition)));
-            return Ok(Err(Unmet::new(None, key, version, client.session())));
-        }
-        Ok(Ok(answer(command, (entry, client.epoch()), outcome)))
-    });
-    Ok(object(StatusCode::OK, &outcome.await???))
+    let command = Ticket::decode(&ticket).map(|ticket| ticket.command().to_vec());
+    let command = command.as_deref().and_then(|command| postcard::from_bytes(command).ok());
+    let (entry, outcome, epoch) = clients.resume(ticket, condition_keys(command)).await??;
+    Ok(object(StatusCode::OK, &answer(command, entry, epoch, outcome)?))
 }
 
 /// Builds the response that the original request would have had.
 fn answer(
     command: Option<Command<'_>>,
-    (entry, epoch): (EntryId, Option<Epoch>),
+    entry: EntryId,
+    epoch: Option<Epoch>,
     outcome: Outcome,
 ) -> Result<Value, StoreError> {
     let id = |index| epoch.map_or(index, |epoch| lease_id(index, epoch).0);
@@ -50,8 +45,9 @@ fn answer(
         (Some(Command::Release(LeaseId(index))), Outcome::Deleted(was_there)) => {
             json!({ "lease": id(index), "was_there": was_there })
         }
+        (_, Outcome::DeletedKeys(_)) => tagged(change(&direct::applied(entry, outcome)?), epoch),
         (_, Outcome::Deleted(was_set)) => tagged(applied(entry, Some(was_set)), epoch),
-        (Some(Command::Set { .. } | Command::Change { .. }), _) => {
+        (Some(Command::Set { .. } | Command::Change { .. } | Command::Transaction { .. }), _) => {
             tagged(applied(entry, None), epoch)
         }
         (_, Outcome::Sum(sum)) => {
@@ -63,10 +59,13 @@ fn answer(
     })
 }
 
-/// The key of a command's condition.
-fn key_of<'a>(command: &Command<'a>, condition: usize) -> &'a [u8] {
-    let Command::Change { conditions, .. } = command else { return &[] };
-    conditions.iter().nth(condition).map_or(&[], |condition| condition.key)
+fn condition_keys(command: Option<Command<'_>>) -> Vec<Vec<u8>> {
+    let Some(Command::Change { conditions, .. } | Command::Transaction { conditions, .. }) =
+        command
+    else {
+        return Vec::new();
+    };
+    conditions.iter().map(|condition| condition.key.to_vec()).collect()
 }
 
 #[cfg(test)]
@@ -80,7 +79,7 @@ mod tests {
     fn a_retry_is_answered_as_the_first_request() {
         let entry = EntryId { term: Term(2), index: Index(7) };
         let (epoch, tag) = (Epoch(0xabc), "7@0000000000000abc");
-        let answer = |command, outcome| answer(Some(command), (entry, Some(epoch)), outcome);
+        let answer = |command, outcome| answer(Some(command), entry, Some(epoch), outcome);
         let set = Command::Set { key: b"a", value: b"1" };
         assert_eq!(answer(set, Outcome::Done), Ok(json!({ "term": 2, "index": 7, "tag": tag })));
         let delete = Command::Delete { key: b"a" };
@@ -92,6 +91,8 @@ mod tests {
         );
         let released = json!({ "lease": lease_id(3, epoch).0, "was_there": true });
         assert_eq!(answer(Command::Release(LeaseId(3)), Outcome::Deleted(true)), Ok(released));
+        let deleted = json!({ "term": 2, "index": 7, "tag": tag, "deleted": 3 });
+        assert_eq!(answer(set, Outcome::DeletedKeys(3)), Ok(deleted));
         let refused = Outcome::Refused(Refusal::NoSuchLease);
         assert_eq!(answer(set, refused), Err(StoreError::Refused(Refusal::NoSuchLease)));
     }

@@ -1,37 +1,47 @@
 //! The entity tags of a key, and changes that depend on them.
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-use coracle_store::{Applied, Change, Client, Is, Life, StoreError, Version};
+use std::fmt::{Arguments, Write as _};
+use std::sync::Arc;
 
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use coracle_machines::store::MAX_PIECE_BYTES;
+use coracle_server::Failure;
+use coracle_store::json::Unmet;
+use coracle_store::{Change, Is, Life, StoreError, Version};
+
+use super::change::commit;
+use crate::clients::{Clients, Done, Outcome};
 use crate::reply::Problem;
 use crate::routes::conditions::{Field, Preconditions, Tag};
 use crate::routes::parameters::{JSON_SUFFIX, version};
 
 /// The `ETag` of a key's raw value.
 pub fn raw(version: Version) -> Option<(HeaderName, HeaderValue)> {
-    quoted(&version.to_string())
+    quoted(format_args!("{version}"))
 }
 
 /// The `ETag` of a key as JSON. A strong tag names exact bytes, and those include the time to live.
 pub fn json(version: Version, life: Life) -> Option<(HeaderName, HeaderValue)> {
     let left = if let Life::Span(left) = life { format!("-{left}") } else { String::new() };
-    quoted(&format!("{version}{JSON_SUFFIX}{left}"))
+    quoted(format_args!("{version}{JSON_SUFFIX}{left}"))
 }
 
-fn quoted(opaque: &str) -> Option<(HeaderName, HeaderValue)> {
-    Some((header::ETAG, HeaderValue::try_from(format!("\"{opaque}\"")).ok()?))
+fn quoted(opaque: Arguments<'_>) -> Option<(HeaderName, HeaderValue)> {
+    let mut tag = String::with_capacity(48);
+    write!(tag, "\"{opaque}\"").ok()?;
+    Some((header::ETAG, HeaderValue::try_from(tag).ok()?))
 }
 
 /// The preconditions of a `PUT` or `DELETE`. The tag of either representation names a version.
-pub struct Guard {
-    key: Vec<u8>,
+pub struct Guard<'a> {
+    key: &'a [u8],
     preconditions: Preconditions,
 }
 
-impl Guard {
+impl<'a> Guard<'a> {
     /// # Errors
     /// When a header is malformed: guessing could overwrite a value.
-    pub fn new(key: &[u8], headers: &HeaderMap) -> Result<Self, Problem> {
+    pub fn new(key: &'a [u8], headers: &HeaderMap) -> Result<Self, Problem> {
         let preconditions = Preconditions::of(headers);
         let fields = [
             ("If-Match", &preconditions.if_match),
@@ -43,38 +53,49 @@ impl Guard {
                 "{name} must be * or a list of quoted tags, as in ETag; nothing happened"
             )));
         }
-        Ok(Self { key: key.to_vec(), preconditions })
+        Ok(Self { key, preconditions })
     }
 
-    /// Applies a change to the key if the preconditions hold at that moment. It appends a condition.
-    pub fn apply(&self, client: &mut Client, change: &mut Change) -> Result<Applied, StoreError> {
-        let own = change.conditions.len();
+    /// Commits a change to the key if the preconditions hold at that moment.
+    pub async fn commit(&self, clients: &Clients, mut change: Change) -> Result<Done, Problem> {
         if let Some(conditions) = self.as_conditions() {
-            change.conditions.extend(conditions.map(|is| (self.key.clone(), is)));
-            return client.change(change);
+            change.conditions.extend(conditions.map(|is| (self.key.to_vec(), is)));
+            return commit(clients, change, &[]).await;
         }
         // The store has neither "or" nor "not": evaluate here, and commit only if the key is unchanged.
+        clients.need_versions().await?;
+        let (own, mut change) = (change.conditions.len(), Arc::new(change));
         for _ in 0..MAX_ATTEMPTS {
-            let number = client.read(&self.key)?.map(|found| found.version);
-            let epoch = client.epoch();
-            let unchanged = number.map_or(Is::Absent, |number| Version { number, epoch }.into());
-            change.conditions.truncate(own);
-            change.conditions.push((self.key.clone(), unchanged));
-            let is_current = |opaque: &[u8]| {
-                version(opaque).is_some_and(|named| {
-                    Some(named.number) == number && (named.epoch.is_none() || named.epoch == epoch)
-                })
-            };
-            if !self.preconditions.hold(number.is_some(), is_current) {
-                return Err(StoreError::Unmet { condition: own, version: number.unwrap_or(0) });
-            }
-            match client.change(change) {
-                Err(StoreError::Unmet { condition, .. }) if condition == own => {}
-                outcome => return outcome,
+            let unchanged = self.evaluate(clients).await?;
+            let conditions = &mut Arc::make_mut(&mut change).conditions;
+            conditions.truncate(own);
+            conditions.push((self.key.to_vec(), unchanged));
+            match clients.commit(&change).await? {
+                Outcome::Done(done) => return Ok(done),
+                Outcome::Unmet(condition, _) if condition == own => {}
+                Outcome::Unmet(_, unmet) => return Err(unmet.into()),
             }
         }
         let why = "the key changes too often to evaluate this condition; nothing happened";
-        Err(coracle_server::Failure::Refused(why.to_owned()).into())
+        Err(StoreError::from(Failure::Refused(why.to_owned())).into())
+    }
+
+    /// Checks the preconditions against the key, and returns the condition that it is unchanged.
+    async fn evaluate(&self, clients: &Clients) -> Result<Is, Problem> {
+        let (value, epoch) = clients.get(self.key).await?;
+        let number = value.as_ref().map(|value| value.details.map_or(0, |(number, _)| number));
+        let is_current = |opaque: &[u8]| {
+            version(opaque).is_some_and(|named| {
+                Some(named.number) == number && (named.epoch.is_none() || named.epoch == epoch)
+            })
+        };
+        if !self.preconditions.hold(number.is_some(), is_current) {
+            let mut unmet = Unmet::with_value(None, self.key, number.unwrap_or(0), None, epoch);
+            unmet.value =
+                value.filter(|it| it.bytes.len() <= MAX_PIECE_BYTES).map(|it| it.bytes.into());
+            return Err(unmet.into());
+        }
+        Ok(number.map_or(Is::Absent, |number| Version { number, epoch }.into()))
     }
 
     /// The usual preconditions, which the store can check in one round trip.

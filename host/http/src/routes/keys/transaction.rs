@@ -10,6 +10,7 @@ use coracle_store::{Change, Do, Is, Version};
 use serde::Deserialize;
 
 use super::change;
+use super::list::deletable;
 use crate::clients::Clients;
 use crate::reply::Problem;
 use crate::routes::parameters::{JSON_SUFFIX, Parameters, checked, life, span};
@@ -49,6 +50,10 @@ enum Line {
         key: Option<String>,
         key_hex: Option<String>,
     },
+    DelPrefix {
+        prefix: Option<String>,
+        prefix_hex: Option<String>,
+    },
 }
 
 /// A version, as a number or a tag.
@@ -66,7 +71,8 @@ pub async fn commit(
 ) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
     let (change, lines) = read(&text)?;
-    Ok(change::commit(&clients, change, lines, None).await?.answer(false))
+    drop(text);
+    Ok(change::respond(&change::commit(&clients, change, &lines).await?))
 }
 
 /// Parses a change, and returns it with the positions of its conditions.
@@ -127,6 +133,10 @@ impl Line {
             }
             Self::Del { key, key_hex } => {
                 Part::Operation(Do::Delete { key: key_of(key, key_hex)? })
+            }
+            Self::DelPrefix { prefix, prefix_hex } => {
+                let prefix = deletable(bytes("prefix", prefix, prefix_hex)?)?;
+                Part::Operation(Do::DeletePrefix { prefix })
             }
         })
     }

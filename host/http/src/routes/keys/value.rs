@@ -1,46 +1,45 @@
 //! `/v1/kv/KEY`: one key.
 
-use std::sync::Arc;
-
 use axum::body::Bytes;
-use axum::extract::State;
-use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use axum::http::{StatusCode, Uri};
+use axum::http::header::{self, HeaderName, HeaderValue};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use coracle_store::json::{found, tagged};
-use coracle_store::{Change, Client, Do, Is, LeaseId, Life, StoreError, Version};
+use coracle_store::{Change, Do, Is, LeaseId, Life, Version};
 
-use super::change::commit;
+use super::change::{respond, respond_to_put};
 use super::tags::{self, Guard};
 use crate::clients::Clients;
-use crate::reply::{Problem, object};
+use crate::reply::{Problem, object, respond_with};
 use crate::routes::parameters::{Parameters, key, wants_json};
 
-/// A value, with its version and lifetime if keys have versions.
-type Read = (Vec<u8>, Option<(u64, Life)>);
+/// Serves a `GET`, `HEAD`, `PUT` or `DELETE`.
+pub async fn serve(clients: &Clients, request: &Parts, body: Bytes) -> Response {
+    let result = match request.method {
+        Method::PUT => change(clients, request, Some(body)).await,
+        Method::DELETE => change(clients, request, None).await,
+        _ => get(clients, request).await,
+    };
+    result.into_response()
+}
 
-pub async fn get(
-    State(clients): State<Arc<Clients>>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let key = key(&uri)?;
-    let mut parameters = Parameters::of(&uri)?;
-    let is_json = parameters.flag("json")? || wants_json(&headers);
+async fn get(clients: &Clients, request: &Parts) -> Result<Response, Problem> {
+    let key = key(&request.uri)?;
+    let mut parameters = Parameters::of(&request.uri)?;
+    let is_json = parameters.flag("json")? || wants_json(&request.headers);
     parameters.end()?;
-    let asked = key.clone();
-    let (value, epoch) =
-        clients.with(move |client| Ok((read(client, &asked)?, client.epoch()))).await?;
-    let none = || Problem::new(StatusCode::NOT_FOUND, "the key is not set");
-    let (value, details) = value.ok_or_else(none)?;
+    let (value, epoch) = clients.get(&key).await?;
+    let value = value.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "the key is not set"))?;
+    let details = value.details;
     let tag = details.and_then(|(number, life)| {
         let version = Version { number, epoch };
         if is_json { tags::json(version, life) } else { tags::raw(version) }
     });
     let mut response = if is_json {
-        object(StatusCode::OK, &tagged(found(&key, Some(&value), details), epoch))
+        object(StatusCode::OK, &tagged(found(&key, Some(&value.bytes), details), epoch))
     } else {
-        value.into_response()
+        respond_with(StatusCode::OK, "application/octet-stream", value.bytes.into())
     };
     let headers = response.headers_mut();
     headers.extend(tag);
@@ -50,48 +49,24 @@ pub async fn get(
     Ok(response)
 }
 
-pub async fn put(
-    State(clients): State<Arc<Clients>>,
-    uri: Uri,
-    headers: HeaderMap,
-    value: Bytes,
+/// Sets the key to `value`, or deletes it.
+async fn change(
+    clients: &Clients,
+    request: &Parts,
+    value: Option<Bytes>,
 ) -> Result<Response, Problem> {
-    let key = key(&uri)?;
-    let mut parameters = Parameters::of(&uri)?;
+    let key = key(&request.uri)?;
+    let mut parameters = Parameters::of(&request.uri)?;
     let conditions = conditions(&key, &mut parameters)?;
-    let guard = Some(Guard::new(&key, &headers)?);
-    let life = parameters.life()?;
+    let guard = Guard::new(&key, &request.headers)?;
+    let (key, is_put) = (key.clone(), value.is_some());
+    let operation = match value {
+        Some(value) => Do::Set { key, value: value.into(), life: parameters.life()? },
+        None => Do::Delete { key },
+    };
     parameters.end()?;
-    let operations = vec![Do::Set { key, value: value.to_vec(), life }];
-    let done = commit(&clients, Change { conditions, operations }, Vec::new(), guard).await?;
-    Ok(done.answer(true))
-}
-
-pub async fn delete(
-    State(clients): State<Arc<Clients>>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    let key = key(&uri)?;
-    let mut parameters = Parameters::of(&uri)?;
-    let conditions = conditions(&key, &mut parameters)?;
-    let guard = Some(Guard::new(&key, &headers)?);
-    parameters.end()?;
-    let operations = vec![Do::Delete { key }];
-    let done = commit(&clients, Change { conditions, operations }, Vec::new(), guard).await?;
-    Ok(done.answer(false))
-}
-
-/// Reads a key without raising the cluster's level.
-fn read(client: &mut Client, key: &[u8]) -> Result<Option<Read>, StoreError> {
-    match client.read_at(key, 0) {
-        Err(StoreError::OldMember) => Ok(client.value(key)?.map(|value| (value, None))),
-        found => Ok(found?.map(|found| {
-            // Versions are zero below level 2.
-            let details = (found.version > 0).then_some((found.version, found.life));
-            (found.value, details)
-        })),
-    }
+    let done = guard.commit(clients, Change { conditions, operations: vec![operation] }).await?;
+    Ok(if is_put { respond_to_put(&done) } else { respond(&done) })
 }
 
 /// The header that describes a key's expiry.

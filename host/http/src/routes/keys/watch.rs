@@ -1,56 +1,114 @@
-//! `/v1/watch`: changes as server-sent events, each once and in order. A browser that has lost its connection
-//! goes on where it was.
+//! `/v1/watch`: changes as server-sent events, each once and in order. A client that reconnects
+//! resumes where it was.
 
-use std::io;
+mod long;
+mod source;
+
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
-use axum::body::Body;
+use axum::Extension;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use coracle::Epoch;
-use coracle_store::{Event, StoreError, Version, Watch, json};
-use futures_util::stream::unfold;
+use coracle_store::{Content, Event, StoreError, Version, What, json};
+use futures_util::StreamExt as _;
+use futures_util::stream::{iter, unfold};
 use serde_json::json;
-use tokio::sync::mpsc::{Sender, channel};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
 use crate::clients::{Clients, RequestError};
 use crate::reply::Problem;
 use crate::routes::events::{self, LAST_ID, RETRY_MS, comment};
 use crate::routes::parameters::{Parameters, checked, number, version};
+use long::LongEvents;
+use source::{Source, Target, Update};
 
-/// How far a client has been told: what it has seen of this version, and all before.
+/// The state that a gateway's watches share.
+pub struct Watches {
+    limit: usize,
+    permits: Arc<Semaphore>,
+    long: LongEvents,
+}
+
+/// A client's progress: it has seen all changes before this version, and some of this one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Position {
     version: u64,
-    /// How many changes of this version it knows.
+    /// The number of changes of this version that it has seen.
     known: u32,
 }
 
-/// A watch in a thread of its own, and its client.
-struct Teller {
-    watch: Watch,
+/// The response to one watch.
+struct EventStream {
+    clients: Arc<Clients>,
+    watches: Arc<Watches>,
+    source: Source,
     position: Position,
-    /// How many changes of the first version are not told again.
+    /// The number of changes to skip, because the client saw them before it reconnected.
     skipped: u32,
-    client: Sender<String>,
-    _permit: SemaphorePermit<'static>,
+    /// The second half of an event with a long value.
+    rest: Option<Bytes>,
+    is_ended: bool,
 }
 
-pub async fn watch(State(clients): State<Arc<Clients>>, uri: Uri, headers: HeaderMap) -> Response {
-    events::respond(&headers, start(&clients, &uri, &headers).await)
+impl Watches {
+    /// Allows as many watches as leave a quarter of the connections to other requests.
+    pub fn new(has_member: bool, connections: usize) -> Arc<Self> {
+        let limit = if has_member { MAX_WATCHES } else { MAX_SESSION_WATCHES };
+        let limit = limit.min(connections - connections / 4);
+        let permits = Arc::new(Semaphore::new(limit));
+        Arc::new(Self { limit, permits, long: LongEvents::default() })
+    }
 }
 
-async fn start(clients: &Arc<Clients>, uri: &Uri, headers: &HeaderMap) -> Result<Body, Problem> {
+pub async fn watch(
+    State(clients): State<Arc<Clients>>,
+    Extension(watches): Extension<Arc<Watches>>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
+    events::respond(&headers, start(clients, watches, &uri, &headers).await)
+}
+
+async fn start(
+    clients: Arc<Clients>,
+    watches: Arc<Watches>,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Result<Body, Problem> {
+    let (target, known) = parse(uri, headers)?;
+    let permit = Arc::clone(&watches.permits).try_acquire_owned().map_err(|_| {
+        let why = format!("this node's {} watches are taken: ask another one", watches.limit);
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
+    })?;
+    let source = Source::open(&clients, target, permit).await.map_err(|error| match error {
+        RequestError::Store(StoreError::FormedAnew, _) => Problem::new(
+            StatusCode::GONE,
+            "the cluster has not got to that version, or was formed anew: list the keys, and \
+             watch from there",
+        ),
+        RequestError::Store(error @ StoreError::OtherEpoch, _) => {
+            Problem::new(StatusCode::GONE, error.to_string())
+        }
+        other => other.into(),
+    })?;
+    let position = Position { version: source.start, known };
+    let first = format!("retry: {RETRY_MS}\nid: {}\n\n", position.id(source.epoch));
+    let (skipped, rest, is_ended) = (known, None, false);
+    let stream = EventStream { clients, watches, source, position, skipped, rest, is_ended };
+    let events = unfold(stream, |mut stream| async { Some((stream.next().await?, stream)) });
+    Ok(Body::from_stream(iter([first.into()]).chain(events).map(Ok::<Bytes, Infallible>)))
+}
+
+/// Parses what to watch, and how many changes of the first version the client has seen.
+fn parse(uri: &Uri, headers: &HeaderMap) -> Result<(Target, u32), Problem> {
     let mut parameters = Parameters::of(uri)?;
     let key = parameters.take("key").map(checked).transpose()?;
     let prefix = parameters.take("prefix").map(checked).transpose()?;
-    let from = parameters
-        .version("from")?
-        .map(|from| (Position { version: from.number, known: 0 }, from.epoch));
+    let from = parameters.version("from")?;
     parameters.end()?;
     if key.is_some() && prefix.is_some() {
         return Err(Problem::bad("watch a key or a prefix, not both"));
@@ -58,123 +116,82 @@ async fn start(clients: &Arc<Clients>, uri: &Uri, headers: &HeaderMap) -> Result
     let last = headers.get(LAST_ID).filter(|id| !id.is_empty());
     let wrong = || Problem::bad("Last-Event-ID is not the id of an event");
     let last = last.map(|id| Position::read(id.as_bytes()).ok_or_else(wrong)).transpose()?;
-    let from = last.or(from);
-    let permit = WATCHES.try_acquire().map_err(|_| {
-        let why = format!("this node's {MAX_WATCHES} watches are taken: ask another one");
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
-    })?;
-    let begun = clients.with(move |client| {
-        let is_prefix = key.is_none();
-        let key = key.or(prefix).unwrap_or_default();
-        let mut watch = match from {
-            Some((position, epoch)) => {
-                client.watch_from(key, is_prefix, Version { number: position.version, epoch })?
-            }
-            None => client.watch(key, is_prefix, None)?,
-        };
-        // What is forgotten is better said before anything else.
-        let first = if from.is_some() { watch.next_within(FIRST_LOOK) } else { Ok(None) };
-        match first {
-            Ok(first) => Ok((watch, first)),
-            Err(StoreError::Failure(_)) => Ok((watch, None)),
-            Err(error) => Err(error),
-        }
+    let (from, known) = last.map_or((from, 0), |(Position { version, known }, epoch)| {
+        (Some(Version { number: version, epoch }), known)
     });
-    let (watch, first) = begun.await.map_err(|trouble| match trouble {
-        RequestError::Store(StoreError::FormedAnew, _) => Problem::new(
-            StatusCode::GONE,
-            "the cluster has not got to that version, or was formed anew: list the keys, and watch from there",
-        ),
-        RequestError::Store(error @ StoreError::OtherEpoch, _) => Problem::new(StatusCode::GONE, error.to_string()),
-        other => other.into(),
-    })?;
-    let position = from.map_or_else(
-        || Position { version: watch.next_cursor().version, known: 0 },
-        |(position, _)| position,
-    );
-    let (client, told) = channel(1);
-    let skipped = position.known;
-    let mut teller = Teller { watch, position, skipped, client, _permit: permit };
-    thread::Builder::new()
-        .name("watch".to_owned())
-        .stack_size(STACK)
-        .spawn(move || teller.tell(first))
-        .map_err(|error| {
-            let why = format!("no thread for a watch: {error}");
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
-        })?;
-    let events = unfold(told, |mut told| async move {
-        let text = told.recv().await?;
-        Some((Ok::<_, io::Error>(text), told))
-    });
-    Ok(Body::from_stream(events))
+    let is_prefix = key.is_none();
+    Ok((Target { key: key.or(prefix).unwrap_or_default(), is_prefix, from }, known))
 }
 
-impl Teller {
-    /// Streams changes until the client disconnects, history is lost, or the cluster is unreachable.
-    fn tell(&mut self, first: Option<Event>) {
-        if !self.send(format!("retry: {RETRY_MS}\nid: {}\n\n", self.id())) {
-            return;
+impl EventStream {
+    /// The next chunk. The stream ends when history is lost or the cluster is unreachable.
+    async fn next(&mut self) -> Option<Bytes> {
+        if self.is_ended || self.rest.is_some() {
+            return self.rest.take();
         }
-        let mut next = Ok(first);
-        loop {
-            let text = match next {
-                Ok(Some(event)) => self.event(&event),
-                Ok(None) => Some(self.silence()),
-                // An open stream would look like "no changes". The client resumes, perhaps elsewhere.
-                Err(StoreError::Failure(_)) => {
-                    self.send(comment("the cluster does not answer"));
-                    return;
-                }
-                Err(error) => {
-                    let mut data = json!({ "error": error.to_string() });
-                    if let StoreError::Forgotten { from } = error {
-                        data["from"] = from.into();
-                    }
-                    self.send(format!("event: forgotten\ndata: {data}\n\n"));
-                    return;
-                }
-            };
-            if text.is_some_and(|text| !self.send(text)) {
-                return;
+        let error = match self.advance().await {
+            Ok(chunk) => return Some(chunk.into()),
+            Err(error) => error,
+        };
+        self.is_ended = true;
+        // An open stream would look like "no changes". The client resumes, perhaps elsewhere.
+        if let StoreError::Failure(_) = error {
+            return Some(comment("the cluster does not answer").into());
+        }
+        let mut data = json!({ "error": error.to_string() });
+        if let StoreError::Forgotten { from } = error {
+            data["from"] = from.into();
+        }
+        Some(format!("event: forgotten\ndata: {data}\n\n").into())
+    }
+
+    async fn advance(&mut self) -> Result<String, StoreError> {
+        let epoch = self.source.epoch;
+        let event = loop {
+            match self.source.next().await? {
+                Update::Changed(event) if self.is_new(&event) => break event,
+                Update::Changed(_) => {}
+                Update::Quiet(next) => return Ok(self.keep_alive(next)),
             }
-            next = self.watch.next_within(SILENCE);
+        };
+        let id = self.position.id(epoch);
+        match (&event.what, self.clients.local()) {
+            (What::Set(Content::Long(_)), Some(local)) => {
+                let data = self.watches.long.render(local, self.clients.streams(), epoch, &event);
+                self.rest = Some(data.await?);
+                Ok(format!("id: {id}\n"))
+            }
+            _ => Ok(format!("id: {id}\n{}", data(&event, epoch))),
         }
     }
 
-    /// What is told of a change, if the client does not know it.
-    fn event(&mut self, event: &Event) -> Option<String> {
+    /// Advances past a change, and returns whether the client has yet to see it.
+    const fn is_new(&mut self, event: &Event) -> bool {
         if event.version != self.position.version {
             (self.position, self.skipped) = (Position { version: event.version, known: 0 }, 0);
         }
         if self.skipped > 0 {
             self.skipped -= 1;
-            return None;
+            return false;
         }
         self.position.known += 1;
-        let data = json::tagged(json::event(event), Some(self.watch.epoch()));
-        Some(format!("id: {}\ndata: {data}\n\n", self.id()))
+        true
     }
 
-    /// Shows that the connection is alive, and how far the changes have come that were not for this client: they
-    /// may be forgotten when it asks again.
-    fn silence(&mut self) -> String {
-        let next = self.watch.next_cursor();
-        if next.skip > 0 || next.version <= self.position.version {
+    /// Shows that the connection is alive. It also moves the client past changes to other keys,
+    /// which may have left the history by the time it reconnects.
+    fn keep_alive(&mut self, next: Option<u64>) -> String {
+        let Some(version) = next.filter(|next| *next > self.position.version) else {
             return ":\n\n".to_owned();
-        }
-        (self.position, self.skipped) = (Position { version: next.version, known: 0 }, 0);
-        format!("id: {}\n\n", self.id())
+        };
+        (self.position, self.skipped) = (Position { version, known: 0 }, 0);
+        format!("id: {}\n\n", self.position.id(self.source.epoch))
     }
+}
 
-    fn id(&self) -> String {
-        self.position.id(self.watch.epoch())
-    }
-
-    /// Waits until there is room for it. False if the client has gone; one that takes nothing is closed.
-    fn send(&self, text: String) -> bool {
-        self.client.blocking_send(text).is_ok()
-    }
+/// The `data` line that ends an event.
+fn data(event: &Event, epoch: Epoch) -> String {
+    format!("data: {}\n\n", json::tagged(json::event(event), Some(epoch)))
 }
 
 impl Position {
@@ -192,21 +209,16 @@ impl Position {
     }
 }
 
-/// Each takes a thread, two sockets and a connection.
-const MAX_WATCHES: usize = 200;
-static WATCHES: Semaphore = Semaphore::const_new(MAX_WATCHES);
-const STACK: usize = 256 << 10;
-/// How long the first changes are waited for when there may be some.
-const FIRST_LOOK: Duration = Duration::from_millis(200);
-/// After this time without a change the client is told so.
-const SILENCE: Duration = Duration::from_secs(5);
+const MAX_WATCHES: usize = 10_000;
+/// Without a local member, each watch takes a thread and two sockets.
+const MAX_SESSION_WATCHES: usize = 200;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_the_place_behind_its_event() {
+    fn an_id_is_the_position_after_its_event() {
         for position in [Position { version: 12, known: 0 }, Position { version: 12, known: 3 }] {
             assert_eq!(
                 Position::read(position.id(Epoch(7)).as_bytes()),

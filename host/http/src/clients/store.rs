@@ -1,0 +1,302 @@
+//! The store's operations, each through the local member or else through a session.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use coracle::{EntryId, Epoch, StateMachine as _};
+use coracle_machines::store::{Answer, MAX_SHOWN_BYTES, Query, Response};
+use coracle_server::Failure;
+use coracle_store::direct::{self, Stored};
+use coracle_store::json::Unmet;
+use coracle_store::{
+    Applied, Change, Client, Content, Item, LeaseId, Life, StoreError, Until, integer,
+};
+
+use super::member::{self, Member};
+use super::sessions::Purpose;
+use super::{Clients, RequestError};
+
+/// A key's value.
+pub struct Value {
+    pub bytes: Bytes,
+    /// Its version and lifetime, if keys have versions.
+    pub details: Option<(u64, Life)>,
+}
+
+/// The result of a change that the store has evaluated.
+pub enum Outcome {
+    Done(Done),
+    /// The condition at this position does not hold.
+    Unmet(usize, Unmet),
+}
+
+/// A change that has taken effect.
+pub struct Done {
+    pub applied: Applied,
+    /// Its epoch, or `None` if keys have no versions yet.
+    pub epoch: Option<Epoch>,
+}
+
+/// A page of keys, without their long values.
+pub struct Listed {
+    pub items: Vec<Item>,
+    pub is_last: bool,
+    /// The first version that the page may not reflect.
+    pub next: u64,
+    pub epoch: Option<Epoch>,
+}
+
+impl Clients {
+    /// Reads a key without raising the cluster's level.
+    pub async fn get(&self, key: &[u8]) -> Result<(Option<Value>, Option<Epoch>), RequestError> {
+        if let Some(member) = self.reader() {
+            let (stored, epoch) = member::read(member.client().get(key)).await?;
+            return Ok((stored.map(Value::from), Some(epoch)));
+        }
+        let key = key.to_vec();
+        self.with(move |client| {
+            let value = match client.read_at(&key, 0) {
+                Err(StoreError::OldMember) => {
+                    client.value(&key)?.map(|value| Value::new(value.into(), 0, Life::Forever))
+                }
+                found => found?.map(|it| Value::new(it.value.into(), it.version, it.life)),
+            };
+            Ok((value, client.epoch()))
+        })
+        .await
+    }
+
+    /// Reads the value of a listed key. If that version has left the history, it returns the
+    /// current value.
+    pub async fn get_listed(
+        &self,
+        item: &Item,
+        epoch: Option<Epoch>,
+    ) -> Result<Option<Value>, RequestError> {
+        let found = if let Some((member, epoch)) = self.reader().zip(epoch) {
+            let stored = member.client().get_at(&item.key, item.version, epoch);
+            // A session may have listed a version that the member has yet to apply.
+            let stored = member::read(stored).await?.filter(|it| it.version == item.version);
+            (stored.map(Value::from), Some(epoch))
+        } else {
+            let (key, version) = (item.key.clone(), item.version);
+            self.with(move |client| {
+                let found = client.read_at(key, version)?;
+                let value = found.map(|it| Value::new(it.value.into(), it.version, it.life));
+                Ok((value, client.epoch()))
+            })
+            .await?
+        };
+        let (value, now) = if found.0.is_some() { found } else { self.get(&item.key).await? };
+        if now == epoch { Ok(value) } else { Err(StoreError::FormedAnew.into()) }
+    }
+
+    /// Lists up to `most` keys. If that is the whole list, it is a consistent snapshot.
+    pub async fn page(
+        &self,
+        prefix: Vec<u8>,
+        after: Option<Vec<u8>>,
+        most: usize,
+    ) -> Result<Listed, RequestError> {
+        let Some(member) = self.reader() else {
+            return self.with(move |client| page(client, &prefix, after.as_deref(), most)).await;
+        };
+        member::read(member.client().need_versions()).await?;
+        let read = member
+            .client()
+            .read(move |store| (store.page(&prefix, after.as_deref(), most), store.version() + 1));
+        let (((stored, is_last), next), epoch) = member::read(read).await?;
+        Ok(Listed {
+            items: stored.iter().map(outline).collect(),
+            is_last,
+            next,
+            epoch: Some(epoch),
+        })
+    }
+
+    /// Raises the cluster to level 2 if necessary.
+    pub async fn need_versions(&self) -> Result<(), RequestError> {
+        match self.writer() {
+            Some(member) => {
+                self.record(member::read(member.client().need_versions()).await).map(drop)
+            }
+            None => self.change(Client::need_versions).await,
+        }
+    }
+
+    /// Commits a change, and enables versions first if all members support them.
+    pub async fn commit(&self, change: &Arc<Change>) -> Result<Outcome, RequestError> {
+        if let Some(member) = self.writer() {
+            match self.record(commit_locally(member, change).await) {
+                // Nothing happened. A session can upload the values in pieces, or says why not.
+                Err(RequestError::Store(StoreError::TooLong { .. }, _)) => {}
+                outcome => return outcome,
+            }
+        }
+        let change = Arc::clone(change);
+        self.change(move |client| commit(client, &change)).await
+    }
+
+    pub async fn grant(&self, span: Duration) -> Result<LeaseId, RequestError> {
+        match self.writer() {
+            Some(member) => self.record(member::command(member.client().lease(span)).await),
+            None => self.change(move |client| client.lease(span)).await,
+        }
+    }
+
+    /// Renews a lease, and returns how long it remains valid.
+    pub async fn renew(&self, lease: LeaseId) -> Result<Option<Duration>, RequestError> {
+        match self.reader() {
+            Some(member) => member::read(member.client().renew(lease)).await,
+            None => Ok(self.with(move |client| client.renew(lease)).await?.map(Until::left)),
+        }
+    }
+
+    /// Revokes a lease, and returns whether it existed.
+    pub async fn revoke(&self, lease: LeaseId) -> Result<bool, RequestError> {
+        match self.writer() {
+            Some(member) => self.record(member::command(member.client().release(lease)).await),
+            None => self.change(move |client| client.release(lease)).await,
+        }
+    }
+
+    /// Reads the integer, in decimal.
+    pub async fn integer(&self) -> Result<String, RequestError> {
+        let value = if let Some(member) = self.reader() {
+            let read = member.client().read(|store| integer::value(&store.query(&Query::Integer)));
+            let other = || Failure::Refused("the answer is not understood".to_owned());
+            member::read(read).await?.0.ok_or_else(other).map_err(StoreError::from)?
+        } else {
+            let take =
+                |bytes: &[u8]| integer::value(&postcard::from_bytes::<Answer<'_>>(bytes).ok()?);
+            self.with(move |client| Ok(client.session().query(&<Query>::Integer, take)?)).await?
+        };
+        Ok(value.to_string())
+    }
+
+    /// Commits an encoded command.
+    pub async fn command(&self, command: Vec<u8>) -> Result<(EntryId, Response), RequestError> {
+        let Some(member) = self.writer() else {
+            return self.change(move |client| Ok(client.session().change(command)?)).await;
+        };
+        let done = self.record(member::command(member.client().command(command)).await)?;
+        Ok((done.entry, done.response))
+    }
+
+    /// Resumes the command of a ticket. `keys` are those of its conditions.
+    pub async fn resume(
+        &self,
+        ticket: Vec<u8>,
+        keys: Vec<Vec<u8>>,
+    ) -> Result<Result<(EntryId, Response, Option<Epoch>), Unmet>, RequestError> {
+        let failed = move |entry, response| match direct::applied(entry, response) {
+            Err(StoreError::Unmet { condition, version }) => {
+                Some((keys.into_iter().nth(condition).unwrap_or_default(), version))
+            }
+            _ => None,
+        };
+        if let Some(member) = self.reader() {
+            let done = member::command(member.client().resume(ticket)).await?;
+            return Ok(match failed(done.entry, done.response) {
+                Some((key, version)) => Err(member.client().unmet(&key, version).await),
+                None => Ok((done.entry, done.response, Some(done.epoch))),
+            });
+        }
+        let resumed = self.sessions.run(Purpose::Resume, move |client| {
+            let (_, (entry, response)) = client.session().resume(&ticket)?;
+            Ok(match failed(entry, response) {
+                Some((key, version)) => Err(Unmet::new(None, &key, version, client.session())),
+                None => Ok((entry, response, client.epoch())),
+            })
+        });
+        resumed.await
+    }
+}
+
+async fn commit_locally(member: &Member, change: &Arc<Change>) -> Result<Outcome, RequestError> {
+    let with_versions = match member::read(member.client().need_versions()).await {
+        // Short values can still be set.
+        Err(RequestError::Store(StoreError::OldMember, _)) => None,
+        epoch => Some(epoch?),
+    };
+    match member.change(change).await {
+        Ok((applied, epoch)) => {
+            Ok(Outcome::Done(Done { applied, epoch: with_versions.filter(|it| *it == epoch) }))
+        }
+        Err(RequestError::Store(StoreError::Unmet { condition, version }, _)) => {
+            let unmet = member.client().unmet(key_of(change, condition), version).await;
+            Ok(Outcome::Unmet(condition, unmet))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn commit(client: &mut Client, change: &Change) -> Result<Outcome, StoreError> {
+    let has_versions = match client.need_versions() {
+        Err(StoreError::OldMember) => false,
+        raised => raised.map(|()| true)?,
+    };
+    match client.change(change) {
+        Ok(applied) => {
+            Ok(Outcome::Done(Done { applied, epoch: client.epoch().filter(|_| has_versions) }))
+        }
+        Err(StoreError::Unmet { condition, version }) => {
+            let unmet = Unmet::new(None, key_of(change, condition), version, client.session());
+            Ok(Outcome::Unmet(condition, unmet))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Omits a long value, which a slow client would otherwise keep in memory.
+fn outline(stored: &Stored) -> Item {
+    if stored.value.len() <= MAX_SHOWN_BYTES {
+        return stored.to_item();
+    }
+    let mut keyed = stored.clone();
+    keyed.value = Arc::default();
+    let mut item = keyed.to_item();
+    item.value = Content::Long(stored.value.len());
+    item
+}
+
+fn key_of(change: &Change, condition: usize) -> &[u8] {
+    change.conditions.get(condition).map_or(&[], |(key, _)| key)
+}
+
+fn page(
+    client: &mut Client,
+    prefix: &[u8],
+    after: Option<&[u8]>,
+    most: usize,
+) -> Result<Listed, StoreError> {
+    // An empty listing reveals the current version.
+    let next = client.outline(UNUSED_PREFIX, |_| ())?.next().version;
+    let page = client.page(prefix, after, most)?;
+    if after.is_none() && page.is_last {
+        let all = client.outline(prefix, |_| ())?;
+        // Keys may have been added meanwhile.
+        if all.items.len() <= most {
+            let next = all.next().version;
+            return Ok(Listed { items: all.items, is_last: true, next, epoch: client.epoch() });
+        }
+    }
+    Ok(Listed { items: page.items, is_last: page.is_last, next, epoch: client.epoch() })
+}
+
+impl Value {
+    fn new(bytes: Bytes, version: u64, life: Life) -> Self {
+        // Versions are zero below level 2.
+        Self { bytes, details: (version > 0).then_some((version, life)) }
+    }
+}
+
+impl From<Stored> for Value {
+    fn from(stored: Stored) -> Self {
+        Self::new(Bytes::from_owner(stored.value), stored.version, stored.life)
+    }
+}
+
+/// A prefix that no UTF-8 key has.
+const UNUSED_PREFIX: [u8; 16] = [0xff; 16];

@@ -1,0 +1,76 @@
+//! Long bodies and responses wait for memory, and short ones pass them.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+
+use axum::body::Bytes;
+use tokio::sync::Semaphore;
+
+use super::*;
+use crate::budget::BUFFER_BYTES;
+
+/// A gateway that reports each upload that it has read, and answers one for each permit.
+fn gated(queue: Duration) -> (Gateway, Receiver<()>, Arc<Semaphore>) {
+    let ((report, arrivals), gate) = (channel(), Arc::new(Semaphore::new(0)));
+    let permits = Arc::clone(&gate);
+    let upload = move |_: Bytes| async move {
+        report.send(()).unwrap();
+        permits.acquire().await.unwrap().forget();
+    };
+    let routes = Router::new().route("/", put(upload).get(async || "page"));
+    let gateway = Gateway::serve(&local(), Limits { queue, ..PATIENT }, routes.into()).unwrap();
+    (gateway, arrivals, gate)
+}
+
+fn upload(at: SocketAddr) -> String {
+    let head = "PUT / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length";
+    ask(at, &format!("{head}: {MAX_BODY_BYTES}\r\n\r\n{}", "x".repeat(MAX_BODY_BYTES)))
+}
+
+const FITTING: usize = BUFFER_BYTES / MAX_BODY_BYTES;
+const LAST_HELLO: &str = "GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+
+#[test]
+fn uploads_beyond_the_budget_wait_for_their_turn() {
+    let (gateway, arrivals, gate) = gated(PATIENT.queue);
+    let at = gateway.address();
+    let uploads: Vec<_> =
+        (0..3 * FITTING).map(|_| std::thread::spawn(move || upload(at))).collect();
+    (0..FITTING).for_each(|_| arrivals.recv_timeout(PATIENT.body).unwrap());
+    expect(&ask(at, LAST_HELLO), "200", "page");
+    assert!(arrivals.try_recv().is_err(), "the budget is exceeded");
+    gate.add_permits(3 * FITTING);
+    uploads.into_iter().for_each(|upload| expect(&upload.join().unwrap(), "200", ""));
+}
+
+#[test]
+fn an_upload_that_waits_too_long_is_refused() {
+    let (gateway, arrivals, gate) = gated(SHORT.queue);
+    let at = gateway.address();
+    let uploads: Vec<_> = (0..FITTING).map(|_| std::thread::spawn(move || upload(at))).collect();
+    (0..FITTING).for_each(|_| arrivals.recv_timeout(PATIENT.body).unwrap());
+    expect(&upload(at), "503", "too many long values");
+    gate.add_permits(FITTING);
+    uploads.into_iter().for_each(|upload| expect(&upload.join().unwrap(), "200", ""));
+}
+
+#[test]
+fn a_long_response_waits_until_a_stalled_one_is_gone() {
+    let request = "GET /long HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let stall = |at| {
+        let mut stream = connect(at);
+        stream.write_all(request.as_bytes()).unwrap();
+        stream.read_exact(&mut [0; 12]).unwrap();
+        stream
+    };
+    let gateway = start(&local(), Limits { queue: SHORT.queue, ..PATIENT });
+    let _stalled = stall(gateway.address());
+    expect(&ask(gateway.address(), request), "503", "too many long values");
+
+    let gateway = start(&local(), PATIENT);
+    let (stalled, mut waiting) = (stall(gateway.address()), connect(gateway.address()));
+    waiting.write_all(request.as_bytes()).unwrap();
+    expect(&ask(gateway.address(), LAST_HELLO), "200", "page");
+    drop(stalled);
+    assert!(rest(&mut waiting).len() > LONG);
+}

@@ -1,0 +1,108 @@
+//! Where a watch gets its changes: from the local member, or from a session on its own thread.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use coracle::Epoch;
+use coracle_store::{Event, LocalWatch, StoreError, Version, Watch};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::time::timeout;
+
+use crate::clients::{Clients, RequestError};
+
+/// The keys to watch, and the version to start at.
+pub struct Target {
+    pub key: Vec<u8>,
+    pub is_prefix: bool,
+    pub from: Option<Version>,
+}
+
+/// A running watch.
+pub struct Source {
+    pub epoch: Epoch,
+    /// The version at which it started.
+    pub start: u64,
+    changes: Changes,
+}
+
+enum Changes {
+    Local { watch: LocalWatch, _permit: OwnedSemaphorePermit },
+    Session(Receiver<Result<Update, StoreError>>),
+}
+
+pub enum Update {
+    Changed(Arc<Event>),
+    /// Nothing has happened for a while. All changes before this version, if any, were returned.
+    Quiet(Option<u64>),
+}
+
+impl Source {
+    /// Starts a watch, which holds the permit for as long as it uses resources.
+    pub async fn open(
+        clients: &Clients,
+        Target { key, is_prefix, from }: Target,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Self, RequestError> {
+        if let Some(local) = clients.local() {
+            let watch = local.watch(key, is_prefix, from).await?;
+            let (epoch, start) = (watch.epoch(), watch.start());
+            return Ok(Self { epoch, start, changes: Changes::Local { watch, _permit: permit } });
+        }
+        let opened = clients.with(move |client| {
+            let Some(from) = from else { return Ok((client.watch(key, is_prefix, None)?, None)) };
+            let mut watch = client.watch_from(key, is_prefix, from)?;
+            // A forgotten version should fail the request rather than the stream.
+            match watch.next_within(FIRST_WAIT) {
+                Err(StoreError::Failure(_)) => Ok((watch, None)),
+                first => Ok((watch, first?)),
+            }
+        });
+        let (watch, first) = opened.await?;
+        let start = from.map_or(watch.next_cursor().version, |from| from.number);
+        let (epoch, (sender, updates)) = (watch.epoch(), channel(1));
+        let spawned =
+            thread::Builder::new().name("watch".to_owned()).stack_size(STACK).spawn(move || {
+                forward(watch, first, &sender);
+                drop(permit);
+            });
+        spawned.map_err(RequestError::NoClient)?;
+        Ok(Self { epoch, start, changes: Changes::Session(updates) })
+    }
+
+    /// Waits for a change, for at most [`QUIET`].
+    pub async fn next(&mut self) -> Result<Update, StoreError> {
+        match &mut self.changes {
+            Changes::Local { watch, .. } => match timeout(QUIET, watch.next()).await {
+                Ok(event) => event.map(Update::Changed),
+                Err(_) => Ok(Update::Quiet(watch.next_version())),
+            },
+            Changes::Session(updates) => updates.recv().await.unwrap_or_else(|| {
+                Err(coracle_server::Failure::Refused("the watch has failed".to_owned()).into())
+            }),
+        }
+    }
+}
+
+/// Forwards updates until the watch fails or its client disconnects.
+fn forward(mut watch: Watch, first: Option<Event>, sender: &Sender<Result<Update, StoreError>>) {
+    let mut next = first.map_or_else(|| watch.next_within(QUIET), |first| Ok(Some(first)));
+    loop {
+        let cursor = watch.next_cursor();
+        let update = next.map(|event| match event {
+            Some(event) => Update::Changed(Arc::new(event)),
+            None => Update::Quiet((cursor.skip == 0).then_some(cursor.version)),
+        });
+        let has_failed = update.is_err();
+        if sender.blocking_send(update).is_err() || has_failed {
+            return;
+        }
+        next = watch.next_within(QUIET);
+    }
+}
+
+const STACK: usize = 256 << 10;
+const FIRST_WAIT: Duration = Duration::from_millis(200);
+/// The interval between keep-alives of an idle stream.
+const QUIET: Duration = Duration::from_secs(5);

@@ -1,0 +1,64 @@
+//! Many requests at once.
+
+use std::net::SocketAddr;
+use std::thread;
+
+use super::threads;
+use crate::web::{Nodes, ask, get};
+
+/// Has each of `clients` threads set a key to values of this length, and read it back.
+fn write_and_read(at: SocketAddr, clients: u8, rounds: u8, bytes: usize) {
+    thread::scope(|scope| {
+        for client in 0..clients {
+            scope.spawn(move || {
+                for round in 0..rounds {
+                    let value = vec![client.wrapping_add(round); bytes];
+                    let set = ask(at, &format!("PUT /v1/kv/{client}"), &[], &value);
+                    assert_eq!(set.status, 200, "{set:?}");
+                    let read = get(at, &format!("/v1/kv/{client}"));
+                    assert!(read.body == value && read.header("etag") == set.header("etag"));
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn concurrent_requests_take_no_threads_on_the_leader_or_a_follower() {
+    let nodes = Nodes::start(3, &[]);
+    for (at, process) in nodes.web.iter().zip(&nodes.processes) {
+        let pooled = || threads(process).iter().filter(|name| *name == "http client").count();
+        // A slow first election is waited for in a session.
+        let before = pooled();
+        write_and_read(*at, 100, 2, 16);
+        write_and_read(*at, 64, 2, 8192);
+        assert!(pooled() <= before, "{:?}", threads(process));
+    }
+}
+
+#[test]
+fn many_long_values_at_once_all_succeed_in_bounded_memory() {
+    const CLIENTS: usize = 256;
+    let nodes = Nodes::start(1, &[]);
+    let (at, value) = (nodes.web[0], vec![b'x'; 1 << 20]);
+    let peak = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", nodes.processes[0].id()));
+        let status = status.unwrap();
+        let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        kibibytes.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10
+    };
+    // Fills the log and the history first.
+    (0..20).for_each(|_| assert_eq!(ask(at, "PUT /v1/kv/a", &[], &value).status, 200));
+    let before = peak();
+    thread::scope(|scope| {
+        for _ in 0..CLIENTS {
+            scope.spawn(|| {
+                // On a busy machine the queue may time out.
+                let mut answers = (0..10).map(|_| ask(at, "PUT /v1/kv/a", &[], &value));
+                assert_eq!(answers.find(|it| it.status != 503).map(|it| it.status), Some(200));
+            });
+        }
+    });
+    let growth = peak() - before;
+    assert!(growth < CLIENTS * value.len() / 2, "{growth} bytes");
+}
