@@ -1,4 +1,4 @@
-// Elements of the page. What users wrote becomes text, never markup.
+// DOM helpers. User input always becomes text, never markup.
 
 export const find = (id) => document.getElementById(id);
 
@@ -12,7 +12,7 @@ export function drawn(name, attributes = {}, ...children) {
   return fill(made, attributes, children);
 }
 
-/** Changes a text only where it differs, so that screen readers hear each news once. */
+/** Sets a text only if it differs, so that screen readers announce each change once. */
 export function write(place, text) {
   if (place.textContent !== text) place.textContent = text;
 }

@@ -1,4 +1,4 @@
-// Connects the stream with the parts of the page.
+// Connects the stream to the parts of the page.
 
 import { find, write } from "./elements.js";
 import { meaning } from "./meanings.js";
@@ -19,9 +19,9 @@ const past = new Past();
 const player = new Player(past);
 const timeline = new Timeline(find("timeline"), past, player, choose);
 const isCalm = matchMedia("(prefers-reduced-motion: reduce)");
-/** While time goes on, the messages in words change this seldom. */
+/** The interval between updates of the message list during playback. */
 const REST_MS = 2000;
-/** Stories from before the stream told the time. */
+/** Stories that arrived before the stream reported the time. */
 const early = [];
 
 follow("/v1/live", {
@@ -89,7 +89,7 @@ function choose(message) {
   showMoment();
 }
 
-/** Shows the messages of the moment in words. */
+/** Lists the current messages as text. */
 function showMoment() {
   if (!isShown("cluster")) return;
   const { chosen, isStopped } = player;
@@ -114,14 +114,14 @@ function inWords({ from, to, sent_us, received_us, lost, text }) {
   return `From ${name(from)} to ${name(to)}${lost ? ", lost" : way}: ${text}`;
 }
 
-/** Draws time as it goes by, or once a second where the system asks for less motion. */
+/** Animates the timeline, or redraws once a second if the system prefers reduced motion. */
 function animate() {
   if (isShown("cluster") && !player.isStopped) timeline.draw();
   if (isCalm.matches) setTimeout(animate, 1000);
   else requestAnimationFrame(animate);
 }
 
-/** Resolves when somebody has entered a token. */
+/** Resolves when the user has entered a token. */
 function token() {
   write(find("connection"), "");
   const form = find("token");

@@ -1,4 +1,4 @@
-// What each kind of message is for.
+// The purpose of each kind of message.
 
 const MEANINGS = {
   append: "The leader sends its entries in order, or shows that it is still there. A follower takes them only if its log agrees up to the entry before them.",

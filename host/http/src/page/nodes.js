@@ -1,16 +1,16 @@
-// The nodes: role, term, and how far each log has got. Behind `coracle cluster`, each has its faults as buttons.
+// The nodes: role, term and log progress. Under `coracle cluster`, each has buttons that inject faults.
 
 import { element, find, write } from "./elements.js";
 import { termChip, termClass } from "./terms.js";
 
-/** Entries at the end of the longest log, each drawn as a cell. */
+/** The number of entries drawn as cells, at the end of the longest log. */
 const CELLS = 32;
 const SIGNS = { leader: "●", candidate: "◐", "pre-candidate": "◔", follower: "○", blank: "◌" };
 const STATES = { paused: ["‖", "paused"], ended: ["✕", "down"], silent: ["?", "no answer"] };
 
 const rows = new Map();
 
-/** Shows the nodes as they are now. Each keeps its place, so that a button stays under the finger. */
+/** Updates the nodes in place, so that buttons do not move under the pointer. */
 export function showNodes({ nodes, groups, can_order }, order) {
   const top = Math.max(...nodes.map((node) => node.last ?? 0), CELLS);
   const committed = Math.max(...nodes.map((node) => node.commit ?? 0));
@@ -88,7 +88,7 @@ class Row {
   }
 }
 
-/** How far a log has got, beside what the cluster has committed. */
+/** Draws a log's progress against the cluster's commit index. */
 function describe({ first, last, commit, applied, is_witness }, committed) {
   if (is_witness) return "a witness votes, but stores no entries";
   const parts = [first > 1 ? `entries ${first} to ${last}` : `${last} ${last === 1 ? "entry" : "entries"}`];
@@ -98,7 +98,7 @@ function describe({ first, last, commit, applied, is_witness }, committed) {
   return parts.join(", ");
 }
 
-/** The groups with this node on its own, as the prompt takes them. */
+/** The partition that isolates this node, in the prompt's syntax. */
 function apart(groups, id) {
   const others = groups.map((group) => group.filter((one) => one !== id)).filter((group) => group.length > 0);
   return [[id], ...others].map((group) => group.join(",")).join(" | ");

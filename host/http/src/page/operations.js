@@ -8,7 +8,7 @@ const INTERVAL_MS = 2000;
 const TIMEOUT_MS = 8000;
 const VERDICTS = { ok: "Healthy", warning: "Warning", critical: "Critical", unknown: "Unknown" };
 
-/** What each list shows. Redrawing an unchanged one would drop the reader's selection. */
+/** The current content of each list. Redrawing an unchanged one would drop the reader's selection. */
 const drawn = new Map();
 let timer;
 let isBusy = false;
@@ -47,7 +47,7 @@ function showHealth({ verdict, summary, problems, members, locks, store }) {
   write(find("store"), store ? usage(store) : "");
 }
 
-/** Who is active. That is a lock's holder, which need not be the Raft leader. */
+/** Shows who is active: a lock's holder, which need not be the Raft leader. */
 function services(locks) {
   if (!locks) return "lock holders are unknown";
   const held = locks.filter(({ holder }) => holder !== null);

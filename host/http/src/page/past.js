@@ -1,16 +1,16 @@
-// What has happened, in the order of time: messages, and what each node was.
+// The recorded history: messages, and the role of each node.
 
 const MOST_MESSAGES = 20000;
 const MOST_STATES = 500;
 const LOST_AFTER_US = 1e6;
 const ANOTHER_CLOCK_US = 10e6;
 
-/** When a message was first seen: a node by itself may know its receipt only. */
+/** When a message was first seen. A single node may know only when it arrived. */
 export const timeOf = (message) => message.sent_us ?? message.received_us;
 
 export class Past {
   messages = [];
-  /** For each node what it was, and from when on. */
+  /** Each node's states, with their start times. */
   states = new Map();
   /** For each pair of a leader and a follower, whether the last append was a heartbeat. */
   #heartbeats = new Map();
@@ -18,28 +18,28 @@ export class Past {
   #isNew = true;
   #offset = 0;
 
-  /** The cluster's time now, in microseconds. */
+  /** The cluster's current time, in microseconds. */
   now() {
     return performance.now() * 1000 + this.#offset;
   }
 
-  /** The cluster's time on the clock of this machine. */
+  /** Converts the cluster's time to this machine's clock. */
   date(at) {
     return new Date(performance.timeOrigin + (at - this.#offset) / 1000);
   }
 
-  /** Another stream may have another clock. */
+  /** A new stream may have a different clock. */
   begin() {
     this.#isNew = true;
   }
 
-  /** Whether the stream has told the time yet. */
+  /** Whether the stream has reported the time yet. */
   get hasTime() {
     return !this.#isNew;
   }
 
   note({ now_us, nodes }) {
-    // The least delayed news knows the time best.
+    // The least delayed event gives the best estimate.
     const offset = now_us - performance.now() * 1000;
     if (this.#isNew && Math.abs(offset - this.#offset) > ANOTHER_CLOCK_US) this.#forget();
     this.#offset = this.#isNew ? offset : Math.max(offset, this.#offset);
@@ -58,7 +58,7 @@ export class Past {
     }
   }
 
-  /** How many messages were left out of the stream since then. */
+  /** The number of messages that the stream has omitted since then. */
   leftOut(since) {
     return this.#gaps.reduce((sum, { at, count }) => sum + (at >= since ? count : 0), 0);
   }
@@ -73,7 +73,7 @@ export class Past {
     this.messages.splice(0, this.messages.length - MOST_MESSAGES);
   }
 
-  /** Appends without entries, and what answers them: most of all messages, and the least of news. */
+  /** Empty appends and their replies: the most frequent messages, and the least informative. */
   #isHeartbeat({ kind, from, to, text }) {
     if (kind === "append") {
       const is = text.startsWith("heartbeat");
@@ -83,7 +83,7 @@ export class Past {
     return kind === "append_reply" && (this.#heartbeats.get(`${to} ${from}`) ?? true);
   }
 
-  /** A message that was taken for lost is told again when it arrives, as after a pause of its receiver. */
+  /** A message that was presumed lost is reported again if it arrives, as after its receiver was paused. */
   #hasArrivedLate({ from, to, sent_us, received_us, kind, lost }) {
     if (lost || received_us - sent_us < LOST_AFTER_US) return false;
     const known = this.messages.find((one) =>

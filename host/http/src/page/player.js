@@ -1,21 +1,21 @@
-// Which part of the past is shown: now, as it goes on, or a moment at which it was stopped.
+// Selects the time range to show: live, or paused at some moment.
 
 import { timeOf } from "./past.js";
 
 const SPANS_US = [1e3, 3e3, 1e4, 3e4, 1e5, 3e5, 1e6, 3e6, 1e7, 3e7, 6e7];
 const FIRST_SPAN = 7;
-/** Less than a second would fly by too fast to be seen. */
+/** Less than a second would scroll too fast to read. */
 const SHORTEST_LIVE = 6;
-/** What is shown is this old, since messages come in batches. */
+/** The display lags by this much, since messages arrive in batches. */
 const DELAY_US = 400e3;
 
 export class Player {
-  /** The message that is told in words. */
+  /** The selected message. */
   chosen = null;
   withHeartbeats = true;
   #past;
   #span = FIRST_SPAN;
-  /** The messages and the end of the time shown, where it is stopped. */
+  /** While paused, the messages and the end of the range shown. */
   #stopped = null;
 
   constructor(past) {
@@ -38,12 +38,12 @@ export class Player {
     return this.#stopped?.messages ?? this.#past.messages;
   }
 
-  /** Messages with news in them, or all. */
+  /** The messages without heartbeats, or all of them. */
   get listed() {
     return this.withHeartbeats ? this.messages : this.messages.filter((one) => !one.isHeartbeat);
   }
 
-  /** Stops, and chooses the last message with news in it that can be seen. */
+  /** Pauses, and selects the last visible message that is not a heartbeat. */
   stop() {
     if (this.isStopped) return;
     const { end, span } = this;
@@ -58,7 +58,7 @@ export class Player {
     this.#span = Math.max(this.#span, SHORTEST_LIVE);
   }
 
-  /** Shows these messages, which may be long past. */
+  /** Shows these messages, however old they are. */
   replay(messages, chosen) {
     this.#stopped = { messages, end: timeOf(chosen) + this.span / 2 };
     this.chosen = chosen;
@@ -71,7 +71,7 @@ export class Player {
     if (at > this.end || at < this.end - this.span) this.#stopped.end = at + this.span / 2;
   }
 
-  /** Chooses the next message, or the one before. */
+  /** Selects the next or the previous message. */
   step(by) {
     this.stop();
     const { listed, chosen } = this;
@@ -80,7 +80,7 @@ export class Player {
     if (next) this.choose(next);
   }
 
-  /** Shows less time, or more, around the message that is chosen. */
+  /** Zooms in or out around the selected message. */
   zoom(by) {
     if (by < 0 && this.#span === SHORTEST_LIVE) this.stop();
     const middle = this.chosen ? timeOf(this.chosen) : this.end - this.span / 2;
@@ -109,7 +109,7 @@ export class Player {
   }
 }
 
-/** Where a message stands in the list, or where it would, seen from the side from which a step comes. */
+/** A message's position in the list, or its insertion point for a step in this direction. */
 function place(listed, chosen, by) {
   const found = listed.indexOf(chosen);
   if (found >= 0) return found;

@@ -1,4 +1,4 @@
-// The prompt of `coracle cluster`: a field, the network's faults, and every answer as it was given.
+// The prompt of `coracle cluster`: an input field, network faults, and the output of each command.
 
 import { element, find, write } from "./elements.js";
 import { ask } from "./requests.js";
@@ -15,7 +15,7 @@ const LINKS = [
   ["Mend", (from, to) => `mend ${from} ${to}`],
 ];
 
-/** Sends a line to the prompt, and shows what it answers. */
+/** Sends a line to the prompt, and shows its output. */
 export async function order(line) {
   const answer = element("p", {}, "…");
   const item = element("li", { "aria-busy": "true" }, element("code", {}, line), answer);
@@ -38,7 +38,7 @@ export async function order(line) {
   showLast();
 }
 
-/** Prepares the field and the buttons. */
+/** Sets up the field and the buttons. */
 export function preparePrompt() {
   const lines = [];
   let place = 0;
@@ -63,7 +63,7 @@ export function preparePrompt() {
   find("links").append(...LINKS.map(([name, line]) => element("button", { onclick: () => order(line(...ends())) }, name)));
 }
 
-/** Shows what the network does to messages, and the prompt where there is one. */
+/** Shows the network's faults, and the prompt if there is one. */
 export function showNetwork({ can_order, nodes, weather, groups }) {
   const ids = nodes.map(({ id }) => String(id));
   offer(find("link-from"), ids, ids[0]);

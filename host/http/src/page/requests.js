@@ -1,4 +1,4 @@
-// Requests to the cluster, with the token that it may ask for.
+// Requests to the cluster, with a token if it requires one.
 
 const KEY = "token";
 

@@ -1,4 +1,4 @@
-// A few messages, one below the other: as arrows between the nodes, and in words.
+// The sequence diagram: a few messages in order, as arrows and as text.
 
 import { drawn, element } from "./elements.js";
 import { timeOf } from "./past.js";
@@ -6,7 +6,7 @@ import { termClass, termDashes, withTerms } from "./terms.js";
 
 const BEFORE = 4;
 const MOST = 14;
-/** Silence of this length has a line of its own. */
+/** A gap of this length gets its own row. */
 const SILENCE_US = 5000;
 
 /** The messages around this one. */
@@ -18,7 +18,7 @@ export function around(messages, chosen) {
 
 let shown = [];
 
-/** Shows these messages in place of those before. */
+/** Replaces the displayed messages. */
 export function show(place, messages, chosen, ids, onchoose) {
   const all = [place.clientWidth, chosen, ...ids, ...messages];
   if (messages.length === 0 || (all.length === shown.length && all.every((one, at) => one === shown[at]))) return;
@@ -66,7 +66,7 @@ export function duration(time) {
   return `${Number(length.toFixed(length < 10 ? 2 : 0))} ms`;
 }
 
-/** Draws the arrows beside the rows, as far down as the rows are. */
+/** Draws the arrows next to the rows. */
 function draw(arrows, table, rows, messages, chosen, lanes) {
   const width = arrows.clientWidth;
   const height = table.offsetHeight;
@@ -78,7 +78,7 @@ function draw(arrows, table, rows, messages, chosen, lanes) {
     if (next < 0) return middles.at(-1) + Math.min(12, (at - times.at(-1)) / 20);
     if (next === 0) return middles[0];
     const share = (at - times[next - 1]) / (times[next] - times[next - 1]);
-    // Silence is drawn much shorter than it was, so what came right before it needs room.
+    // Gaps are compressed, so the preceding message needs extra space.
     return middles[next - 1] + share ** 0.4 * (middles[next] - middles[next - 1]);
   };
   arrows.setAttribute("viewBox", `0 0 ${width} ${height}`);

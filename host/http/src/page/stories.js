@@ -1,19 +1,19 @@
-// Why the cluster has the leader that it has: the newest story first, each with its messages.
+// Explains how the current leader was elected: newest story first, each with its messages.
 
 import { element, find } from "./elements.js";
 import { timeOf } from "./past.js";
 import { withTerms } from "./terms.js";
 
 const MOST = 100;
-/** A lost message is known as lost after a second, and what follows a story belongs to it too. */
+/** A loss is detected only after a second, and the messages just after a story belong to it too. */
 const UNTIL_WHOLE_MS = 1800;
 const [BEFORE_US, AFTER_US] = [500e3, 500e3];
 
-/** Those that are told, since each stream begins with the last ones. */
+/** The stories already shown, since each new stream repeats the latest ones. */
 const known = new Set();
 let newest;
 
-/** Tells one. `replay` shows messages, of which one is chosen. */
+/** Adds a story. `replay` shows a list of messages, with one selected. */
 export function tell({ at_us, text }, past, replay) {
   const name = `${at_us} ${text}`;
   if (known.has(name) || text === newest) return;

@@ -1,12 +1,12 @@
-// What happens in the cluster, as server-sent events. They are read with `fetch`, since an `EventSource` sends no token.
+// Reads the cluster's server-sent events. It uses `fetch`, since an `EventSource` cannot send a token.
 
 import { ask } from "./requests.js";
 
 const PAUSE_MS = 1000;
-/** Something comes every two seconds; a stream that is silent for longer has died without an end. */
+/** An event arrives every two seconds, so a longer silence means that the connection is dead. */
 const SILENCE_MS = 7000;
 
-/** Reads the stream for ever. `on` has a function for each event, and `state` is told how the stream is. */
+/** Reads the stream forever. `on` has a handler per event, and `state` gets the connection's state. */
 export async function follow(path, on, state) {
   for (;;) {
     let why;

@@ -1,4 +1,4 @@
-// The space-time diagram: a lane for each node, and each message as an arrow from its sending to its receipt.
+// The space-time diagram: one lane per node, and one arrow per message.
 
 import { paints, termDashes } from "./terms.js";
 
@@ -12,9 +12,9 @@ export class Timeline {
   #past;
   #player;
   #paints = paints();
-  /** What was drawn, for clicks: each message with its ends. */
+  /** The drawn messages and their end points, for hit testing. */
   #arrows = [];
-  /** What is written over them. */
+  /** Their labels. */
   #titles = [];
 
   constructor(canvas, past, player, onchoose) {
@@ -53,7 +53,7 @@ export class Timeline {
     pen.restore();
   }
 
-  /** The time on the wall, or the seconds of its minute as exactly as the step needs. */
+  /** Formats the wall-clock time, or only its seconds, as precisely as the step requires. */
   #clock(at, shift, step) {
     if (step >= 1e6) return this.#past.date(at).toTimeString().slice(0, 8);
     return `${(((at + shift) % 6e7) / 1e6).toFixed(Math.ceil(6 - Math.log10(step)))} s`;
@@ -79,7 +79,7 @@ export class Timeline {
     const room = (90 / (width - GUTTER)) * (end - start);
     const step = [1, 2, 5].flatMap((first) => Array.from({ length: 6 }, (_, zeros) => first * 10 ** (zeros + 2)))
       .concat(1e8).sort((one, other) => one - other).find((one) => one >= room) ?? 1e8;
-    // Round moments of the clock on the wall.
+    // Ticks fall on round wall-clock times.
     const shift = this.#past.date(0).getTime() * 1000;
     pen.textAlign = "center";
     for (let at = Math.ceil((start + shift) / step) * step - shift; at < end; at += step) {
@@ -90,7 +90,7 @@ export class Timeline {
     }
   }
 
-  /** What each node was: a broad line for a leader, a narrow one for a follower, none where it was down. */
+  /** Draws each node's role: a thick line for a leader, a thin one for a follower, none while it is down. */
   #drawLanes({ pen, start, end, x, y, width }, ids) {
     pen.textAlign = "left";
     pen.fillStyle = this.#paints.quiet;
@@ -134,7 +134,7 @@ export class Timeline {
   #drawArrows({ pen, start, end, x, y }, gap) {
     this.#arrows = [];
     const { chosen, withHeartbeats, messages } = this.#player;
-    // Where there is room for it, a heartbeat is as clear as any message.
+    // If there is space, heartbeats are drawn like other messages.
     const faint = end - start > FAINT_FROM_US;
     for (const message of messages) {
       const sent = message.sent_us ?? message.received_us;
@@ -142,7 +142,7 @@ export class Timeline {
       if (got < start || sent > end || (message.isHeartbeat && !withHeartbeats && message !== chosen)) continue;
       const [top, bottom] = [y(message.from), y(message.to)];
       const isLost = message.lost;
-      // A lost message ends on its way.
+      // The arrow of a lost message stops short.
       const way = isLost ? Math.sign(bottom - top) * gap * 0.55 : bottom - top;
       const arrow = { message, left: x(sent), top, right: x(got) + (isLost ? 3 : 0), bottom: top + way };
       this.#arrows.push(arrow);
