@@ -1,7 +1,7 @@
 //! The gateway's access to the cluster.
 //!
 //! The store's requests go to the member in this process, if there is one. Blocking sessions serve
-//! everything else: backends without a member, locks and backups, and all requests during an
+//! everything else: backends without a member, locks, backups and monitoring, and all requests during an
 //! outage, because a session can find out and report the cause.
 
 mod member;
@@ -12,6 +12,7 @@ mod threads;
 use std::io;
 use std::sync::Arc;
 
+use coracle::Status;
 use coracle_store::{Client, CommandError, LocalClient, StoreError};
 
 use crate::backend::Backend;
@@ -54,6 +55,11 @@ impl Clients {
     /// The client of the member in this process, whatever its state.
     pub fn local(&self) -> Option<&LocalClient> {
         self.member.as_ref().map(Member::client)
+    }
+
+    /// The status of the member in this process, if there is one and it is running.
+    pub async fn local_status(&self) -> Option<Status> {
+        self.member.as_ref()?.handle().begin_status().await.ok()
     }
 
     /// The budget for long values in lists and watches.

@@ -14,6 +14,7 @@ use crate::budget::Budget;
 
 /// A [`LocalClient`] with the gateway's limits.
 pub struct Member {
+    handle: Handle<Store>,
     client: LocalClient,
     /// When the member lost its leader, if it has none.
     leaderless_since: Arc<Mutex<Option<Instant>>>,
@@ -29,12 +30,17 @@ impl Member {
             let mut since = shared.lock().unwrap_or_else(PoisonError::into_inner);
             *since = view.leader.is_none().then(|| since.unwrap_or_else(Instant::now));
         });
-        let client = LocalClient::new(handle).with_timeout(TIMEOUT);
-        Self { client, leaderless_since, commands: Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES) }
+        let client = LocalClient::new(handle.clone()).with_timeout(TIMEOUT);
+        let commands = Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES);
+        Self { handle, client, leaderless_since, commands }
     }
 
     pub const fn client(&self) -> &LocalClient {
         &self.client
+    }
+
+    pub const fn handle(&self) -> &Handle<Store> {
+        &self.handle
     }
 
     /// Whether it has a leader, or an election may be about to provide one.

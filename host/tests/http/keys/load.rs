@@ -1,6 +1,7 @@
 //! Many requests at once.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::thread;
 
 use super::threads;
@@ -34,6 +35,26 @@ fn concurrent_requests_take_no_threads_on_the_leader_or_a_follower() {
         write_and_read(*at, 64, 2, 8192);
         assert!(pooled() <= before, "{:?}", threads(process));
     }
+}
+
+#[test]
+fn a_node_sends_itself_no_datagrams() {
+    let nodes = Nodes::start(1, &[]);
+    // Its own socket. Every session would have another.
+    let udp_sockets = || {
+        let process = format!("/proc/{}", nodes.processes[0].id());
+        let table = std::fs::read_to_string(format!("{process}/net/udp")).unwrap();
+        let inodes: Vec<_> = table.lines().filter_map(|it| it.split_whitespace().nth(9)).collect();
+        let files = std::fs::read_dir(format!("{process}/fd")).unwrap();
+        let targets = files.filter_map(|file| std::fs::read_link(file.ok()?.path()).ok());
+        let is_udp =
+            |it: &PathBuf| inodes.iter().any(|n| *it.as_os_str() == *format!("socket:[{n}]"));
+        targets.filter(is_udp).count()
+    };
+    let before = udp_sockets();
+    write_and_read(nodes.web[0], 16, 2, 8192);
+    assert_eq!(get(nodes.web[0], "/v1/kv").status, 200);
+    assert!(before > 0 && udp_sockets() <= before, "{before}");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle::NodeId;
+use coracle_machines::store::LOCK_PREFIX;
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -59,7 +60,11 @@ impl Failovers {
         loop {
             sleep(INTERVAL).await;
             // A node that does not answer is reported by the probes. The next round tries again.
-            let Ok(status) = status.get(Arc::clone(&clients)).await else { continue };
+            let status = match clients.local_status().await {
+                Some(local) => Ok(Arc::new(local)),
+                None => status.get(Arc::clone(&clients)).await,
+            };
+            let Ok(status) = status else { continue };
             let Some(leader) = status.leader else { continue };
             self.history().see_leader(leader, status.term.0);
             let position = Some((status.epoch, status.commit));
@@ -69,7 +74,12 @@ impl Failovers {
             if position == read_at || is_witness || !may_have_locks {
                 continue;
             }
-            let Ok(lines) = locks.get(Arc::clone(&clients)).await else { continue };
+            let lines = if has_no_locks(&clients).await {
+                Ok(Arc::default())
+            } else {
+                locks.get(Arc::clone(&clients)).await
+            };
+            let Ok(lines) = lines else { continue };
             let holders = lines.iter().filter_map(|line| {
                 holder(line).map(|place| (line.name.clone(), (place.who.clone(), place.token)))
             });
@@ -81,6 +91,13 @@ impl Failovers {
     fn history(&self) -> MutexGuard<'_, History> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether the local member knows that there are no locks, which saves a session.
+async fn has_no_locks(clients: &Clients) -> bool {
+    let Some(local) = clients.local() else { return false };
+    let read = local.read(|store| store.page(LOCK_PREFIX, None, 1).0.is_empty());
+    read.await.is_ok_and(|(is_empty, _)| is_empty)
 }
 
 impl History {
