@@ -21,7 +21,9 @@ mod trace;
 mod workload;
 
 pub use machine::{Entry, Exit, Naming, Program, Spec};
+pub use net::FAIR;
 pub use plan::{Choice, Dimension};
+pub use program::Launcher;
 pub use run::run;
 pub use sim::{Outcome, Sim};
 pub use task::TaskId;

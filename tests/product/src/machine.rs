@@ -18,13 +18,15 @@ use crate::clock::{Clock, micros};
 use crate::disk::Disk;
 use crate::host::{Host, PORT};
 use crate::net::{Event, LONGEST_WAIT, SharedNet};
-use crate::program::{self, Inbox, Process, id_of};
+use crate::program::{self, Inbox, Launcher, Process, id_of};
 use crate::trace;
 
 /// The options of a member, and the speed of its disk.
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub program: Program,
+    /// Runs instead of the program.
+    pub launcher: Option<Launcher>,
     pub entry: Entry,
     pub naming: Naming,
     pub has_disk: bool,
@@ -141,6 +143,7 @@ impl Default for Spec {
     fn default() -> Self {
         Self {
             program: Program::Store,
+            launcher: None,
             entry: Entry::Waits,
             naming: Naming::Addresses,
             has_disk: true,

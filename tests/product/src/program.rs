@@ -1,8 +1,10 @@
-//! The programs that a machine can run: a real [`Member`] with one of three state machines.
+//! The programs that a machine can run: a real [`Member`] with one of three state machines, or a user's.
 
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 
 use coracle::{Buffers, Node, NodeId, Options, Slot, Status, TableLimits, Ticks};
 use coracle_disk::Identity;
@@ -35,6 +37,26 @@ pub(crate) trait Process {
     fn listens_on(&self) -> SocketAddr;
     fn status(&self) -> Status;
     fn members(&self) -> Vec<coracle::Member>;
+}
+
+/// Starts members of any state machine.
+#[derive(Clone)]
+pub struct Launcher(Arc<Launch>);
+
+type Launch =
+    dyn Fn(&Spec, Host, &dyn Fn(u32) -> String) -> io::Result<Box<dyn Process>> + Send + Sync;
+
+impl Launcher {
+    /// `server` is called at each start, and gets the options of the [`Spec`].
+    pub fn new<M: ThreadMachine>(server: impl Fn() -> Server<M> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(move |spec, host, name| place(sized(server(), spec), spec, host, name)))
+    }
+}
+
+impl fmt::Debug for Launcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Launcher").finish_non_exhaustive()
+    }
 }
 
 /// The datagrams that wait in a member's socket.
@@ -87,6 +109,9 @@ pub(crate) fn start(
     host: Host,
     name: &dyn Fn(u32) -> String,
 ) -> io::Result<Box<dyn Process>> {
+    if let Some(Launcher(launch)) = &spec.launcher {
+        return launch(spec, host, name);
+    }
     let capacity = spec.capacity;
     let store = move || Store::new(Number::default(), capacity);
     let first_level = || {
@@ -125,6 +150,17 @@ fn open<M: ThreadMachine>(
     host: Host,
     name: &dyn Fn(u32) -> String,
 ) -> io::Result<Box<dyn Process>> {
+    let server = if spec.resets { server.start_over(machine) } else { server.constructor(machine) };
+    place(server, spec, host, name)
+}
+
+/// Puts a member on its machine.
+fn place<M: ThreadMachine>(
+    server: Server<M>,
+    spec: &Spec,
+    host: Host,
+    name: &dyn Fn(u32) -> String,
+) -> io::Result<Box<dyn Process>> {
     let id = id_of(host.place);
     let listen = match spec.naming {
         Naming::Addresses => SocketAddr::new(host.ip, PORT).to_string(),
@@ -144,7 +180,6 @@ fn open<M: ThreadMachine>(
         }
         Entry::Waits => server.wait_to_be_added(),
     };
-    server = if spec.resets { server.start_over(machine) } else { server.constructor(machine) };
     if spec.has_disk {
         server = server.data_dir(DIRECTORY);
     }

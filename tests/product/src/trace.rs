@@ -31,8 +31,10 @@ thread_local! {
 pub(crate) fn begin(trace: Trace) {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
-        log::set_logger(&Logger).expect("no other logger");
-        log::set_max_level(LevelFilter::Info);
+        // A user's tests may have a logger of their own.
+        if log::set_logger(&Logger).is_ok() {
+            log::set_max_level(LevelFilter::Info);
+        }
     });
     TRACE.set(trace);
     LEVEL.set(Level::Info);
