@@ -1,6 +1,7 @@
 //! Scenarios in virtual time, and a slice of the seeds. A failing scenario prints its trace.
 
 mod bulk;
+mod divergence;
 mod full_disks;
 mod joining;
 mod removal;
