@@ -24,6 +24,20 @@ pub fn write(value: &impl Serialize, sink: &mut impl Sink) -> Result<(), Full> {
 ///
 /// Pass a copy of the state that is cheap to make, such as an `Arc` or a persistent collection.
 ///
+/// ```
+/// # use coracle::{Full, Sink};
+/// # use coracle_server::snapshot::{self, Later};
+/// # #[derive(Clone, serde::Serialize)] struct State(Vec<u64>);
+/// fn snapshot(state: &State, sink: &mut impl Sink) -> Result<(), Full> {
+///     snapshot::write_later(state.clone(), sink)
+/// }
+///
+/// // In a `Later` of your own, borrow its sink once more.
+/// fn later(state: State) -> Later {
+///     Later::new(move |mut sink| snapshot::write(&state, &mut sink))
+/// }
+/// ```
+///
 /// # Errors
 /// `Full` if the sink is full.
 pub fn write_later(
@@ -132,6 +146,19 @@ mod tests {
         assert_eq!(read::<BTreeMap<_, _>>(&mut source), Ok(state()));
         assert_eq!(read(&mut source), Ok(7u8));
         assert!(source.is_empty());
+    }
+
+    #[test]
+    fn a_later_write_is_deferred_if_possible_and_gives_the_same_bytes() {
+        let [mut plain, mut at_once, mut deferred] =
+            [(); 3].map(|()| Bytes(Vec::new(), usize::MAX));
+        write(&state(), &mut plain).unwrap();
+        write_later(state(), &mut at_once).unwrap();
+        let mut draft = crate::verifier::Draft::default();
+        write_later(state(), &mut draft).unwrap();
+        assert!(draft.bytes.is_empty());
+        draft.rest.unwrap().write_to(&mut deferred).unwrap();
+        assert!(at_once.0 == plain.0 && deferred.0 == plain.0);
     }
 
     #[test]
