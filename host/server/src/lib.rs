@@ -1,36 +1,33 @@
-//! Runs your state machine as a member of a coracle cluster, over UDP.
+//! Runs your service or state machine as a member of a coracle cluster, over UDP.
 //!
 //! ```no_run
-//! # use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
-//! # use serde::{Deserialize, Serialize};
-//! # #[derive(Default)] struct Locks;
-//! # #[derive(Serialize, Deserialize)] enum Change<'a> { Acquire { lock: &'a str, owner: u32 } }
-//! # impl StateMachine for Locks {
-//! #     type Command<'a> = Change<'a>; type Response = bool;
-//! #     type Query = String; type Answer<'a> = Option<u32>;
-//! #     fn apply(&mut self, _: Change<'_>) -> bool { true }
-//! #     fn query(&self, _: &String) -> Option<u32> { None }
-//! #     fn snapshot<K: Sink>(&self, _: &mut K) -> Result<(), Full> { Ok(()) }
-//! #     fn restore<K: Source>(&mut self, _: &mut K) -> Result<(), BadSnapshot> { Ok(()) }
-//! # }
-//! use coracle_server::Server;
+//! # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+//! # struct Locks { owners: std::collections::BTreeMap<String, u32> }
+//! use coracle_server::{Server, Service};
 //!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Server::new(Locks::default())
-//!     .id(1)
-//!     .listen("10.0.0.1:7000")
-//!     .peer(2, "10.0.0.2:7000")
-//!     .peer(3, "10.0.0.3:7000")
-//!     .data_dir("/var/lib/locks")
-//!     .start()?;
-//! let granted = node.command(&Change::Acquire { lock: "door", owner: 7 })?; // on any member, once
-//! let holder = node.query(&"door".to_owned())?; // linearizable, from this member's copy
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! impl Service for Locks { // any state with Clone, Serialize and Deserialize
+//!     const NAME: &str = "locks";
+//!     type Command = (String, u32);
+//!     type Response = bool;
+//!     fn apply(&mut self, (lock, owner): (String, u32)) -> bool {
+//!         *self.owners.entry(lock).or_insert(owner) == owner
+//!     }
+//! }
+//! let members = "1=10.0.0.1:7000,2=10.0.0.2:7000,3=10.0.0.3:7000";
+//! let node = Server::service(Locks::default()).id(1).members(members).data_dir("locks").start()?;
+//! let granted = node.command(("door".into(), 7)).await?; // on any member, once
+//! let holder = node.read(|locks| locks.owners.get("door").copied()).await?; // linearizable
 //! # Ok(()) }
 //! ```
 //!
-//! `Locks` is a [`coracle::StateMachine`]: it applies commands, answers queries, and saves its
-//! state in snapshots, for which [`snapshot`] has two helpers. `examples/` has complete programs:
-//! `locks`, its tokio variant `async`, and `killed`, whose leader dies and restarts.
+//! Start with [`Service`], which takes ordinary serde types, and [`Remote`] for its clients. The package
+//! `coracle-testing` simulates it. `examples/` has complete programs: `locks`, its tokio variant `async`,
+//! and `killed`, whose leader dies and restarts.
+//!
+//! [`Server::new`] runs a [`coracle::StateMachine`] instead, which can borrow its commands, use timers and
+//! run on a microcontroller too. It writes its own [`snapshot`]s, and asks for the guards that a service
+//! always has: [`Server::name`], [`Server::constructor`] and [`Server::compare_snapshots`].
 //!
 //! # Threads
 //!
@@ -39,12 +36,14 @@
 //! | `member ID` | everything: the protocol, the state machine, the socket |
 //! | `disk` | writes and syncs, if there is a [`data_dir`](Server::data_dir) |
 //! | `snapshot` | writes one snapshot, to the disk or into memory |
+//! | `digest` | computes one digest of the state |
+//! | `operator` | runs one change of the leader or the members, for a [`ServiceHandle`] |
 //! | `names` | resolves one name |
 //! | `keys` | watches the key file, if there is one |
 //!
 //! The state machine runs on the member's thread, as do the callbacks passed to [`Handle::read`],
 //! [`Handle::watch`] and [`Pending::then`]. None of them may block: a leader that sends no
-//! heartbeats is replaced.
+//! heartbeats is replaced. Waiting there for the member itself fails at once.
 //!
 //! [`Server::start`] waits for the socket, the directory and, when joining, the cluster's first
 //! answer. It does not wait for the other members. [`Handle::command`], [`Handle::query`] and

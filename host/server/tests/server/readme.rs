@@ -10,5 +10,5 @@ fn the_readme_starts_a_member_as_the_documentation_does() {
     let library = fs::read_to_string(root.join("src/lib.rs")).unwrap().replace("//! ", "");
     let (_, shown) = readme.split_once("```rust,ignore\n").unwrap();
     let (shown, _) = shown.split_once("```").unwrap();
-    assert!(shown.contains("Server::new") && library.contains(shown), "{shown}");
+    assert!(shown.contains("Server::service") && library.contains(shown), "{shown}");
 }
