@@ -180,6 +180,48 @@ fn holders_of_two_versions_take_turns_with_growing_tokens() {
     assert!(tokens.len() == 16 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
+/// An earlier member would stop at a long entry, so none may be appended while it is a member.
+#[test]
+#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
+fn long_values_work_in_every_mix_and_long_transactions_wait_for_the_last_upgrade() {
+    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
+    let folder = tempfile::TempDir::new().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let arguments = |place: usize| vec!["--data-dir".to_owned(), path(&place.to_string())];
+    let mut cluster = Cluster::start_with(4, &["0"; 3], 1, Faults::default(), &earlier, arguments);
+    let servers = cluster.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let client = |program: &str, words: &[&str]| {
+        let options = ["client", "--timeout", "30s", "--servers", &servers];
+        Process::start_program(program, &[&options, words].concat())
+    };
+    let transaction = || {
+        let mut writer = client(CORACLE, &["txn"]);
+        (0..100).for_each(|key| writer.send(&format!("set many/{key} {}", "v".repeat(40))));
+        writer.end_input();
+        (writer.status().code(), writer.errors())
+    };
+    for upgraded in 0..=NODES.len() {
+        for (writer, reader) in [(CORACLE, earlier.as_str()), (&earlier, CORACLE)] {
+            let value = format!("{upgraded}{}", writer == CORACLE).repeat(20_000) + "\n";
+            std::fs::write(path("value"), &value).unwrap();
+            let mut set = client(writer, &["set", "--file", &path("value"), "long"]);
+            assert!(set.status().success(), "{}", set.errors());
+            assert!(client(reader, &["get", "--raw", "long"]).rest() == value, "{upgraded}");
+        }
+        let (status, errors) = transaction();
+        let Some(node) = cluster.nodes.get_mut(upgraded) else {
+            assert_eq!(status, Some(0), "{errors}");
+            break;
+        };
+        assert!(status == Some(1) && errors.contains("upgrade"), "{status:?}: {errors}");
+        node.end_input();
+        assert!(node.status().success(), "{}", node.errors());
+        cluster.start_again_as(upgraded, CORACLE);
+        cluster.client_of(upgraded).integer(SOON).expect("it has caught up");
+    }
+    assert_eq!(client(&earlier, &["list", "many/"]).rest().matches("many/").count(), 100);
+}
+
 /// The variable names the earlier program.
 fn upgrade(seed: u64, variable: &str, more: &[&str]) {
     let earlier = std::env::var(variable).expect("the program of an earlier version");

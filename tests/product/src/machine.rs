@@ -35,6 +35,8 @@ pub struct Spec {
     pub timing: Timing,
     /// The capacity of the log, in bytes and in entries.
     pub log: (usize, usize),
+    /// The bytes in flight to each follower.
+    pub window: usize,
     pub capacity: Capacity,
     /// The limit of a snapshot without a disk.
     pub snapshot_bytes: usize,
@@ -150,6 +152,7 @@ impl Default for Spec {
             sync: Duration::from_millis(2),
             timing: Timing { retransmit_min: Ticks(100), ..Timing::from_heartbeat(Ticks(50_000)) },
             log: (64 << 10, 256),
+            window: 8 << 10,
             capacity: STANDARD_CAPACITY,
             snapshot_bytes: 160 << 20,
             keys: None,

@@ -137,7 +137,7 @@ fn sized<M: ThreadMachine>(server: Server<M>, spec: &Spec) -> Server<M> {
     let tables = TableLimits { sessions: 64, pending: 32 };
     server
         .log(spec.log.0, spec.log.1)
-        .window(8 << 10)
+        .window(spec.window)
         .tables(tables)
         .trust_snapshots()
         .snapshot_bytes(spec.snapshot_bytes)
