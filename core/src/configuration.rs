@@ -8,6 +8,7 @@ use crate::bytes::copy;
 use crate::hash::Hash;
 use crate::log::LogCapacity;
 use crate::sizes::{MIN_STATED_DATAGRAM, Sizes};
+use crate::sort::sort_by_key;
 use crate::types::{ClusterId, Epoch, Incarnation, Index, MemberId, NodeId};
 
 /// A member, as listed in a configuration entry.
@@ -228,7 +229,7 @@ impl<'a> Members<'a> {
             if Some(member) <= below || !is_sound {
                 return None;
             }
-            halves = count_voters(halves, &named);
+            count_voter(&mut halves, &named);
             below = Some(member);
             rest = after;
         }
@@ -292,20 +293,20 @@ impl Voters {
     }
 }
 
-fn count_voters(mut halves: [Voters; 2], member: &Member) -> [Voters; 2] {
+fn count_voter(halves: &mut [Voters; 2], member: &Member) {
     let is_in = [member.part.is_in_new_half(), member.part.is_in_old_half()];
     for (half, _) in halves.iter_mut().zip(is_in).filter(|(_, is_in)| *is_in) {
         half.all += 1;
         half.witnesses += usize::from(member.is_witness());
         half.present += usize::from(!member.is_witness() && member.member.has_incarnation());
     }
-    halves
 }
 
 /// Returns whether each half has a server that can lead, and whether neither has a majority of
 /// witnesses.
 pub(crate) fn voters_are_sound(members: &[Member]) -> (bool, bool) {
-    let halves = members.iter().fold([Voters::default(); 2], count_voters);
+    let mut halves = [Voters::default(); 2];
+    members.iter().for_each(|member| count_voter(&mut halves, member));
     (halves.iter().all(|half| half.present > 0), halves.iter().all(Voters::is_sound))
 }
 
@@ -334,15 +335,13 @@ pub fn encode_members<'m>(
     let mut length = 0;
     for Member { member, sizes, part, address } in members {
         let address = address.as_bytes();
-        let end = FIXED_BYTES.checked_add(address.len())?.checked_add(length)?;
+
         let part_and_length = [part.code(), u8::try_from(address.len()).ok()?];
-        let fields = (member.id.0.to_le_bytes().into_iter())
-            .chain(member.incarnation.0.to_le_bytes())
-            .chain(sizes.encode())
-            .chain(part_and_length)
-            .chain(address.iter().copied());
-        space.get_mut(length..end)?.iter_mut().zip(fields).for_each(|(to, from)| *to = from);
-        length = end;
+        let (id, incarnation) = (member.id.0.to_le_bytes(), member.incarnation.0.to_le_bytes());
+        for field in [id.as_slice(), &incarnation, &sizes.encode(), &part_and_length, address] {
+            copy(space.get_mut(length..)?.get_mut(..field.len())?, field);
+            length += field.len();
+        }
     }
     Some(length)
 }
@@ -373,6 +372,12 @@ impl<const N: usize> MembersBuffer<N> {
     }
 }
 
+/// Sorts members by id and incarnation.
+#[inline(never)]
+pub(crate) fn sort_members(members: &mut [Member]) {
+    sort_by_key(members, |it| it.member);
+}
+
 /// The log capacity that every voter uses: the smallest among voters and recruits, if there are
 /// any.
 pub(crate) fn smallest_log(members: &[Member]) -> Option<LogCapacity> {
@@ -395,11 +400,28 @@ impl<const N: usize> Configuration<N> {
     /// Decodes an entry's configuration. Returns `None` if it has more than `N` members.
     #[must_use]
     pub fn of(index: Index, members: Members<'_>) -> Option<Self> {
-        let mut named = Vec::new();
-        for member in members.iter() {
-            named.push(member).ok()?;
+        let mut configuration = Self::default();
+        configuration.replace(index, members);
+        (!configuration.is_empty()).then_some(configuration)
+    }
+
+    /// Decodes an entry's configuration in place. It is left empty if it has more than `N` members.
+    #[inline(never)]
+    pub(crate) fn replace(&mut self, index: Index, members: Members<'_>) {
+        self.index = index;
+        self.members.clear();
+        if members.iter().any(|member| self.members.push(member).is_err()) {
+            self.members.clear();
         }
-        Some(Self { index, members: named })
+    }
+
+    /// Like `clone_from`, but without temporary copies on the stack.
+    #[inline(never)]
+    pub(crate) fn copy_from(&mut self, other: &Self) {
+        self.index = other.index;
+        self.members.clear();
+        // Cannot fail: both have the same capacity.
+        let _room = self.members.extend_from_slice(&other.members);
     }
 
     /// Whether the log lists no members yet.
@@ -416,6 +438,7 @@ impl<const N: usize> Configuration<N> {
 
     /// Looks up a member by id and incarnation.
     #[must_use]
+    #[inline(never)]
     pub fn find(&self, member: MemberId) -> Option<&Member> {
         self.members.iter().find(|named| named.member == member)
     }

@@ -62,9 +62,9 @@ pub(crate) fn read_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
 }
 
 fn run<T: Serialize + ?Sized>(value: &T, output: Output<'_>) -> Option<usize> {
-    let mut encoder = Encoder(Counted { output, length: 0 });
+    let mut encoder = Encoder(Counted { output, length: Some(0) });
     value.serialize(&mut encoder).ok()?;
-    Some(encoder.0.length)
+    encoder.0.length
 }
 
 struct Encoder<O>(O);
@@ -77,11 +77,7 @@ pub(crate) struct CannotEncode;
 trait Put {
     fn put(&mut self, bytes: &[u8]) -> Result<(), CannotEncode>;
 
-    fn varint(&mut self, value: u64) -> Result<(), CannotEncode> {
-        let mut bytes = [0; varint::MAX_BYTES];
-        let length = varint::write_u64(value, &mut bytes).ok_or(CannotEncode)?;
-        self.put(bytes.get(..length).ok_or(CannotEncode)?)
-    }
+    fn varint(&mut self, value: u64) -> Result<(), CannotEncode>;
 }
 
 /// The unused part of a buffer.
@@ -107,9 +103,12 @@ impl Put for Buffer<'_> {
 }
 
 /// A type-erased output that counts its bytes.
+///
+/// It reports a failure only at the end, which spares derived code a check after every field.
 struct Counted<'o> {
     output: Output<'o>,
-    length: usize,
+    /// `None` after a failure. Nothing more is written then.
+    length: Option<usize>,
 }
 
 enum Output<'o> {
@@ -119,19 +118,38 @@ enum Output<'o> {
     Sink(&'o mut dyn Sink),
 }
 
+impl Output<'_> {
+    fn write(&mut self, bytes: &[u8]) -> Option<()> {
+        match self {
+            Self::Nothing => {}
+            Self::Buffer(rest) => {
+                let mut buffer = Buffer(core::mem::take(rest));
+                buffer.put(bytes).ok()?;
+                *rest = buffer.0;
+            }
+            Self::Expected(rest) => *rest = rest.strip_prefix(bytes)?,
+            Self::Sink(sink) => sink.write(bytes).ok()?,
+        }
+        Some(())
+    }
+}
+
 impl Put for Counted<'_> {
     #[inline(never)]
     fn put(&mut self, bytes: &[u8]) -> Result<(), CannotEncode> {
-        self.length = self.length.checked_add(bytes.len()).ok_or(CannotEncode)?;
-        match &mut self.output {
-            Output::Nothing => {}
-            Output::Buffer(rest) => {
-                let mut buffer = Buffer(core::mem::take(rest));
-                buffer.put(bytes)?;
-                *rest = buffer.0;
-            }
-            Output::Expected(rest) => *rest = rest.strip_prefix(bytes).ok_or(CannotEncode)?,
-            Output::Sink(sink) => sink.write(bytes).map_err(|Full| CannotEncode)?,
+        self.length = self.length.and_then(|length| {
+            self.output.write(bytes)?;
+            length.checked_add(bytes.len())
+        });
+        Ok(())
+    }
+
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
+    fn varint(&mut self, value: u64) -> Result<(), CannotEncode> {
+        let mut bytes = [0; varint::MAX_BYTES];
+        match varint::write_u64(value, &mut bytes).and_then(|length| bytes.get(..length)) {
+            Some(bytes) => self.put(bytes)?,
+            None => self.length = None,
         }
         Ok(())
     }
@@ -174,6 +192,7 @@ const fn zigzag(value: i64) -> u64 {
 macro_rules! numbers {
     ($($name:ident: $number:ty => $value:ident -> $encoded:expr;)*) => { $(
         #[cfg_attr(target_pointer_width = "64", inline)]
+        #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
         fn $name(self, $value: $number) -> Result<(), CannotEncode> {
             self.varint($encoded)
         }
@@ -205,13 +224,14 @@ impl<O: Put> Serializer for &mut Encoder<O> {
     }
 
     fn serialize_bool(self, value: bool) -> Result<(), CannotEncode> {
-        self.put(&[u8::from(value)])
+        self.serialize_u8(u8::from(value))
     }
 
     fn serialize_i8(self, value: i8) -> Result<(), CannotEncode> {
         self.put(&value.to_le_bytes())
     }
 
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn serialize_u8(self, value: u8) -> Result<(), CannotEncode> {
         self.put(&[value])
     }
@@ -247,11 +267,11 @@ impl<O: Put> Serializer for &mut Encoder<O> {
     }
 
     fn serialize_none(self) -> Result<(), CannotEncode> {
-        self.put(&[0])
+        self.serialize_u8(0)
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), CannotEncode> {
-        self.put(&[1])?;
+        self.serialize_u8(1)?;
         value.serialize(self)
     }
 
@@ -269,7 +289,7 @@ impl<O: Put> Serializer for &mut Encoder<O> {
         variant: u32,
         _: &'static str,
     ) -> Result<(), CannotEncode> {
-        self.varint(u64::from(variant))
+        self.serialize_u32(variant)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -287,7 +307,7 @@ impl<O: Put> Serializer for &mut Encoder<O> {
         _: &'static str,
         value: &T,
     ) -> Result<(), CannotEncode> {
-        self.varint(u64::from(variant))?;
+        self.serialize_u32(variant)?;
         value.serialize(self)
     }
 
@@ -311,7 +331,7 @@ impl<O: Put> Serializer for &mut Encoder<O> {
         _: &'static str,
         _: usize,
     ) -> Result<Self, CannotEncode> {
-        self.varint(u64::from(variant))?;
+        self.serialize_u32(variant)?;
         Ok(self)
     }
 
@@ -330,15 +350,15 @@ impl<O: Put> Serializer for &mut Encoder<O> {
         _: &'static str,
         _: usize,
     ) -> Result<Self, CannotEncode> {
-        self.varint(u64::from(variant))?;
+        self.serialize_u32(variant)?;
         Ok(self)
     }
 
     /// Formats the text twice, because its length comes first.
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<(), CannotEncode> {
-        let mut nothing = Encoder(Counted { output: Output::Nothing, length: 0 });
+        let mut nothing = Encoder(Counted { output: Output::Nothing, length: Some(0) });
         fmt::write(&mut Text(&mut nothing), format_args!("{value}")).map_err(|_| CannotEncode)?;
-        self.count(nothing.0.length)?;
+        self.count(nothing.0.length.ok_or(CannotEncode)?)?;
         fmt::write(&mut Text(self), format_args!("{value}")).map_err(|_| CannotEncode)
     }
 }

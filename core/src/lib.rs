@@ -334,7 +334,7 @@ pub use options::{Lease, Options, SetupError, Timing};
 pub use raft::{
     Apply, BufferTooSmall, ClientRequest, Dropped, Install, NarrowPath, Output, Persist, Piece,
     ProposalFate, ProposeError, Raft, ReadError, ReadId, Reads, Received, RecoverError,
-    ResumeError, Saved, SendChunk, Situation, Transmit, Violation,
+    ResumeError, Saved, SendChunk, Setup, Situation, Transmit, Violation,
 };
 pub use rand_core;
 pub use random::RandomFn;

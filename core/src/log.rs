@@ -218,6 +218,7 @@ impl<M: Memory> Log<M> {
     ///
     /// # Errors
     /// `AppendError` if it does not fit; nothing has changed.
+    #[inline(never)]
     pub(crate) fn append(
         &mut self,
         term: Term,
@@ -380,6 +381,7 @@ impl<M: Memory> Log<M> {
 
     /// An entry's offset, or `None` if it is not retained.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn offset(&self, index: Index) -> Option<usize> {
         if index <= self.base.index || index > self.last.index {
             return None;

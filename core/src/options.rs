@@ -187,7 +187,8 @@ impl Options {
 
     /// How long a voter refuses other candidates after hearing a leader (thesis 4.2.3). A leader of
     /// release 78343af asks for no promise, and relies on the longer time.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn loyalty(&self) -> Ticks {
         match self.lease {
             None => self.timing.election_min,

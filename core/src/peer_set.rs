@@ -8,6 +8,13 @@ pub(crate) struct PeerSet(u32);
 impl PeerSet {
     pub(crate) const EMPTY: Self = Self(0);
 
+    /// The first `count` peers.
+    pub(crate) fn below(count: usize) -> Self {
+        let mut peers = Self::EMPTY;
+        (0..count).for_each(|peer| peers.insert(peer));
+        peers
+    }
+
     /// Link indices are below `MAX_MEMBERS`, so each has a bit.
     #[cfg_attr(target_pointer_width = "64", inline)]
     fn bit(peer: usize) -> u32 {
@@ -31,6 +38,7 @@ impl PeerSet {
     }
 
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn len(self) -> usize {
         usize::try_from(self.0.count_ones()).unwrap_or(0)
     }

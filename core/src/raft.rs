@@ -53,6 +53,7 @@ mod medium;
 mod persistence;
 mod recover;
 mod rollback;
+mod setup;
 
 // Outputs and per-peer links.
 mod link;
@@ -80,6 +81,7 @@ pub use propose::ProposeError;
 pub use read::{ReadError, ReadId};
 pub use receive::{ClientRequest, Dropped, Received};
 pub use recover::{RecoverError, Saved};
+pub use setup::Setup;
 
 pub(crate) use election::Granted;
 pub(crate) use image::Retained;
@@ -96,14 +98,14 @@ use heapless::Vec;
 use rand_core::Rng;
 
 use crate::configuration::Configuration;
-use crate::log::{ENTRY_OVERHEAD_MAX, Log, MIN_LOG_SLOTS, Memory};
-use crate::options::{Options, SetupError};
+use crate::log::{Log, Memory};
+use crate::options::Options;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::snapshot::SnapshotName;
-use crate::sort::sort;
+
 use crate::status::{Counters, Crowding};
-use crate::types::{HardState, Incarnation, Index, MemberId, NodeId, Nonce, Term, Ticks, Told};
+use crate::types::{HardState, Index, MemberId, NodeId, Nonce, Term, Ticks, Told};
 use dead_epoch::Inquiry;
 use fate::AppliedTerms;
 use install::Incoming;
@@ -152,41 +154,13 @@ use sighting::Sighting;
 /// # Ok::<(), coracle::SetupError>(())
 /// ```
 #[derive(Clone, Debug)]
+// Small and busy fields go first: Thumb code reaches the first KiB with shorter instructions.
+#[repr(C)]
 pub struct Raft<M, R, S, const N: usize> {
-    // Fixed at construction.
-    options: Options,
-    random: R,
-    seal: S,
-    /// Drawn per process, so that answers to an earlier process of this incarnation are ignored.
-    process: Nonce,
-    /// A hash of the id list, which must be the same on every node.
-    ids: Nonce,
-
-    // Figure 2, persistent state, and how much of it is durable.
-    hard: HardState,
-    log: Log<M>,
-    durability: Durability,
-    medium: Medium,
-
-    // Figure 2, volatile state.
-    /// Never falls, never above the last entry.
-    commit: Index,
-    /// Never above `commit`. Entries other than commands are skipped automatically.
-    applied: Index,
-    applied_terms: AppliedTerms,
-    /// Every member holds the log up to here, according to the leader. Never above `commit`.
-    everywhere: Index,
-    /// The current configuration, derived from the log.
-    configuration: Configuration<N>,
-    /// The configuration at the log's base.
-    base_configuration: Configuration<N>,
-    /// The voters and links derived from the configuration.
-    quorums: Quorums,
-    followers: PeerSet,
-    /// The first surviving configuration that lists this incarnation, or zero.
-    named_at: Index,
-    /// The commit index that leaders have reported to this process, or [`NOT_STATED`].
-    stated: Index,
+    // Flags.
+    fault: Fault,
+    /// Whether this node is a witness.
+    is_witness: bool,
     /// Whether we knew the full commit index when we last heard a leader.
     knows_all: bool,
     /// Whether this process has been a member at such a time.
@@ -197,23 +171,64 @@ pub struct Raft<M, R, S, const N: usize> {
     is_restarted: bool,
     /// Whether a leader re-adds nodes from its initial list that the configuration lacks.
     takes_back: bool,
-    /// Whether this node is a witness, and the links of the voters that are.
-    is_witness: bool,
-    witnesses: PeerSet,
     /// Whether this node never campaigns.
     never_leads: bool,
     /// With witnesses: the servers that must be available for a leader to accept commands.
     least_copies: u8,
+    /// Whether a follower may need a snapshot that does not exist yet.
+    is_snapshot_wanted: bool,
+
+    // Sets of peers.
+    /// Peers due a datagram that acknowledges nothing.
+    sends: PeerSet,
+    /// Peers due a reply, which may have to wait for storage.
+    replies: PeerSet,
+    /// Peers that may be due a snapshot chunk.
+    chunks: PeerSet,
+    /// The links that a leader replicates to.
+    followers: PeerSet,
+    /// The links of the voters that are witnesses.
+    witnesses: PeerSet,
+    /// The voters of the current configuration.
+    quorums: Quorums,
+
+    // Figure 2, persistent state, and how much of it is durable.
     /// The maximum encoded size of an entry.
     entry_limit: usize,
-    role: Role<N>,
+    log: Log<M>,
+    hard: HardState,
+    durability: Durability,
+
+    // Figure 2, volatile state.
+    /// Never falls, never above the last entry.
+    commit: Index,
+    /// Never above `commit`. Entries other than commands are skipped automatically.
+    applied: Index,
+    /// Every member holds the log up to here, according to the leader. Never above `commit`.
+    everywhere: Index,
+    /// The first surviving configuration that lists this incarnation, or zero.
+    named_at: Index,
+    /// The commit index that leaders have reported to this process, or [`NOT_STATED`].
+    stated: Index,
+    /// The latest term for which we requested pre-votes.
+    pre_vote_term: Term,
     reads: ReadQueue,
+
+    // Time.
+    now: Ticks,
+    /// A lower bound on the next deadline.
+    wake: Ticks,
+    /// The current election timeout.
+    timeout: Ticks,
+    /// Until then our last leader may be alive, so we vote for no other node (thesis 4.2.3).
+    loyal_until: Ticks,
+    /// The broadcast time (section 5.6) measured in the last election or leadership, or zero.
+    broadcast: Ticks,
+    options: Options,
 
     // Snapshots (section 7).
     /// The stored snapshot, which can be sent to followers.
     snapshot: Option<SnapshotName>,
-    /// Whether a follower may need a snapshot that does not exist yet.
-    is_snapshot_wanted: bool,
     /// Our own snapshot, while it is being saved. `None` while a leader's is.
     saving: Option<Submitted>,
     /// When to retry after a snapshot did not fit.
@@ -221,159 +236,45 @@ pub struct Raft<M, R, S, const N: usize> {
     /// The snapshot being received.
     incoming: Option<Incoming>,
 
-    // Time.
-    now: Ticks,
-    told: Told,
-    /// A lower bound on the next deadline.
-    wake: Ticks,
-    /// The current election timeout.
-    timeout: Ticks,
-    /// Until then our last leader may be alive, so we vote for no other node (thesis 4.2.3).
-    loyal_until: Ticks,
-    /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
-    promise_microseconds: u64,
-    /// The latest term for which we requested pre-votes.
-    pre_vote_term: Term,
-    /// The broadcast time (section 5.6) measured in the last election or leadership, or zero.
-    broadcast: Ticks,
-
+    // The role, and the members.
+    role: Role<N>,
+    /// The current configuration, derived from the log.
+    configuration: Configuration<N>,
+    /// The configuration at the log's base.
+    base_configuration: Configuration<N>,
+    links: Vec<Link, N>,
     /// The other nodes that this one was started with.
     others: Vec<NodeId, N>,
-    /// Evidence gathered about them while there is no leader.
+
+    // Formation and dead epochs.
+    /// Evidence gathered about the other nodes while there is no leader.
     inquiry: Inquiry,
     /// Until when a blank node listens for an existing cluster; `None` if it ignores them.
     listens_until: Option<Ticks>,
     other_cluster: Sighting,
+
+    // Diagnostics.
+    medium: Medium,
+    applied_terms: AppliedTerms,
     rolled_back: Sighting,
-
-    // Per-peer state.
-    links: Vec<Link, N>,
-    /// Peers due a datagram that acknowledges nothing.
-    sends: PeerSet,
-    /// Peers due a reply, which may have to wait for storage.
-    replies: PeerSet,
-    /// Peers that may be due a snapshot chunk.
-    chunks: PeerSet,
-
     counters: Counters,
     crowding: Crowding,
     /// The last value returned by `news`.
     told_situation: Option<Situation>,
-    fault: Fault,
+
+    // The rest of the set-up.
+    told: Told,
+    /// How long a promise for a lease lasts; zero while the length of a tick is unknown.
+    promise_microseconds: u64,
+    /// Drawn per process, so that answers to an earlier process of this incarnation are ignored.
+    process: Nonce,
+    /// A hash of the id list, which must be the same on every node.
+    ids: Nonce,
+    random: R,
+    seal: S,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Creates a node with a new incarnation. It is blank until it forms or joins an epoch.
-    ///
-    /// # Errors
-    /// [`SetupError`] if the options, ids or memory are invalid.
-    pub fn new(
-        options: &Options,
-        others: &[NodeId],
-        memory: M,
-        mut random: R,
-        seal: S,
-    ) -> Result<Self, SetupError> {
-        let incarnation = Incarnation(nonzero(&mut random)).of_kind(false);
-        let hard = HardState { incarnation, ..HardState::default() };
-        // Peers will rely on this incarnation, so it must be durable first.
-        let mut durability = Durability::default();
-        durability.hard_changed();
-        Self::with_hard_state(options, others, memory, random, seal, hard, durability)
-    }
-
-    fn with_hard_state(
-        options: &Options,
-        others: &[NodeId],
-        memory: M,
-        mut random: R,
-        seal: S,
-        hard: HardState,
-        durability: Durability,
-    ) -> Result<Self, SetupError> {
-        options.check(others, N)?;
-        let mut log = Log::new(memory).map_err(SetupError::Log)?;
-        let members = options.members_bytes(others, N).saturating_add(ENTRY_OVERHEAD_MAX);
-        if log.largest_entry() < members || log.slot_count() < MIN_LOG_SLOTS {
-            return Err(SetupError::LogTooSmall);
-        }
-        log.limit(log.memory_capacity());
-        let mut ids = Vec::<NodeId, N>::new();
-        ids.extend_from_slice(others).map_err(|_| SetupError::TooManyMembers { capacity: N })?;
-        sort(&mut ids);
-        let mut links = Vec::new();
-        for id in &ids {
-            // There is room: `ids` has the same capacity.
-            let _room = links.push(Link::new(*id));
-        }
-        let process = Nonce(nonzero(&mut random));
-        // Built in its return slot, to avoid a second copy on the stack.
-        let mut set_up = Ok(Self {
-            ids: ids_hash(options.id, &ids),
-            entry_limit: log.largest_entry(),
-            options: *options,
-            random,
-            seal,
-            process,
-            hard,
-            log,
-            durability,
-            medium: Medium::HEALTHY,
-            commit: Index::ZERO,
-            applied: Index::ZERO,
-            applied_terms: AppliedTerms::default(),
-            everywhere: Index::ZERO,
-            configuration: Configuration::default(),
-            base_configuration: Configuration::default(),
-            quorums: Quorums::default(),
-            followers: PeerSet::EMPTY,
-            named_at: Index::ZERO,
-            stated: NOT_STATED,
-            knows_all: false,
-            has_taken_part: false,
-            is_asked_back: false,
-            is_restarted: false,
-            takes_back: false,
-            is_witness: false,
-            witnesses: PeerSet::EMPTY,
-            never_leads: false,
-            least_copies: 1,
-            role: Role::Blank(formation::Formation::default()),
-            reads: ReadQueue::default(),
-            snapshot: None,
-            is_snapshot_wanted: false,
-            saving: None,
-            snapshot_retry_at: Ticks(0),
-            incoming: None,
-            now: Ticks(0),
-            told: Told::default(),
-            wake: Ticks(0),
-            timeout: Ticks(0),
-            loyal_until: Ticks(0),
-            promise_microseconds: 0,
-            pre_vote_term: Term(0),
-            broadcast: Ticks(0),
-            others: ids,
-            links,
-            inquiry: Inquiry::default(),
-            listens_until: None,
-            other_cluster: Sighting::NONE,
-            rolled_back: Sighting::NONE,
-            sends: PeerSet::EMPTY,
-            replies: PeerSet::EMPTY,
-            chunks: PeerSet::EMPTY,
-            counters: Counters::default(),
-            crowding: Crowding::default(),
-            told_situation: None,
-            fault: Fault::None,
-        });
-        if let Ok(raft) = &mut set_up {
-            raft.draw_timeout();
-            raft.start_hello_round();
-        }
-        set_up
-    }
-
     /// The id and the incarnation of this node.
     #[must_use]
     pub const fn member(&self) -> MemberId {
@@ -385,6 +286,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 const NOT_STATED: Index = Index(u64::MAX);
 
 /// Draws a nonzero random number, since zero means "none".
+#[inline(never)]
 fn nonzero<R: Rng>(random: &mut R) -> u64 {
-    random.next_u64().max(1)
+    draw(random).max(1)
+}
+
+/// Not inlined, so that the generator's code exists once.
+#[inline(never)]
+fn draw<R: Rng>(random: &mut R) -> u64 {
+    random.next_u64()
 }

@@ -98,6 +98,7 @@ impl LogSize {
 
     /// The capacity in bytes.
     #[must_use]
+    #[inline(never)]
     pub fn bytes(self) -> usize {
         let digits = u64::from(self.bytes) & DIGITS;
         let bytes = match self.bytes >> DIGIT_BITS {
@@ -120,7 +121,7 @@ impl LogSize {
 
     /// Whether this is a valid size for a node or a witness.
     pub(crate) fn is_sound(self) -> bool {
-        self == Self::NONE || self.bytes() >= MIN_LOG_BYTES && self.slots() >= MIN_LOG_SLOTS
+        self == Self::NONE || self.covers(Sizes::SMALLEST.log)
     }
 
     pub(crate) fn capacity(self) -> LogCapacity {

@@ -22,6 +22,7 @@ pub struct SnapshotName {
 
 impl SnapshotName {
     /// The offset and length of a chunk. The length is zero past the end.
+    #[inline(never)]
     pub(crate) fn chunk_extent(&self, chunk_bytes: u16, chunk: u32) -> (u64, usize) {
         let chunk_bytes = u64::from(chunk_bytes);
         let offset = u64::from(chunk).saturating_mul(chunk_bytes);

@@ -2,16 +2,20 @@
 
 use core::cell::Cell;
 
+pub(crate) fn sort<T: Copy + Ord>(items: &mut [T]) {
+    sort_by_key(items, |item| item);
+}
+
 /// Bubble sort: members are few and mostly in order.
 #[inline]
-pub(crate) fn sort<T: Copy + Ord>(items: &mut [T]) {
+pub(crate) fn sort_by_key<T: Copy, K: Ord>(items: &mut [T], key: impl Fn(T) -> K) {
     let cells = Cell::from_mut(items).as_slice_of_cells();
     // Each pass puts the largest of the rest in its place.
     for _pass in 1..cells.len() {
         let mut is_sorted = true;
         for pair in cells.windows(2) {
             if let [before, after] = pair
-                && before.get() > after.get()
+                && key(before.get()) > key(after.get())
             {
                 before.swap(after);
                 is_sorted = false;

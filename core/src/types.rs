@@ -182,24 +182,28 @@ impl Index {
 
     /// The next index, saturating.
     #[must_use]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
     /// The previous index, saturating at zero.
     #[must_use]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 
     /// Adds `count`, saturating.
     #[must_use]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn plus(self, count: u64) -> Self {
         Self(self.0.saturating_add(count))
     }
 
     /// The number of entries in `(base, self]`, or zero if `base` is not lower.
     #[must_use]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn since(self, base: Self) -> u64 {
         self.0.saturating_sub(base.0)
     }
@@ -225,6 +229,7 @@ impl Ticks {
 
     /// The time since `earlier`, or zero if that is in the future.
     #[must_use]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub const fn since(self, earlier: Self) -> Self {
         Self(self.0.saturating_sub(earlier.0))
     }

@@ -69,7 +69,7 @@ def step(function: Function, operation: str, operands: str) -> None:
             function.callees.add(int(match[1], 16))
     elif operation == "blx" or (operation == "bx" and operands != "lr"):
         function.calls_registers = True
-    elif re.match(r"(mov|add|ldr|ldm|pop).*", operation) and operands.startswith("sp,"):
+    elif re.match(r"(mov|add|ldr|pop).*", operation) and operands.startswith("sp,"):
         if operation not in ("add", "addw", "add.w"):
             raise SystemExit(f"{function.name} moves the stack pointer: {operation} {operands}")
 

@@ -210,7 +210,8 @@ impl<M: Memory> Log<M> {
 }
 
 /// Parses the next entry of a run, checking that its term does not decrease.
-#[inline]
+#[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 fn read_next(run: &[u8], floor: Term, max_term: Term) -> Result<Encoded<'_>, BadRun> {
     match entry::read(run) {
         Some(next) if floor <= next.term && next.term <= max_term => Ok(next),

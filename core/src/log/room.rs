@@ -63,7 +63,8 @@ pub(super) struct Room {
 
 impl Room {
     /// The maximum size of the next entry of this kind.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn of_next(&self, kind: EntryKind) -> usize {
         let (kept, most) = match kind {
             EntryKind::Command => (self.reserve, self.headroom),
@@ -128,6 +129,7 @@ impl<M: Memory> Log<M> {
 
     /// The free bytes, less the reserve for a wrap.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn free_bytes(&self) -> usize {
         let taken = self.ring.used().saturating_add(self.largest.length);
         self.capacity.bytes.saturating_sub(taken)
@@ -140,6 +142,7 @@ impl<M: Memory> Log<M> {
 
     /// The number of entries for which slots and indices are left.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn free_entries(&self) -> usize {
         self.free_slots().min(low(self.free_indices()))
     }

@@ -12,11 +12,14 @@ use super::invariant::Violation;
 use super::role::Role;
 use super::{NOT_STATED, Raft};
 use crate::admin::{Change, ChangeError};
-use crate::configuration::{Address, Member, MembersBuffer, Part, smallest_log, voters_are_sound};
+use crate::configuration::{
+    Address, Configuration, Member, MembersBuffer, Part, smallest_log, sort_members,
+    voters_are_sound,
+};
 use crate::log::{ENTRY_OVERHEAD_MAX, Memory, Tag};
 use crate::seal::Seal;
 use crate::sizes::MIN_STATED_DATAGRAM;
-use crate::sort::sort;
+
 use crate::status::count;
 use crate::types::{EntryId, Index, MemberId, NodeId};
 
@@ -39,20 +42,22 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if self.is_changing() {
             return Err(ChangeError::InProgress);
         }
-        let mut members = self.configuration.members.clone();
+        let mut changed = Configuration::default();
+        changed.copy_from(&self.configuration);
+        let members = &mut changed.members;
         for change in changes {
-            self.apply_change(&mut members, *change)?;
+            self.apply_change(members, *change)?;
         }
-        if members == self.configuration.members {
+        if *members == self.configuration.members {
             return Err(ChangeError::NothingToDo);
         }
-        match voters_are_sound(&members) {
+        match voters_are_sound(members) {
             (false, _) => return Err(ChangeError::LastVoter),
             (true, false) => return Err(ChangeError::TooManyWitnesses),
             (true, true) => {}
         }
         count(&mut self.counters.changes);
-        self.append_configuration(&members)
+        self.append_configuration(members)
     }
 
     /// Whether the change that started with `entry` is complete, meaning that the new configuration
@@ -81,7 +86,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[must_use]
     pub fn is_removed(&self) -> bool {
         let is_settled = self.configuration.index <= self.commit && !self.quorums.is_joint;
-        let is_named = self.configuration.find(self.member()).is_some();
+        let is_named = self.listing().is_some();
         let mut ids = self.configuration.members.iter().map(|member| member.member.id);
         let may_come_back = self.options.is_joining || ids.any(|id| id == self.options.id);
         self.named_at > Index::ZERO
@@ -92,7 +97,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Records a commit index that a leader has reported.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn note_stated(&mut self, commit: Index) {
         if self.stated == NOT_STATED || self.stated < commit {
             self.stated = commit;
@@ -225,7 +231,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let capacity = u8::try_from(N).unwrap_or(u8::MAX);
         members.push(member).map_err(|_| ChangeError::TooManyMembers { capacity })?;
-        sort(members);
+        sort_members(members);
         Ok(())
     }
 
@@ -233,7 +239,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// trip behind.
     fn is_close(&self, member: MemberId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        let place = self.links.iter().position(|link| link.is(member));
+        let place = self.peer_of(member);
         place.is_some_and(|peer| {
             if self.is_witness_at(peer) {
                 return self.has_answered_lately(peer);
@@ -246,6 +252,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Appends a configuration, which takes effect immediately.
+    #[inline(never)]
     fn append_configuration(&mut self, members: &[Member]) -> Result<EntryId, ChangeError> {
         // Consecutive quorums overlap only if the old half equals the current voters.
         let present = self.configuration.members.iter().filter(|it| it.part.is_in_new_half());
@@ -254,6 +261,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.poison(Violation::Configuration);
             return Err(ChangeError::Failed);
         }
+        let entry = self.log_members(members)?;
+        self.adopt_configuration();
+        self.sends = self.sends.with(self.followers);
+        Ok(entry)
+    }
+
+    /// Writes a configuration entry into the log. Kept out of line, because its buffer is large.
+    #[inline(never)]
+    fn log_members(&mut self, members: &[Member]) -> Result<EntryId, ChangeError> {
         let capacity = u8::try_from(N).unwrap_or(u8::MAX);
         let mut space = MembersBuffer::<N>::new();
         let bytes = space.encode(members).unwrap_or_default();
@@ -272,8 +288,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.log.press();
             return Err(ChangeError::LogFull);
         };
-        self.adopt_configuration();
-        self.sends = self.sends.with(self.followers);
         Ok(entry)
     }
 
@@ -313,10 +327,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// inlined, so that heartbeats do not reserve stack for a member list.
     #[inline(never)]
     fn settle_members(&mut self, gone: Option<MemberId>) {
-        let mut members = self.configuration.members.clone();
-        members.retain(|it| it.part.afterwards().is_some() && Some(it.member) != gone);
-        for member in &mut members {
-            member.part = member.part.afterwards().unwrap_or(member.part);
+        let mut members = Vec::<Member, N>::new();
+        for member in &self.configuration.members {
+            if let Some(part) = member.part.afterwards()
+                && Some(member.member) != gone
+            {
+                // Cannot fail: both have the same capacity.
+                let _room = members.push(Member { part, ..*member });
+            }
         }
         // If the log is full, a later call retries.
         let _entry = self.append_configuration(&members);

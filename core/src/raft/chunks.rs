@@ -104,6 +104,7 @@ impl ChunkProgress {
         repeated.or_else(|| is_new.then_some(self.next))
     }
 
+    #[inline(never)]
     fn lacks(&self, chunk: u32) -> bool {
         let bit = chunk.checked_sub(self.from).and_then(|place| self.taken.checked_shr(place));
         bit.is_none_or(|bits| bits & 1 == 0)
@@ -140,7 +141,7 @@ impl ChunkProgress {
         let is_probing = self.pace.is_probing();
         self.window = window;
         let is_news = upto != self.from || taken != self.taken;
-        let held = |upto: u32, taken: u64| upto.saturating_add(taken.count_ones());
+
         self.pace.on_answer(held(upto, taken).saturating_sub(held(self.from, self.taken)));
         if upto < self.from || upto == self.next {
             self.pace.forget();
@@ -189,6 +190,12 @@ impl ChunkProgress {
             .chain(numbers)
             .chain(pace.fingerprint_words())
     }
+}
+
+/// The number of chunks that a follower reports as received.
+#[inline(never)]
+fn held(upto: u32, taken: u64) -> u32 {
+    upto.saturating_add(taken.count_ones())
 }
 
 /// The number of chunks that one reply covers.

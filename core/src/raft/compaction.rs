@@ -96,6 +96,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.is_snapshot_wanted && self.is_anybody_waiting()
     }
 
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn is_anybody_waiting(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         leader.progress.iter().any(|progress| matches!(progress.catch_up, CatchUp::Wanting))
@@ -156,31 +157,33 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let slots = u64::try_from(self.log.slot_count() / 8).unwrap_or(0);
         let tail = tail.max(Index(self.log.last().index.0.saturating_sub(slots)));
         let tail = match &self.role {
-            Role::Leader(leader) if !self.is_nearly_full() => self.lacked_by_followers(leader),
+            Role::Leader(leader) if !self.is_nearly_full() => {
+                self.lacked_by_followers(leader, tail)
+            }
             Role::Leader(_)
             | Role::Blank(_)
             | Role::Follower(_)
             | Role::PreCandidate(_)
-            | Role::Candidate(_) => None,
-        }
-        .map_or(tail, |matched| matched.min(tail));
+            | Role::Candidate(_) => tail,
+        };
         tail.min(most).max(self.log.base().index)
     }
 
-    /// The lowest match index among responsive followers that need no snapshot.
-    fn lacked_by_followers(&self, leader: &Leader<N>) -> Option<Index> {
+    /// The lowest match index among responsive followers that need no snapshot, but at most `most`.
+    fn lacked_by_followers(&self, leader: &Leader<N>, most: Index) -> Index {
         let peers = leader.progress.iter().enumerate();
         let heard = peers.filter(|(peer, progress)| {
             self.followers.contains(*peer)
                 && !self.is_witness_at(*peer)
                 && matches!(progress.catch_up, CatchUp::Log)
-                && self.now.since(progress.heard_at) < self.options.timing.election_min
+                && self.is_recent(progress.heard_at)
         });
-        heard.map(|(_, progress)| progress.matched).min()
+        heard.map(|(_, progress)| progress.matched).fold(most, Index::min)
     }
 
     /// Whether less than `eighths`/8 of the log's bytes or slots are free.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn has_less_room_than(&self, eighths: usize) -> bool {
         self.log.free_bytes() < self.log.capacity_bytes() / 8 * eighths
             || self.log.free_entries() < self.log.slot_count() / 8 * eighths
@@ -192,7 +195,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.log.is_pressed() || self.has_less_room_than(3)
     }
 
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn is_worth_it(&self, upto: Index) -> bool {
         let base = self.log.base().index;
         let held = self.log.last().index.since(base);
@@ -211,16 +215,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.followers.contains(*peer) && self.now < progress.wait.until
         });
         awaited.any(|(peer, progress)| {
-            let is_late = |heard: Ticks| self.now.since(heard) >= self.options.timing.election_min;
             match &progress.catch_up {
                 // The follower is installing, which may never finish if its storage hangs.
                 CatchUp::Sending(chunks) if chunks.is_whole() => {
                     self.now.since(chunks.news_at()) < self.installing_span(peer, chunks)
                 }
-                CatchUp::Sending(chunks) => chunks.has_begun() && !is_late(chunks.news_at()),
+                CatchUp::Sending(chunks) => chunks.has_begun() && self.is_recent(chunks.news_at()),
                 // A follower with full storage replies, but accepts nothing.
                 CatchUp::Log => {
-                    !is_late(progress.taken_at) && progress.matched < self.base_behind_snapshot()
+                    self.is_recent(progress.taken_at)
+                        && progress.matched < self.base_behind_snapshot()
                 }
                 CatchUp::Wanting => false,
             }
@@ -230,8 +234,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Records that a transfer was cut short while the follower was making progress.
     pub(super) fn owe_wait(&mut self, peer: usize) {
         count(&mut self.counters.transfers_cut_short);
-        let Role::Leader(leader) = &mut self.role else { return };
-        if let Some(progress) = leader.progress.get_mut(peer) {
+        if let Some(progress) = self.role.progress_mut(peer) {
             progress.is_wait_owed = true;
         }
     }
@@ -240,8 +243,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// not had one recently.
     pub(super) fn wait_for(&mut self, peer: usize, chunks: &ChunkProgress) {
         let (now, span) = (self.now, self.sending_span(peer, chunks));
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        let Some(progress) = self.role.progress_mut(peer) else { return };
         if progress.is_wait_owed && now >= progress.wait.again_from {
             let until = now.plus(span);
             let again_from = until.plus(Ticks(span.0.saturating_mul(PAUSE)));
@@ -281,13 +283,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     fn round_trip(&self, peer: usize) -> u64 {
-        let Role::Leader(leader) = &self.role else { return 0 };
-        let round_trip = leader.progress.get(peer).and_then(|progress| progress.timer.round_trip());
+        let round_trip = self.role.progress(peer).and_then(|progress| progress.timer.round_trip());
         round_trip.unwrap_or(self.options.timing.heartbeat).0
     }
 }
 
 /// The time to send `amount`, at a rate of `at_a_time` per `each`.
+#[inline(never)]
 fn span(amount: u64, each: u64, at_a_time: u64) -> u64 {
     amount.saturating_mul(each).checked_div(at_a_time).unwrap_or(u64::MAX)
 }

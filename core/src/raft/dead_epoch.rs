@@ -88,8 +88,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Sends hellos after a failed election. A leader that receives one may add us, and the answers
     /// show whether the epoch can still elect a leader.
     pub(super) fn ask_others(&mut self) {
-        let is_named = self.configuration.find(self.member()).is_some();
-        if self.is_removed() || self.options.is_joining && !is_named {
+        if self.is_removed() || self.options.is_joining && self.listing().is_none() {
             return;
         }
         let Inquiry { nonce, repeats, .. } = self.inquiry;
@@ -126,6 +125,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Discards the answers, after a change of epoch or members, or on becoming leader.
+    #[inline(never)]
     pub(super) fn forget_answers(&mut self) {
         self.inquiry = Inquiry::default();
         self.links.iter_mut().for_each(|link| link.seen = Seen::NONE);
@@ -185,7 +185,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// [`Node::report_witness`](crate::Node::report_witness).
     pub(crate) fn report_witness(&mut self, witness: MemberId, seen: EntryId) {
         let (last, mut ahead) = (self.log.last(), self.witnesses_ahead());
-        let peer = self.links.iter().position(|link| link.is(witness));
+        let peer = self.peer_of(witness);
         if let Some(peer) = peer.filter(|peer| seen > last && self.is_witness_at(*peer)) {
             ahead.insert(peer);
             self.inquiry.ahead = (ahead, last);
@@ -219,34 +219,33 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[must_use]
     pub fn is_hopeless(&self) -> bool {
         !matches!(self.role, Role::Blank(_))
-            && (self.configuration.find(self.member()).is_none() || self.has_lost_majority())
+            && (self.listing().is_none() || self.has_lost_majority())
     }
 
     fn has_lost_majority(&self) -> bool {
-        let is_lost = |is_in_half: fn(Part) -> bool| {
-            let members = self.configuration.members.iter();
-            let voters = members.filter(|member| is_in_half(member.part));
-            let (mut all, mut there) = (0_usize, 0_usize);
-            for voter in voters {
-                all += 1;
-                let peer = self.links.iter().position(|link| link.is(voter.member));
-                let is_ahead = peer.is_some_and(|peer| self.witnesses_ahead().contains(peer));
-                there += usize::from(!is_ahead && !self.is_superseded(voter.member));
+        // For each half: its voters, and those that may still vote for us.
+        let mut halves = [(0_usize, 0_usize); 2];
+        for Member { member, part, .. } in &self.configuration.members {
+            let is_ahead =
+                self.peer_of(*member).is_some_and(|peer| self.witnesses_ahead().contains(peer));
+            let is_there = !is_ahead && !self.is_superseded(*member);
+            for ((all, there), votes) in
+                halves.iter_mut().zip([part.is_in_new_half(), part.is_in_old_half()])
+            {
+                *all += usize::from(votes);
+                *there += usize::from(votes && is_there);
             }
-            all > 0 && there <= all / 2
-        };
-        is_lost(Part::is_in_new_half) || is_lost(Part::is_in_old_half)
+        }
+        halves.iter().any(|&(all, there)| all > 0 && there <= all / 2)
     }
 
     /// Whether the node is joining, ready, or unable to continue.
     #[must_use]
     pub fn condition(&self) -> Condition {
         let is_alone = self.leader().is_none();
-        let configuration = &self.configuration;
-        let is_settled = configuration.index <= self.commit;
+        let is_settled = self.configuration.index <= self.commit;
         // Until a recruit is promoted, the incarnation that it replaces holds the vote.
-        let named = configuration.find(self.member());
-        let is_what_it_will_be = named.is_some_and(|named| named.part != Part::Recruit);
+        let is_what_it_will_be = self.listing().is_some_and(|named| named.part != Part::Recruit);
         match &self.role {
             Role::Blank(_) => Condition::Blank,
             _ if self.inquiry.is_dead && is_alone => Condition::Halted,

@@ -3,14 +3,14 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::link::Owed;
-use super::role::{Campaign, Follower, Role, VOTE_PATIENCE};
+use super::link::{Link, Owed};
+use super::role::{Campaign, Role, VOTE_PATIENCE};
 use crate::log::Memory;
 use crate::message::{VoteReply, VoteRequest};
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{EntryId, MemberId, Term, Ticks};
+use crate::types::{EntryId, Term, Ticks};
 
 /// A voter's decision that has not been sent yet.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Grants at most one vote per term (section 5.2), and only to a log at least as new as ours
     /// (section 5.4.1). Granting restarts the election timer.
     pub(super) fn on_vote(&mut self, peer: usize, request: VoteRequest) {
-        let Some(candidate) = self.member_of(peer) else { return };
+        let Some(candidate) = self.links.get(peer).map(Link::member) else { return };
         let granted = request.term == self.hard.term
             && self.hard.vote.is_none_or(|vote| vote == candidate)
             && self.is_up_to_date(request.last);
@@ -101,10 +101,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.hard_changed();
             count(&mut self.counters.votes_granted);
             self.draw_timeout();
-            self.fail_reads();
-            self.sends = PeerSet::EMPTY;
-            self.role = Role::Follower(Follower::new(None, self.now, self.commit));
-            self.arm(self.now.plus(self.timeout));
+            self.follow(None, self.now);
         }
         self.owe(peer, Owed::Vote(Granted { asked: request.term, granted }));
     }
@@ -228,6 +225,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Section 5.4.1: a later last term, or the same term and a log at least as long.
+    #[inline(never)]
     fn is_up_to_date(&self, last: EntryId) -> bool {
         last >= self.log.last()
     }
@@ -235,12 +233,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether we believe that a leader is alive, in which case we vote for no other node.
     pub(super) fn hears_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_)) || self.now < self.loyal_until
-    }
-
-    /// The peer's incarnation in this epoch.
-    fn member_of(&self, peer: usize) -> Option<MemberId> {
-        let link = self.links.get(peer)?;
-        Some(MemberId { id: link.id, incarnation: link.incarnation })
     }
 
     pub(super) fn count_stale(&mut self) {

@@ -74,6 +74,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Queues an acknowledgement. Later entries never delay one that is already pending.
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn owe_matched(&mut self, peer: usize, echo: u64, ready_at: Index) {
         let waiting = self.links.get(peer).and_then(|link| link.reply);
         let ready_at = match waiting {
@@ -129,7 +130,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Appends a leader's or a lender's entries after `prev`, which the log holds, and returns up to where the two
     /// logs now match. `None`, with nothing changed, if the run is malformed or has a term above `max_term`.
-    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
     pub(super) fn take_run(&mut self, prev: Index, run: &[u8], max_term: Term) -> Option<Index> {
         let extended = match self.log.extend(prev, run, self.commit, max_term) {
             Ok(extended) => extended,
@@ -157,6 +158,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Raises the commit index; it never decreases.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn advance_commit(&mut self, commit: Index) {
         if commit > self.commit {
             self.commit = commit;

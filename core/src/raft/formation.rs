@@ -16,7 +16,7 @@ use super::link::{Link, Owed};
 use super::membership::Quorums;
 use super::role::{Follower, Role};
 use super::{NOT_STATED, Raft, nonzero};
-use crate::configuration::{Configuration, Member, Members, MembersBuffer, Part};
+use crate::configuration::{Configuration, Member, Members, MembersBuffer, Part, sort_members};
 use crate::log::{Memory, Tag};
 use crate::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Standing, VoteRequest};
 use crate::peer_set::PeerSet;
@@ -126,10 +126,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.arm(resend_at);
     }
 
+    #[inline(never)]
     pub(super) fn everybody(&self) -> PeerSet {
-        let mut everybody = PeerSet::EMPTY;
-        (0..self.links.len()).for_each(|peer| everybody.insert(peer));
-        everybody
+        PeerSet::below(self.links.len())
     }
 
     /// Retries the peers that have not answered, or starts a new round.
@@ -188,59 +187,49 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Writes a hello, or the coordinator's proposal.
+    #[inline(never)]
     pub(super) fn write_hello(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         self.sends.remove(peer);
         let Role::Blank(formation) = &self.role else { return None };
-        let link = self.links.get(peer)?;
         if formation.booting.is_none() {
-            let route = self.route_outside(link.id, Incarnation(0), Epoch(0));
             let hello = self.hello(formation.nonce);
-            return self.seal_to(peer, route, &hello, buffer);
+            return self.seal_outside(peer, Incarnation(0), Epoch(0), &hello, buffer);
         }
-        let route = self.route_outside(link.id, link.blank, Epoch(0));
         let mut space = MembersBuffer::<N>::new();
         let members = self.write_candidates(formation.named, &mut space)?;
-        self.seal_to(peer, route, &Message::Boot(members), buffer)
+        let to = self.links.get(peer)?.blank;
+        self.seal_outside(peer, to, Epoch(0), &Message::Boot(members), buffer)
     }
 
     /// A hello with this nonce.
+    #[inline(never)]
     pub(super) fn hello(&self, nonce: Nonce) -> Message<'static> {
         let (ids, sizes) = (self.ids, self.sizes());
         Message::Hello(Hello { nonce, ids, sizes, padding: [0; HELLO_PADDING] })
     }
 
-    /// The proposed members, including us, by ascending id. Peers in `named` have the incarnation
-    /// that answered this round as blank; absent ones have none.
-    fn candidates(&self, named: PeerSet) -> Vec<Member, N> {
-        let us =
-            Member { address: self.options.address, ..Member::voter(self.member(), self.sizes()) };
-        let them = |(peer, link): (usize, &Link)| match named.contains(peer) {
-            true => Member {
-                address: link.address,
-                ..Member::voter(MemberId { id: link.id, incarnation: link.blank }, link.sizes)
-            },
-            // Its sizes are unknown, so assume that they equal ours.
-            false => {
-                Member::voter(MemberId { id: link.id, incarnation: Incarnation(0) }, self.sizes())
-            }
-        };
-        let links = || self.links.iter().enumerate();
-        let below = links().filter(|(_, link)| link.id < self.options.id).map(them);
-        let above = links().filter(|(_, link)| link.id > self.options.id).map(them);
-        let mut candidates = Vec::new();
-        for member in below.chain([us]).chain(above) {
-            // Cannot fail: the capacity was checked at setup.
-            let _room = candidates.push(member);
-        }
-        candidates
-    }
-
+    /// Encodes the proposed members, including us. Peers in `named` have the incarnation that
+    /// answered this round as blank; absent ones have none.
     fn write_candidates<'s>(
         &self,
         named: PeerSet,
         space: &'s mut MembersBuffer<N>,
     ) -> Option<Members<'s>> {
-        space.write(&self.candidates(named))
+        let us = Member::voter(self.member(), self.sizes());
+        let mut candidates = Vec::<Member, N>::new();
+        candidates.push(Member { address: self.options.address, ..us }).ok()?;
+        for (peer, link) in self.links.iter().enumerate() {
+            // An absent peer's sizes are unknown, so assume that they equal ours.
+            let mut member =
+                Member { member: MemberId { id: link.id, incarnation: Incarnation(0) }, ..us };
+            if named.contains(peer) {
+                member.member.incarnation = link.blank;
+                (member.sizes, member.address) = (link.sizes, link.address);
+            }
+            candidates.push(member).ok()?;
+        }
+        sort_members(&mut candidates);
+        space.write(&candidates)
     }
 
     /// Answers a hello, in any role. The reply is never longer than the hello.
@@ -509,14 +498,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         (self.incoming, self.loyal_until) = (None, self.now);
         self.inquiry = Inquiry::default();
         self.forget_other_cluster();
-        self.links.clear();
-        for id in &self.others {
-            // Cannot fail: these links fitted at setup.
-            let _room = self.links.push(Link::new(*id));
-        }
+        self.link_others();
         (self.replies, self.chunks) = (PeerSet::EMPTY, PeerSet::EMPTY);
         self.role = Role::Blank(Formation::default());
         self.start_hello_round();
+    }
+
+    /// Replaces the links with new ones for the initial id list.
+    #[inline(never)]
+    pub(super) fn link_others(&mut self) {
+        self.links.clear();
+        for id in &self.others {
+            // Cannot fail: both have the same capacity.
+            let _room = self.links.push(Link::new(*id));
+        }
     }
 
     /// Grants a pre-vote while blank, without joining the sender's epoch.

@@ -37,6 +37,7 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
+    #[inline(never)]
     fn is_of(&self, term: Term, name: SnapshotName, chunk_bytes: u16) -> bool {
         self.term == term && self.name == name && self.chunk_bytes == chunk_bytes
     }

@@ -74,6 +74,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Stops the node permanently. Only the first violation is reported.
     #[cold]
+    #[inline(never)]
     pub(crate) fn poison(&mut self, violation: Violation) {
         if !self.is_poisoned() {
             self.fault = Fault::Found(violation);

@@ -21,9 +21,9 @@ use crate::types::{EntryId, Index, Ticks};
 
 /// The state of a leader (figure 2, "volatile state on leaders").
 #[derive(Clone, Debug)]
+// The large field goes last, as in `Raft`.
+#[repr(C)]
 pub(crate) struct Leader<const N: usize> {
-    /// Indexed like the links.
-    pub(crate) progress: Vec<Progress, N>,
     /// The first entry of our term. A quorum commits only from this index on. `NO_ENTRY` while the
     /// log has no space for it.
     pub(crate) first: Index,
@@ -36,20 +36,22 @@ pub(crate) struct Leader<const N: usize> {
     pub(crate) round: Option<Round>,
     /// The snapshot chunks that may still be sent before the next heartbeat.
     pub(crate) chunks_left: u16,
-    /// The voters due a promise request.
-    pub(crate) asks_promise: PeerSet,
     /// Whether no transfer was ever started in this leadership.
     pub(crate) may_lease: bool,
+    /// The voters due a promise request.
+    pub(crate) asks_promise: PeerSet,
     /// The leadership transfer in progress.
     pub(crate) transfer: Option<Transfer>,
     /// The latest challenge to an incarnation that may replace a member.
     pub(crate) question: Option<Question>,
     /// The unresponsive servers that witnesses substitute for. Tracked only with witnesses.
     pub(crate) gone: PeerSet,
+    /// Indexed like the links.
+    pub(crate) progress: Vec<Progress, N>,
 }
 
 impl<const N: usize> Leader<N> {
-    /// A leader that tracks no followers yet; see `track_followers`.
+    /// A leader that tracks no followers yet; see `track`.
     #[inline]
     pub(crate) fn new(first: Index, now: Ticks, timing: &Timing, chunks: u16) -> Self {
         Self {
@@ -68,12 +70,16 @@ impl<const N: usize> Leader<N> {
         }
     }
 
-    /// Adds progress for `links` followers. Done in place, because moving a full `Leader` would put
-    /// it on the stack twice, and a microcontroller has little to spare.
-    pub(crate) fn track_followers(&mut self, links: usize, next: Index, now: Ticks) {
-        for _link in 0..links {
-            // Cannot fail: the links have the same capacity.
-            let _room = self.progress.push(Progress::new(next, now));
+    /// Starts tracking a follower afresh, from `next`. It is either known or the next link.
+    #[inline(never)]
+    pub(crate) fn track(&mut self, peer: usize, next: Index, now: Ticks) {
+        let fresh = Progress::new(next, now);
+        match self.progress.get_mut(peer) {
+            Some(progress) => *progress = fresh,
+            None => {
+                // Cannot fail: the links have the same capacity.
+                let _room = self.progress.push(fresh);
+            }
         }
     }
 
@@ -186,14 +192,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether this follower was heard recently, needs no compacted entry, and lags by at most
     /// `bytes`.
     pub(super) fn keeps_up(&self, peer: usize, bytes: usize) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
-        let Some(progress) = leader.progress.get(peer) else { return false };
-        let silence = self.now.since(progress.heard_at);
+        let Some(progress) = self.role.progress(peer) else { return false };
         let lacking = self.log.bytes_between(progress.matched, self.end_for(peer));
         matches!(progress.catch_up, CatchUp::Log)
             && !self.is_witness_at(peer)
             && progress.matched >= self.log.base().index
-            && silence < self.options.timing.election_min
+            && self.is_recent(progress.heard_at)
             && lacking <= bytes
     }
 
@@ -228,8 +232,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let agreed = self.log.last_index_at_or_below(hint.index, hint.term);
         let EntryId { term: base_term, index: base } = self.log.base();
         let limits = self.retransmission();
-        let Role::Leader(leader) = &mut self.role else { return };
-        let (Some(progress), Some(link)) = (leader.progress.get_mut(peer), self.links.get(peer))
+        let (Some(progress), Some(link)) = (self.role.progress_mut(peer), self.links.get(peer))
         else {
             return;
         };
@@ -330,7 +333,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The highest committed index that every member is known to hold.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn held_everywhere(&self, leader: &Leader<N>) -> Index {
         let peers = leader.progress.iter().zip(&self.links);
         let members = peers.filter(|(_, link)| link.is_named && !link.sizes.is_witness());

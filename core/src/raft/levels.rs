@@ -67,7 +67,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let members = servers.map(|member| member.member);
         for member in members.filter(|it| *it != us && it.has_incarnation() && !known(*it)) {
             first = first.or(Some(member.id));
-            if let Some(peer) = self.links.iter().position(|link| link.is(member)) {
+            if let Some(peer) = self.peer_of(member) {
                 links.insert(peer);
             }
         }

@@ -210,6 +210,12 @@ pub(crate) fn ids_hash(own: NodeId, others: &[NodeId]) -> Nonce {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
+    /// The link that refers to `member`.
+    #[inline(never)]
+    pub(super) fn peer_of(&self, member: MemberId) -> Option<usize> {
+        self.links.iter().position(|link| link.is(member))
+    }
+
     /// The id of a peer.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn id_of(&self, peer: usize) -> NodeId {
@@ -224,6 +230,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The route for a message within the epoch: tagged, once the peer has sent from inside it.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn route(&self, link: &Link) -> Route {
         if link.inside {
             Route::Tagged(link.tag_out)
@@ -244,6 +251,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Queues a reply, replacing any unsent one to that peer.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn owe(&mut self, peer: usize, owed: Owed) {
         if let Some(link) = self.links.get_mut(peer) {
             link.reply = Some(owed);
@@ -252,6 +260,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Discards pending replies when a term ends.
+    #[inline(never)]
     pub(super) fn forget_replies(&mut self) {
         for link in &mut self.links {
             link.reply = None;

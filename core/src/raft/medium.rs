@@ -8,7 +8,7 @@
 use rand_core::Rng;
 
 use super::Raft;
-use super::role::Role;
+
 use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::{Index, Ticks};
@@ -96,8 +96,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether this follower has stored entries that we have not, or the whole log if our storage
     /// is full.
     fn has_written_more(&self, peer: usize) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
-        let matched = leader.progress.get(peer).map_or(Index::ZERO, |progress| progress.matched);
+        let matched = self.role.progress(peer).map_or(Index::ZERO, |progress| progress.matched);
         matched > self.durability.durable_last() || matched == self.log.last().index
     }
 }

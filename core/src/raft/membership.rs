@@ -7,9 +7,9 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::link::Link;
-use super::progress::Progress;
+
 use super::role::Role;
-use crate::configuration::{Configuration, Members, smallest_log};
+use crate::configuration::{Configuration, Member, Members, smallest_log};
 use crate::log::{EntryKind, Memory};
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
@@ -79,8 +79,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Adopts the log's latest configuration, or the base's if the log has none.
     pub(super) fn adopt_configuration(&mut self) {
-        let latest = self.log.last_configuration().and_then(|index| self.configuration_of(index));
-        let latest = latest.unwrap_or_else(|| self.base_configuration.clone());
+        let mut latest = Configuration::default();
+        self.load_configuration(self.log.last_configuration(), &mut latest);
         if latest != self.configuration {
             self.configuration = latest;
             // There may be space now. A node that is still waiting will ask again.
@@ -89,30 +89,39 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The configuration in the entry at `index`. One that exceeds our capacity is returned empty:
-    /// we cannot count its votes, so we never lead.
-    fn configuration_of(&self, index: Index) -> Option<Configuration<N>> {
-        let entry = self.log.entry(index)?;
-        if entry.kind != EntryKind::Configuration {
-            return None;
+    /// Loads the configuration in this entry, or else the base's. One that exceeds our capacity is
+    /// loaded empty: we cannot count its votes, so we never lead.
+    #[inline(never)]
+    fn load_configuration(&self, index: Option<Index>, into: &mut Configuration<N>) {
+        if let Some(entry) = index.and_then(|index| self.log.entry(index))
+            && entry.kind == EntryKind::Configuration
+            && let Some(members) = Members::parse(entry.data)
+        {
+            into.replace(entry.id.index, members);
+        } else {
+            into.copy_from(&self.base_configuration);
         }
-        let members = Members::parse(entry.data)?;
-        Some(
-            Configuration::of(index, members)
-                .unwrap_or_else(|| Configuration { index, members: heapless::Vec::new() }),
-        )
+    }
+
+    /// This incarnation, as the current configuration lists it.
+    #[inline(never)]
+    pub(super) fn listing(&self) -> Option<&Member> {
+        self.configuration.find(self.member())
     }
 
     /// The configuration in effect at `index`, which must not be compacted.
     pub(super) fn configuration_at(&self, index: Index) -> Configuration<N> {
+        let mut configuration = Configuration::default();
         if self.configuration.index <= index {
-            return self.configuration.clone();
+            configuration.copy_from(&self.configuration);
+        } else {
+            self.load_configuration(self.log.configuration_at(index), &mut configuration);
         }
-        let earlier = self.log.configuration_at(index).and_then(|at| self.configuration_of(at));
-        earlier.unwrap_or_else(|| self.base_configuration.clone())
+        configuration
     }
 
     /// Saves the configuration in effect at `base`, before the log is compacted to there.
+    #[inline(never)]
     pub(super) fn remember_base_configuration(&mut self, base: Index) {
         let at_base = self.configuration_at(base);
         if at_base.index != self.base_configuration.index {
@@ -121,22 +130,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Updates the links and quorums from the configuration.
+    #[inline(never)]
     pub(super) fn meet_configuration(&mut self) {
         self.forget_answers();
         let us = self.member();
-        let members = self.configuration.members.clone();
+
         let mut quorums = Quorums::default();
         let (mut named, mut witnesses) = (PeerSet::EMPTY, PeerSet::EMPTY);
         for link in &mut self.links {
             link.is_named = false;
         }
         // Reserve existing links first, so that new members cannot take them.
-        for member in members.iter().filter(|member| member.member.id != us.id) {
+        for member in self.configuration.members.iter().filter(|member| member.member.id != us.id) {
             if let Some(link) = self.links.iter_mut().find(|link| link.is(member.member)) {
                 link.is_named = true;
             }
         }
-        for member in &members {
+        for place in 0..self.configuration.members.len() {
+            let Some(&member) = self.configuration.members.get(place) else { break };
             let (new, old) = (member.part.is_in_new_half(), member.part.is_in_old_half());
             quorums.new.voters += usize::from(new);
             quorums.old.voters += usize::from(old);
@@ -246,45 +257,47 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Finds a link for `member`. In order of preference: its own, an unused one with its id, a new
     /// one, or a non-member's. `None` if all are in use.
     pub(super) fn place_for(&mut self, member: MemberId) -> Option<usize> {
-        let position = |test: &dyn Fn(&Link) -> bool| self.links.iter().position(test);
-        let found = position(&|link| link.is(member))
-            .or_else(|| position(&|link| link.id == member.id && !link.is_named));
+        let is_unused = |link: &Link| link.id == member.id && !link.is_named;
+        let found = self.peer_of(member).or_else(|| self.links.iter().position(is_unused));
         if found.is_some() {
             return found;
         }
-        let fresh = self.fresh_link(member.id);
-        let Err(fresh) = self.links.push(fresh) else {
-            let peer = self.links.len().checked_sub(1)?;
-            self.reset_progress(peer);
-            return Some(peer);
-        };
+        let added = self.links.len();
+        if self.links.push(Link::new(member.id)).is_ok() {
+            self.renew_link(added, member.id);
+            self.reset_progress(added);
+            return Some(added);
+        }
         let leader = match &self.role {
             Role::Follower(follower) => follower.leader,
             Role::Blank(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => None,
         };
         let mut places = self.links.iter().enumerate();
         let (peer, _) = places.find(|(peer, link)| !link.is_named && leader != Some(*peer))?;
-        *self.links.get_mut(peer)? = fresh;
+        self.renew_link(peer, member.id);
         Some(peer)
     }
 
-    /// A link whose numbering continues after everything this process has sent. A reply to an
-    /// earlier datagram, possibly to the same incarnation, must not match a later one.
-    fn fresh_link(&self, id: NodeId) -> Link {
-        let mut fresh = Link::new(id);
-        fresh.number = self.links.iter().map(|link| link.number).max().unwrap_or(0);
-        fresh
+    /// Resets a link for `id`. Its numbering continues after everything this process has sent: a reply
+    /// to an earlier datagram, possibly to the same incarnation, must not match a later one.
+    #[inline(never)]
+    fn renew_link(&mut self, peer: usize, id: NodeId) {
+        let number = self.links.iter().map(|link| link.number).fold(0, u64::max);
+        if let Some(link) = self.links.get_mut(peer) {
+            *link = Link::new(id);
+            link.number = number;
+        }
     }
 
     /// Points the link at `member`, discarding any state that belonged to another member.
     pub(super) fn meet_peer(&mut self, peer: usize, member: MemberId) {
         let (us, cluster, epoch) = (self.member(), self.options.cluster, self.hard.epoch);
-        let fresh = self.fresh_link(member.id);
-        let Some(link) = self.links.get_mut(peer) else { return };
+        let Some(link) = self.links.get(peer) else { return };
         let is_new = !link.is(member);
         if is_new && link.incarnation.0 != 0 {
-            *link = fresh;
+            self.renew_link(peer, member.id);
         }
+        let Some(link) = self.links.get_mut(peer) else { return };
         link.meet(cluster, epoch, us, member.incarnation);
         if is_new {
             self.sends.remove(peer);
@@ -299,13 +312,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     fn reset_progress(&mut self, peer: usize) {
         // Send the last entry as a probe, to find out what the follower lacks.
         let next = self.log.last().index.max(self.log.first());
-        let Role::Leader(leader) = &mut self.role else { return };
-        let fresh = Progress::new(next, self.now);
-        match leader.progress.get_mut(peer) {
-            Some(progress) => *progress = fresh,
-            None => {
-                let _room = leader.progress.push(fresh);
-            }
+        if let Role::Leader(leader) = &mut self.role {
+            leader.track(peer, next, self.now);
         }
     }
 }

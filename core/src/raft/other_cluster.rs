@@ -42,6 +42,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.listens_until.map_or(Ticks(0), |until| until.max(self.other_cluster.until()))
     }
 
+    #[inline(never)]
     pub(super) fn may_form(&self) -> bool {
         self.now >= self.forms_at()
     }

@@ -82,7 +82,8 @@ impl Durability {
 
     /// The last entry that is certainly durable. Only entries up to here may be acknowledged or
     /// compacted.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) const fn durable_last(&self) -> Index {
         match self.installing {
             None => self.durable,
@@ -167,6 +168,7 @@ impl Durability {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Marks the hard state for writing. Its commit index covers only durable entries, because
     /// beyond those the storage may still hold truncated ones.
+    #[inline(never)]
     pub(super) fn hard_changed(&mut self) {
         self.hard.commit = self.commit.min(self.durability.durable_last());
         self.durability.hard_changed();
@@ -203,7 +205,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Records that everything pending is durable.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn all_durable(&mut self) {
         self.durability.all_durable(self.log.last().index);
         self.on_durable();

@@ -171,6 +171,7 @@ impl Progress {
     }
 
     /// Resends from `from`, which must be above `matched`.
+    #[inline(never)]
     pub(crate) fn go_back(&mut self, from: Index, probe: Probe, number: u64) {
         self.next = from;
         self.oldest = from;
@@ -197,7 +198,8 @@ pub(crate) struct Limits {
 impl Limits {
     /// An unmeasured follower may be as distant as the others, so the ceiling allows for the
     /// broadcast time.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn new(timing: &Timing, broadcast: Ticks) -> Self {
         let Timing { retransmit_min, heartbeat, .. } = *timing;
         let ceiling = heartbeat.max(broadcast.plus(Ticks(broadcast.0 / 2)));
@@ -304,7 +306,8 @@ impl RetransmissionTimer {
     ///
     /// Unlike RFC 6298, only every fourth timeout doubles it. If half of all round trips fail,
     /// doubling every time would push the mean wait to the ceiling.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn timeout(&self, Limits { floor, ceiling, .. }: Limits) -> Ticks {
         if self.round_trip.smoothed().is_none() {
             return ceiling;

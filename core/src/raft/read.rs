@@ -69,6 +69,7 @@ enum Stage {
 impl ReadQueue {
     /// Whether reads are waiting and a batch can start.
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn has_waiting(&self) -> bool {
         self.batch.is_none() && self.issued > self.told.max(self.failed)
     }
@@ -296,6 +297,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Fails all outstanding reads, after the leader is lost or we step down.
+    #[inline(never)]
     pub(super) fn fail_reads(&mut self) {
         let open = self.reads.issued > self.reads.told.max(self.reads.failed);
         if open {

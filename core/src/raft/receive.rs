@@ -133,24 +133,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Route::Full(introduction) => {
                 self.check_introduction(&introduction, kind)?;
                 let body = wire::open(datagram, rest, &self.seal)?;
-                let message = body::read(kind, body)?;
-                let peer = self.introduced(&introduction, kind)?;
-                if kind == Kind::Chunk {
-                    if introduction.epoch != self.hard.epoch || self.hard.epoch == Epoch(0) {
-                        return Err(Dropped::Misdirected);
-                    }
-                    self.meet(peer, introduction.from.incarnation)?;
-                    return self.receive_chunk(peer, header.number, body);
-                }
-                self.step_full(peer, header.number, &introduction, &message)?;
-                Ok(Received::Peer)
+                self.receive_full(header.number, &introduction, kind, body)
             }
             Route::Client(route) => {
                 self.check_client(&route)?;
                 let body = wire::open(datagram, rest, &self.seal)?;
-                let Message::Request(request) = body::read(kind, body)? else {
-                    return Err(Dropped::Impossible);
-                };
+                let request = read_request(kind, body)?;
                 let (number, length) = (header.number, datagram.len());
                 Ok(Received::Client(ClientRequest { route, number, request, length }))
             }
@@ -193,9 +181,43 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.on_promise(peer, number, promise);
             return Ok(());
         }
+        self.step_rare(peer, number, kind, body)
+    }
+
+    /// Decodes and handles the remaining tagged messages.
+    #[inline(never)]
+    fn step_rare(
+        &mut self,
+        peer: usize,
+        number: u64,
+        kind: Kind,
+        body: &[u8],
+    ) -> Result<(), Dropped> {
         let message = body::read(kind, body)?;
         self.mark_inside(peer);
         self.step(peer, number, &message)
+    }
+
+    /// Decodes and handles a message with a full header.
+    #[inline(never)]
+    fn receive_full<'d>(
+        &mut self,
+        number: u64,
+        introduction: &Introduction,
+        kind: Kind,
+        body: &'d [u8],
+    ) -> Result<Received<'d>, Dropped> {
+        let message = body::read(kind, body)?;
+        let peer = self.introduced(introduction, kind)?;
+        if kind == Kind::Chunk {
+            if introduction.epoch != self.hard.epoch || self.hard.epoch == Epoch(0) {
+                return Err(Dropped::Misdirected);
+            }
+            self.meet(peer, introduction.from.incarnation)?;
+            return self.receive_chunk(peer, number, body);
+        }
+        self.step_full(peer, number, introduction, &message)?;
+        Ok(Received::Peer)
     }
 
     /// Handles a snapshot chunk from a node in the epoch.
@@ -214,7 +236,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Records that the peer has sent from inside the epoch, and so knows our tag.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn mark_inside(&mut self, peer: usize) {
         if let Some(link) = self.links.get_mut(peer) {
             link.inside = true;
@@ -243,7 +266,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// pre-vote, which leaves it blank, adds no link.
     fn introduced(&mut self, introduction: &Introduction, kind: Kind) -> Result<usize, Dropped> {
         let from = introduction.from;
-        if let Some(peer) = self.links.iter().position(|link| link.is(from)) {
+        if let Some(peer) = self.peer_of(from) {
             return Ok(peer);
         }
         let named = self.links.iter().position(|link| link.id == from.id);
@@ -462,7 +485,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Becomes a follower without a known leader, if `term` is later than ours.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn reach_term(&mut self, term: Term) {
         if term > self.hard.term {
             self.become_follower(term, None);
@@ -479,6 +503,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Dropped::Impossible | Dropped::Failed => &mut counters.impossible,
         });
     }
+}
+
+/// Decodes the body of a datagram from a client, which must be a request.
+#[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(not(target_pointer_width = "64"), inline(never))]
+fn read_request(kind: Kind, body: &[u8]) -> Result<Request<'_>, Dropped> {
+    let Message::Request(request) = body::read(kind, body)? else {
+        return Err(Dropped::Impossible);
+    };
+    Ok(request)
 }
 
 /// The largest plausible jump in terms.

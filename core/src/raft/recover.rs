@@ -4,8 +4,8 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::fate::AppliedTerms;
-use super::persistence::Durability;
 use super::role::{Follower, Role};
+use super::setup::Setup;
 use crate::configuration::{Configuration, Members};
 use crate::log::{BadRun, Memory};
 use crate::options::{Options, SetupError};
@@ -26,6 +26,22 @@ pub struct Saved<'a> {
     pub configuration: Index,
     /// The members in the stored snapshot.
     pub members: Option<Members<'a>>,
+}
+
+impl Saved<'_> {
+    /// Whether a node could have stored this.
+    pub(super) fn is_consistent(&self) -> bool {
+        let HardState { incarnation, epoch, term, vote, commit } = self.hard;
+        let has_log = self.base.index > Index::ZERO;
+        let has_history = term.0 != 0 || vote.is_some() || has_log || commit > Index::ZERO;
+        incarnation.0 != 0
+            && (epoch != Epoch(0) || !has_history)
+            && has_log == self.members.is_some()
+            && self.base.term <= term
+            && self.base.index <= self.applied
+            && self.configuration <= self.applied
+            && has_log == (self.configuration > Index::ZERO)
+    }
 }
 
 /// Why stored entries were rejected. Entries accepted earlier remain.
@@ -70,38 +86,13 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         seal: S,
         saved: &Saved<'_>,
     ) -> Result<Self, SetupError> {
-        let HardState { incarnation, epoch, term, vote, commit } = saved.hard;
-        let is_blank = epoch == Epoch(0);
-        let has_log = saved.base.index > Index::ZERO;
-        if incarnation.0 == 0
-            || is_blank && (term.0 != 0 || vote.is_some() || has_log || commit > Index::ZERO)
-            || has_log != saved.members.is_some()
-            || saved.base.term > term
-            || saved.base.index > saved.applied
-            || saved.configuration > saved.applied
-            || has_log != (saved.configuration > Index::ZERO)
-        {
-            return Err(SetupError::Stored);
-        }
-        let mut set_up = Self::with_hard_state(
-            options,
-            others,
-            memory,
-            random,
-            seal,
-            saved.hard,
-            Durability::default(),
-        );
-        if let Ok(raft) = &mut set_up
-            && let Err(error) = raft.take_saved(saved)
-        {
-            return Err(error);
-        }
-        set_up
+        Setup::new(options, others, memory, random, seal)
+            .recovering(saved)
+            .build(|raft| raft, |raft| raft)
     }
 
     /// Loads the stored state other than the hard state and the entries.
-    fn take_saved(&mut self, saved: &Saved<'_>) -> Result<(), SetupError> {
+    pub(super) fn take_saved(&mut self, saved: &Saved<'_>) -> Result<(), SetupError> {
         self.log.reset(saved.base);
         self.commit = saved.applied;
         self.applied = saved.applied;
@@ -189,7 +180,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The other members rely on the sizes that we announced when we were added.
     fn check_sizes(&self) -> Result<(), SetupError> {
-        let Some(told) = self.configuration.find(self.member()) else { return Ok(()) };
+        let Some(told) = self.listing() else { return Ok(()) };
         if self.options.datagram < told.sizes.datagram {
             return Err(SetupError::DatagramShrunk);
         }

@@ -116,6 +116,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether the incarnation that a recruit was to replace has come back at the same address, so
     /// the recruit must be dead. It would otherwise occupy a member slot forever, and never report
     /// its command level.
+    #[inline(never)]
     pub(super) fn is_displaced(&self, recruit: &Member) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let there = || {
@@ -149,12 +150,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let members = self.links.iter().enumerate().map(|(peer, link)| {
             let incarnation = match &self.role {
                 Role::Blank(_) => link.blank,
-                Role::Leader(leader) => {
-                    let heard_at = leader.progress.get(peer).map(|progress| progress.heard_at);
-                    let silence = self.now.since(heard_at.unwrap_or(self.now));
-                    let is_silent = silence >= self.options.timing.election_min;
-                    if is_silent { link.blank } else { Incarnation(0) }
-                }
+                Role::Leader(leader) => match leader.progress.get(peer) {
+                    Some(progress) if !self.is_recent(progress.heard_at) => link.blank,
+                    Some(_) | None => Incarnation(0),
+                },
                 Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
                     link.seen.incarnation
                 }
@@ -212,10 +211,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let mut parts = None;
         for named in self.configuration.members.iter().filter(|it| it.member.id == from.id) {
-            let peer = self.links.iter().position(|link| link.is(named.member))?;
-            let silence = self.now.since(leader.progress.get(peer)?.heard_at);
+            let peer = self.peer_of(named.member)?;
+            let is_heard = self.is_recent(leader.progress.get(peer)?.heard_at);
             // A member absent from the first start never ran, so there is no silence to wait for.
-            if silence < self.options.timing.election_min && named.member.has_incarnation() {
+            if is_heard && named.member.has_incarnation() {
                 return None;
             }
             // If the id has two incarnations, choose the voter.

@@ -1,8 +1,10 @@
 //! Read-only accessors and status reports.
 
+use heapless::Vec;
 use rand_core::Rng;
 
 use super::Raft;
+use super::link::Link;
 use super::progress::Progress;
 use super::role::Role;
 use super::send_snapshot::CatchUp;
@@ -10,6 +12,7 @@ use crate::configuration::Configuration;
 use crate::log::{Entry, Memory};
 use crate::seal::Seal;
 use crate::snapshot::SnapshotName;
+use crate::sort::sort_by_key;
 use crate::status::{
     Counters, Crowding, Gauge, Limits, PeerStatus, ProgressStatus, RoleName, Status, Witnessing,
 };
@@ -91,18 +94,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The status of each peer, by ascending id.
+    #[inline(never)]
     pub fn peers(&self) -> impl Iterator<Item = PeerStatus> + '_ {
         // Links are in insertion order.
-        let mut told = None;
-        core::iter::from_fn(move || {
-            let links = self.links.iter().enumerate();
-            let members = links.map(|(peer, link)| (link.member(), peer));
-            let next = members.filter(|next| told.is_none_or(|told| *next > told)).min()?;
-            told = Some(next);
-            self.peer(next.1)
-        })
+        let mut peers = Vec::<usize, N>::new();
+        for peer in 0..self.links.len() {
+            // Cannot fail: the links have the same capacity.
+            let _room = peers.push(peer);
+        }
+        sort_by_key(&mut peers, |peer| self.links.get(peer).map(Link::member));
+        peers.into_iter().filter_map(|peer| self.peer(peer))
     }
 
+    #[inline(never)]
     fn peer(&self, peer: usize) -> Option<PeerStatus> {
         let link = self.links.get(peer)?;
         let (has_answered, progress) = match &self.role {

@@ -6,8 +6,9 @@ use super::Raft;
 use super::election::PreVoteRound;
 use super::formation::Formation;
 use super::leader::{Leader, NO_ENTRY};
+use super::progress::Progress;
 use crate::configuration::Address;
-use crate::log::{EntryKind, Memory};
+use crate::log::{EntryKind, Memory, Tag};
 use crate::message::Promise;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
@@ -97,6 +98,19 @@ impl<const N: usize> Role<N> {
             Self::Leader(_) => RoleName::Leader,
         }
     }
+
+    /// The progress of a follower; `None` unless this is a leader.
+    #[inline(never)]
+    pub(crate) fn progress(&self, peer: usize) -> Option<&Progress> {
+        let Self::Leader(leader) = self else { return None };
+        leader.progress.get(peer)
+    }
+
+    #[inline(never)]
+    pub(crate) fn progress_mut(&mut self, peer: usize) -> Option<&mut Progress> {
+        let Self::Leader(leader) = self else { return None };
+        leader.progress.get_mut(peer)
+    }
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
@@ -144,6 +158,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             self.forget_replies();
             self.incoming = None;
         }
+        self.follow(leader, since);
+    }
+
+    /// Enters the follower's role, with an election timer that started at `since`.
+    #[inline(never)]
+    pub(super) fn follow(&mut self, leader: Option<usize>, since: Ticks) {
         self.role = Role::Follower(Follower::new(leader, since, self.commit));
         self.sends = PeerSet::EMPTY;
         self.fail_reads();
@@ -243,7 +263,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     fn append_noop(&mut self) -> Option<Index> {
-        let appended = self.log.append(self.hard.term, EntryKind::Noop, &[]);
+        let appended = self.log.append(self.hard.term, Tag::from(EntryKind::Noop), &[]);
         if appended.is_err() {
             count(&mut self.counters.log_full);
             self.log.press();
@@ -263,8 +283,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let unheard = self.unheard_servers();
         self.role = Role::Leader(Leader::new(first, self.now, &self.options.timing, chunks));
         if let Role::Leader(leader) = &mut self.role {
-            leader.track_followers(self.links.len(), next, self.now);
             leader.election_took = self.broadcast;
+            for peer in 0..self.links.len() {
+                leader.track(peer, next, self.now);
+            }
             // Allow time for the first replies to arrive.
             leader.quorum_at = leader.quorum_at.max(self.now.plus(self.broadcast.times(2)));
         }

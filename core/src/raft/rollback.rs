@@ -12,7 +12,7 @@ use super::Raft;
 use super::invariant::Violation;
 use super::link::Owed;
 use super::role::Role;
-use crate::log::{EntryKind, Memory};
+use crate::log::{EntryKind, Memory, Tag};
 use crate::seal::Seal;
 use crate::types::{Index, NodeId};
 use crate::wire::body::Kind;
@@ -48,7 +48,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         if self.settled_term().is_some()
             && self.log.leaves_reserve()
-            && self.log.append(self.hard.term, EntryKind::Noop, &[]).is_ok()
+            && self.log.append(self.hard.term, Tag::from(EntryKind::Noop), &[]).is_ok()
         {
             self.sends = self.sends.with(self.followers);
         }
@@ -82,10 +82,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[cold]
     pub(super) fn check_refusal(&mut self, peer: usize, echo: u64, hint: Index) {
         let acknowledged = self.acknowledged_by(peer);
-        let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
+        let (Some(progress), Some(link)) = (self.role.progress_mut(peer), self.links.get(peer))
+        else {
             return;
         };
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
         if hint >= progress.suspicion.index {
             if hint < acknowledged {
                 progress.suspicion = Suspicion { index: acknowledged, number: link.number };

@@ -12,12 +12,12 @@ use super::role::Role;
 use crate::log::Memory;
 use crate::message::{Chunk, ChunkOutcome, ChunkReply};
 use crate::seal::Seal;
-use crate::snapshot::SnapshotName;
+
 use crate::status::count;
 use crate::types::{Index, Ticks};
 use crate::wire::body::{self, Kind};
-use crate::wire::writer::Writer;
-use crate::wire::{self, FULL_HEADER_BYTES, Header};
+
+use crate::wire::FULL_HEADER_BYTES;
 
 /// How a follower catches up.
 #[derive(Clone, Copy, Debug)]
@@ -52,8 +52,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Some(link) = self.links.get(peer) else { return };
         let (number, now) = (link.number, self.now);
         let chunk_bytes = self.chunk_bytes(peer, link.sizes.datagram);
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        let Some(progress) = self.role.progress_mut(peer) else { return };
         let chunks = name.and_then(|name| ChunkProgress::new(name, chunk_bytes, now));
         progress.catch_up = chunks.map_or(CatchUp::Wanting, CatchUp::Sending);
         self.is_snapshot_wanted |= matches!(progress.catch_up, CatchUp::Wanting);
@@ -73,12 +72,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             if self.is_witness_at(peer) {
                 continue;
             }
-            let Role::Leader(leader) = &self.role else { return };
-            let Some(progress) = leader.progress.get(peer) else { continue };
-            let silence = self.now.since(progress.heard_at);
+            let Some(progress) = self.role.progress(peer) else { continue };
             match progress.catch_up {
                 CatchUp::Log if progress.next <= base => {
-                    let is_heard = silence < self.options.timing.election_min;
+                    let is_heard = self.is_recent(progress.heard_at);
                     self.restart_transfer(peer, is_heard && progress.matched > Index::ZERO);
                 }
                 CatchUp::Sending(chunks) if chunks.name.last.index < base => {
@@ -99,8 +96,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// Resends the data in flight after the follower's datagram size was reduced.
     pub(super) fn send_smaller(&mut self, peer: usize) {
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        let Some(progress) = self.role.progress_mut(peer) else { return };
         match progress.catch_up {
             CatchUp::Log => progress.start_over(),
             CatchUp::Sending(_) => self.begin_sending(peer),
@@ -110,10 +106,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     /// The snapshot bytes per chunk, for a follower that accepts `datagram` bytes.
     fn chunk_bytes(&self, peer: usize, datagram: u16) -> u16 {
-        let path = match &self.role {
-            Role::Leader(leader) => leader.progress.get(peer).map(|progress| progress.path),
-            Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => None,
-        };
+        let path = self.role.progress(peer).map(|progress| progress.path);
         let datagram = path.map_or(datagram, |path| path.for_chunks().min(datagram));
         let overhead = FULL_HEADER_BYTES + Chunk::FIELDS_MAX + S::BYTES;
         let overhead = u16::try_from(overhead).unwrap_or(u16::MAX);
@@ -130,21 +123,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(self.chunks.both(heard).first().unwrap_or(first))
     }
 
-    /// The next chunk for this peer. If none is due, removes the peer from `chunks`.
-    pub(super) fn due_chunk(&mut self, peer: usize) -> Option<(SnapshotName, u32, u64, usize)> {
-        let due = match &self.role {
-            Role::Leader(leader) => match leader.progress.get(peer)?.catch_up {
-                CatchUp::Sending(chunks) => chunks.due().map(|chunk| (chunks, chunk)),
-                CatchUp::Log | CatchUp::Wanting => None,
-            },
-            Role::Blank(_) | Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => None,
-        };
-        let Some((chunks, chunk)) = due else {
-            self.chunks.remove(peer);
-            return None;
-        };
-        let (offset, length) = chunks.extent(chunk);
-        Some((chunks.name, chunk, offset, length))
+    /// The next chunk for this peer, without its data.
+    fn due_chunk(&self, peer: usize) -> Option<Chunk<'static>> {
+        let CatchUp::Sending(chunks) = &self.role.progress(peer)?.catch_up else { return None };
+        let (name, chunk_bytes, number) = (chunks.name, chunks.chunk_bytes, chunks.due()?);
+        Some(Chunk { term: self.hard.term, name, chunk_bytes, number, bytes: &[] })
     }
 
     /// Writes a chunk. `fill` copies its bytes into place, and returns whether it succeeded.
@@ -154,34 +137,29 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         buffer: &mut [u8],
         fill: impl FnOnce(u64, &mut [u8]) -> bool,
     ) -> Option<usize> {
-        let (name, number, offset, length) = self.due_chunk(peer)?;
-        let term = self.hard.term;
-        let link = self.links.get(peer)?;
-        let Role::Leader(leader) = &self.role else { return None };
-        let CatchUp::Sending(chunks) = leader.progress.get(peer)?.catch_up else { return None };
-        let chunk_bytes = chunks.chunk_bytes;
-        let header = Header { number: link.number.saturating_add(1), route: self.route(link) };
-        let write = |writer: &mut Writer<'_>| {
-            let head = Chunk { term, name, chunk_bytes, number, bytes: &[] };
-            body::write_chunk_head(&head, writer)?;
-            fill(offset, writer.room(length)?).then_some(())
+        let Some(chunk) = self.due_chunk(peer) else {
+            self.chunks.remove(peer);
+            return None;
         };
-        let written = wire::encode_with(&header, Kind::Chunk, &self.seal, buffer, write);
-        if self.next_number(peer).is_none() || written.is_none() {
+        let (offset, length) = chunk.name.chunk_extent(chunk.chunk_bytes, chunk.number);
+        let written = self.seal_body(peer, Kind::Chunk, buffer, |writer| {
+            body::write_chunk_head(&chunk, writer)?;
+            fill(offset, writer.room(length)?).then_some(())
+        });
+        let Some(written) = written else {
             self.chunks.remove(peer);
             self.retry_chunks_later(peer);
             return None;
-        }
-        self.on_chunk_sent(peer, header.number, number, written?);
-        written
+        };
+        self.on_chunk_sent(peer, self.links.get(peer)?.number, chunk.number, written);
+        Some(written)
     }
 
     /// Retries a failed read when the timer expires.
     #[cold]
     fn retry_chunks_later(&mut self, peer: usize) {
         let (now, limits) = (self.now, self.retransmission());
-        let Role::Leader(leader) = &mut self.role else { return };
-        if let Some(progress) = leader.progress.get_mut(peer) {
+        if let Some(progress) = self.role.progress_mut(peer) {
             progress.timer.start(now, limits);
             self.wake = self.wake.min(progress.timer.at());
         }
@@ -215,7 +193,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let (now, window) = (self.now, self.options.window_bytes);
         let quota = u64::from(self.options.snapshot_chunks);
         let (heartbeat, limits) = (self.options.timing.heartbeat, self.retransmission());
-        let timing = self.options.timing;
+
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();
         };
@@ -227,7 +205,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return count(&mut self.counters.impossible);
         }
         progress.heard_at = now;
-        progress.timer.answered(reply.echo, now, &timing);
+        progress.timer.answered(reply.echo, now, &self.options.timing);
         if matches!(progress.catch_up, CatchUp::Log)
             && progress.matched < base
             && reply.echo > progress.resent_at
@@ -285,8 +263,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[inline]
     pub(super) fn end_sending(&mut self, peer: usize, matched: Index) {
         let base = self.log.base().index;
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        let Some(progress) = self.role.progress_mut(peer) else { return };
         if !matches!(progress.catch_up, CatchUp::Log) && matched >= base {
             progress.catch_up = CatchUp::Log;
             progress.probe = Probe::No;

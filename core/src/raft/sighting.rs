@@ -16,6 +16,7 @@ pub(crate) struct Sighting {
 impl Sighting {
     pub(crate) const NONE: Self = Self { node: NodeId(0), since: Ticks(0), until: Ticks(0) };
 
+    #[inline(never)]
     pub(crate) fn note(&mut self, node: NodeId, now: Ticks, timing: &Timing) {
         let since = if now < self.until { self.since } else { now };
         *self = Self { node, since, until: now.plus(memory(timing)) };
@@ -26,6 +27,7 @@ impl Sighting {
     }
 
     /// The node, if the symptom has recurred for at least the shortest election timeout.
+    #[inline(never)]
     pub(crate) fn lasting(&self, now: Ticks, timing: &Timing) -> Option<NodeId> {
         let lasted = self.until.since(memory(timing)).since(self.since);
         (now < self.until && lasted >= timing.election_min).then_some(self.node)

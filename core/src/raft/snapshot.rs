@@ -71,8 +71,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.snapshot = Some(SnapshotName { last, length, checksum });
         let followers = self.followers;
         for peer in (0..self.links.len()).filter(|peer| followers.contains(*peer)) {
-            let Role::Leader(leader) = &self.role else { return };
-            let Some(progress) = leader.progress.get(peer) else { continue };
+            let Some(progress) = self.role.progress(peer) else { continue };
             match progress.catch_up {
                 CatchUp::Log => {}
                 CatchUp::Wanting => self.begin_sending(peer),

@@ -134,7 +134,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let (epoch, term) = (Epoch(hash.nonzero()), self.hard.term.next());
         // Keep the announced sizes: the recovery tool's log may differ from that of the node that
         // will run.
-        let told = self.configuration.find(self.member());
+        let told = self.listing();
         let sizes = told.map_or_else(|| self.sizes(), |member| member.sizes);
         let member = Member { address: self.options.address, ..Member::voter(us, sizes) };
         let index = distant_index(self.log.last().index, self.random.next_u64());

@@ -2,8 +2,8 @@
 
 use rand_core::Rng;
 
-use super::Raft;
 use super::role::{Follower, Role};
+use super::{Raft, draw};
 use crate::log::Memory;
 use crate::seal::Seal;
 use crate::status::count;
@@ -37,8 +37,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.told.elapsed(now)
     }
 
+    /// Whether less than the shortest election timeout has passed since `at`.
+    #[inline(never)]
+    pub(super) fn is_recent(&self, at: Ticks) -> bool {
+        self.now.since(at) < self.options.timing.election_min
+    }
+
     /// Ensures that `tick` checks the timers at `deadline`.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn arm(&mut self, deadline: Ticks) {
         self.wake = self.wake.min(deadline);
     }
@@ -49,7 +56,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let timing = &self.options.timing;
         let choices = timing.election_max.since(timing.election_min).0.saturating_add(1);
         // The product's upper half is uniform enough, without a division.
-        let wide = u128::from(self.random.next_u64()) * u128::from(choices);
+        let wide = u128::from(draw(&mut self.random)) * u128::from(choices);
         let drawn = u64::try_from(wide >> 64).unwrap_or(0);
         // A lower priority adds up to one shortest timeout. Full storage adds a longest one.
         let reluctance = u64::from(100_u8.saturating_sub(self.options.priority));

@@ -12,7 +12,7 @@ use crate::log::Memory;
 use crate::message::{Message, TimeoutNow};
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{NodeId, Ticks};
+use crate::types::{Index, NodeId, Ticks};
 
 /// A transfer in progress.
 #[derive(Clone, Copy, Debug)]
@@ -132,9 +132,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The most up-to-date voter that can succeed us.
     pub(super) fn best_successor(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
-        let voters = (0..self.links.len()).filter(|peer| self.quorums.new.peers.contains(*peer));
-        let able = voters.filter(|peer| self.can_succeed(*peer));
-        able.max_by_key(|peer| leader.progress.get(*peer).map(|progress| progress.matched))
+        let (mut best, mut most) = (None, Index::ZERO);
+        for (peer, progress) in leader.progress.iter().enumerate() {
+            let is_voter = self.quorums.new.peers.contains(peer);
+            if is_voter && progress.matched >= most && self.can_succeed(peer) {
+                (best, most) = (Some(peer), progress.matched);
+            }
+        }
+        best
     }
 
     /// Whether this peer is the successor, has the whole log, and is due a `TimeoutNow`.

@@ -34,7 +34,8 @@ pub(super) const fn append_overhead<S: Seal>() -> usize {
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Writes a peer's pending datagram that acknowledges nothing.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn write_send(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         match &self.role {
             Role::Leader(leader) if leader.transfer.is_some() && self.owes_timeout_now(peer) => {
@@ -64,8 +65,22 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_to(peer, route, message, buffer)
     }
 
+    /// Seals a message to the incarnation `to` of a peer that may be outside the epoch.
+    #[inline(never)]
+    pub(super) fn seal_outside(
+        &mut self,
+        peer: usize,
+        to: Incarnation,
+        epoch: Epoch,
+        message: &Message<'_>,
+        buffer: &mut [u8],
+    ) -> Option<usize> {
+        let route = self.route_outside(self.links.get(peer)?.id, to, epoch);
+        self.seal_to(peer, route, message, buffer)
+    }
+
     /// Seals a message with the link's next datagram number.
-    pub(super) fn seal_to(
+    fn seal_to(
         &mut self,
         peer: usize,
         route: Route,
@@ -102,7 +117,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.seal_body(peer, Kind::AppendReply, buffer, write)
     }
 
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn next_number(&mut self, peer: usize) -> Option<u64> {
         let link = self.links.get_mut(peer)?;
         link.number = link.number.saturating_add(1);
@@ -287,8 +303,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[cold]
     fn on_large_sent(&mut self, peer: usize, number: u64, length: usize, is_beat: bool) {
         let last = self.log.last().index;
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(progress) = leader.progress.get_mut(peer) else { return };
+        let Some(progress) = self.role.progress_mut(peer) else { return };
         progress.path.on_large(number, length, progress.next <= last);
         if is_beat {
             progress.beat = true;
@@ -325,35 +340,33 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Writes a peer's pending reply. Replies within the epoch reflect the current state.
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn write_reply(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
         self.replies.remove(peer);
         let link = self.links.get_mut(peer)?;
         let owed = link.reply.take()?;
-        let id = link.id;
+
         let term = self.hard.term;
-        let outside = |to: Incarnation, epoch: Epoch| self.route_outside(id, to, epoch);
+
         let vote = |Granted { asked, granted }| VoteReply { term, asked, granted };
         let append = |echo, outcome| AppendReply { term, echo, outcome };
         let message = match owed {
             Owed::Hello { to, nonce, same_ids } => {
-                let route = outside(to, Epoch(0));
                 let standing = self.standing(same_ids);
                 let (sizes, address) = (self.sizes(), self.options.address);
                 let reply = HelloReply { nonce, standing, sizes, address };
-                return self.seal_to(peer, route, &Message::HelloReply(reply), buffer);
+                return self.seal_outside(peer, to, Epoch(0), &Message::HelloReply(reply), buffer);
             }
             Owed::Question { to, nonce } => {
-                let route = outside(to, Epoch(0));
-                return self.seal_to(peer, route, &self.hello(nonce), buffer);
+                return self.seal_outside(peer, to, Epoch(0), &self.hello(nonce), buffer);
             }
             Owed::Boot { to, epoch, accepted } => {
-                let route = outside(to, Epoch(0));
                 let reply = BootReply { epoch, accepted };
-                return self.seal_to(peer, route, &Message::BootReply(reply), buffer);
+                return self.seal_outside(peer, to, Epoch(0), &Message::BootReply(reply), buffer);
             }
             Owed::BlankPreVote { to, epoch, request } => {
-                let route = outside(to, epoch);
-                return self.seal_to(peer, route, &Message::PreVoteReply(vote(request)), buffer);
+                let reply = Message::PreVoteReply(vote(request));
+                return self.seal_outside(peer, to, epoch, &reply, buffer);
             }
             Owed::PreVote(request) => Message::PreVoteReply(vote(request)),
             Owed::Vote(request) => Message::VoteReply(vote(request)),
@@ -409,6 +422,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The sizes that this node announces when it asks to be added. The datagram size is capped so
     /// that its entries fit the log.
     #[must_use]
+    #[inline(never)]
     pub fn sizes(&self) -> Sizes {
         let log = self.log.memory_capacity();
         let room = log.largest_entry().saturating_add(append_overhead::<S>());

@@ -21,8 +21,6 @@ use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, Index, Ticks};
 use crate::wire::body::{self, Kind};
-use crate::wire::writer::Writer;
-use crate::wire::{self, Header};
 
 // The witness's side.
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
@@ -139,16 +137,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn is_witness_at(&self, peer: usize) -> bool {
         self.links.get(peer).is_some_and(|link| link.sizes.is_witness())
     }
 
     /// Whether the peer has recently sent from inside this epoch.
     pub(super) fn has_answered_lately(&self, peer: usize) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
-        let Some(progress) = leader.progress.get(peer) else { return false };
+        let Some(progress) = self.role.progress(peer) else { return false };
         let is_inside = self.links.get(peer).is_some_and(|link| link.inside);
-        is_inside && self.now.since(progress.heard_at) < self.options.timing.election_min
+        is_inside && self.is_recent(progress.heard_at)
     }
 
     /// Counts a server as available again once it is storing entries and lags by at most half a
@@ -157,7 +155,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Role::Leader(leader) = &self.role else { return };
         let Some(progress) = leader.progress.get(peer) else { return };
         if leader.gone.contains(peer)
-            && self.now.since(progress.taken_at) < self.options.timing.election_min
+            && self.is_recent(progress.taken_at)
             && self.keeps_up(peer, self.options.window_bytes / 2)
             && let Role::Leader(leader) = &mut self.role
         {
@@ -168,6 +166,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// The number of servers that would hold an entry committed now. `None` on a non-leader, or in
     /// a cluster without witnesses.
     #[must_use]
+    #[inline(never)]
     pub fn copies(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
         let servers = self.quorums.new.peers.without(self.witnesses).without(leader.gone);
@@ -248,7 +247,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Writes a heartbeat or a newly shown entry to a witness.
     #[cold]
     pub(super) fn write_to_witness(&mut self, peer: usize, buffer: &mut [u8]) -> Option<usize> {
-        let link = self.links.get(peer)?;
         let Role::Leader(leader) = &self.role else { return None };
         let progress = leader.progress.get(peer)?;
         let shown = match self.witnesses.contains(peer) {
@@ -263,11 +261,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let (term, nothing) = (self.hard.term, Index::ZERO);
         let append = Append { term, prev: shown, commit: nothing, everywhere: nothing, run: &[] };
-        let number = link.number.saturating_add(1);
-        let header = Header { number, route: self.route(link) };
-        let write = |writer: &mut Writer<'_>| body::write_append(&append, writer);
-        let written = wire::encode_with(&header, Kind::Append, &self.seal, buffer, write);
-        self.next_number(peer)?;
+        let written = self
+            .seal_body(peer, Kind::Append, buffer, |writer| body::write_append(&append, writer));
+        let number = self.links.get(peer)?.number;
         self.on_append_sent(peer, number, is_news.then_some((from, shown.index)));
         self.sends.remove(peer);
         written
