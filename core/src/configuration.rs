@@ -335,7 +335,6 @@ pub fn encode_members<'m>(
     let mut length = 0;
     for Member { member, sizes, part, address } in members {
         let address = address.as_bytes();
-
         let part_and_length = [part.code(), u8::try_from(address.len()).ok()?];
         let (id, incarnation) = (member.id.0.to_le_bytes(), member.incarnation.0.to_le_bytes());
         for field in [id.as_slice(), &incarnation, &sizes.encode(), &part_and_length, address] {

@@ -226,8 +226,8 @@
 //!
 //! - Put the log in its own static, and give the node a `&'static mut` to it. A
 //!   [zeroed](Array::zeroed) [`Array`] takes no flash and never passes through the stack.
-//! - The stack peaks during setup, because the node is returned by value. Do that in a function
-//!   that is not inlined, so that the main loop does not reserve that stack.
+//! - [`Node::new_in`] builds a node in a static. [`Node::new`] passes it through the stack, which
+//!   takes about twice its size.
 //! - At opt-level s or z with fat LTO, no panic is reachable.
 //!
 //! # When a log is full

@@ -15,6 +15,7 @@ mod pending;
 mod reply;
 mod request;
 mod sessions;
+mod setup;
 mod snapshot;
 mod state;
 mod survivor;
@@ -240,38 +241,6 @@ type PollResult<'b, P> = Result<
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
-    /// Assembles a node.
-    ///
-    /// If `raft` was recovered and there is a snapshot, call [`restore`](Self::restore) next.
-    /// Without durable storage, [`Options::is_first_start`](crate::Options::is_first_start) is
-    /// ignored, since every restart would claim it.
-    pub fn new(mut raft: RaftOf<P, MEMBERS>, storage: P::Storage, machine: P::Machine) -> Self {
-        raft.mark_incarnation(storage.is_durable(), machine.era().map_or(1, |era| era.known));
-        if !storage.is_durable() {
-            raft.waive_first_start();
-        }
-        Self {
-            raft,
-            storage,
-            machine,
-            sessions: Sessions::new(),
-            pending: PendingTable::new(),
-            #[cfg(feature = "alloc")]
-            long: long::Long::default(),
-            founder: None,
-            answers: 0,
-            is_dead: false,
-            key: 0,
-            stale: StaleCredentials::default(),
-            date: None,
-            #[cfg(feature = "alloc")]
-            diverged_from: None,
-            #[cfg(feature = "alloc")]
-            has_bad_snapshot: false,
-            failure: None,
-        }
-    }
-
     /// Limits the node's tables to less than their capacity, but at least one slot each.
     ///
     /// The leader's session limit is replicated through the log. Nodes may therefore have different
@@ -367,6 +336,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ///
     /// # Errors
     /// [`Dropped`] gives the reason if the datagram was dropped. Drops are also counted.
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub fn receive(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
         if self.take_level(datagram) {
             return Ok(());
@@ -448,6 +418,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// # Errors
     /// [`NodeError`]. Unless the buffer was too small, the node has stopped, and every later call
     /// fails too.
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> PollResult<'b, P> {
         self.may_poll(buffer.len())?;
         // No command was applied, so the machine is still in its initial state.

@@ -119,6 +119,16 @@ impl LogSize {
         self.bytes >= other.bytes && self.slots >= other.slots
     }
 
+    /// The encoded fields.
+    pub(crate) const fn code(self) -> (u16, u8) {
+        (self.bytes, self.slots)
+    }
+
+    /// The size with these encoded fields, if it is valid.
+    pub(crate) fn from_code(bytes: u16, slots: u8) -> Option<Self> {
+        Some(Self { bytes, slots }).filter(|size| size.is_sound())
+    }
+
     /// Whether this is a valid size for a node or a witness.
     pub(crate) fn is_sound(self) -> bool {
         self == Self::NONE || self.covers(Sizes::SMALLEST.log)
@@ -132,8 +142,7 @@ impl LogSize {
 impl<'de> Deserialize<'de> for LogSize {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (bytes, slots) = Deserialize::deserialize(deserializer)?;
-        let size = Self { bytes, slots };
-        if size.is_sound() { Ok(size) } else { Err(D::Error::custom("no log is so small")) }
+        Self::from_code(bytes, slots).ok_or_else(|| D::Error::custom("no log is so small"))
     }
 }
 

@@ -3,6 +3,8 @@
 pub(crate) mod body;
 mod header;
 mod hint;
+mod reader;
+mod request;
 pub(crate) mod writer;
 
 pub(crate) use header::tags;
@@ -95,6 +97,13 @@ pub(crate) fn encode_with<S: Seal>(
     header.write(kind, seal.key(), &mut writer)?;
     write(&mut writer)?;
     let written = writer.written();
+    close(buffer, written, seal)
+}
+
+/// Appends the seal to the first `written` bytes, and returns the datagram's length.
+#[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(not(target_pointer_width = "64"), inline(never))]
+fn close<S: Seal>(buffer: &mut [u8], written: usize, seal: &S) -> Option<usize> {
     let (content, rest) = buffer.split_at_mut_checked(written)?;
     seal.seal(content, rest.get_mut(..S::BYTES)?);
     written.checked_add(S::BYTES)
@@ -114,6 +123,7 @@ pub fn decode<'a, S: Seal>(
 }
 
 /// Verifies the seal and strips it from `rest`, the datagram after its header.
+#[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 pub(crate) fn open<'a, S: Seal>(
     datagram: &[u8],
     rest: &'a [u8],
@@ -127,3 +137,6 @@ pub(crate) fn open<'a, S: Seal>(
     }
     rest.get(..body).ok_or(DecodeError::TooShort)
 }
+
+#[cfg(test)]
+mod tests;

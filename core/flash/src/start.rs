@@ -1,12 +1,12 @@
 //! Starts a node from its flash in one call.
 //!
-//! A node takes kilobytes, which may be most of a microcontroller's stack. So no step is inlined:
-//! each writes its result directly where it is needed next, and leaves no copy on the stack.
+//! A node takes kilobytes, which may be most of a microcontroller's stack. So `start_node` builds it
+//! in place, and the steps of `start` are not inlined, so that none leaves a copy on the stack.
 
 use core::mem::MaybeUninit;
 
 use coracle::{
-    Index, Members, Memory, Node, NodeError, NodeId, Options, Platform, Raft, RaftOf, Saved, Seal,
+    Index, Members, Memory, Node, NodeError, NodeId, Options, Platform, Raft, Saved, Seal, Setup,
 };
 use embedded_storage::nor_flash::{ErrorType, NorFlash};
 use rand_core::Rng;
@@ -51,10 +51,19 @@ impl<F: NorFlash> Flash<F> {
         let layout = Layout { memory_bytes, ..layout };
         let identity = Identity::new(options.cluster, options.id);
         let mut flash = Self::open(driver, layout, identity).map_err(StartError::Flash)?;
-        let snapshot = flash.recovered().and_then(|found| found.snapshot);
-        let raft = flash.start(options, others, parts, buffer);
-        let node = assemble(place, raft, flash, machine)?;
-        if let Some(snapshot) = snapshot {
+        let found = flash.recovered();
+        let saved = found.as_ref().map(|found| flash.saved(found, buffer)).transpose()?;
+        let (memory, random, seal) = parts;
+        let mut setup = Setup::new(options, others, memory, random, seal);
+        if let Some(saved) = &saved {
+            setup = setup.recovering(saved);
+        }
+        let node = Node::new_in(place, setup, flash, machine).map_err(StartError::Setup)?;
+        let Some(found) = found else { return Ok(node) };
+        node.recover_entries(|flash, take| {
+            flash.each_entry(buffer, |entry| take(entry).map_err(StartError::Entries))
+        })?;
+        if let Some(snapshot) = found.snapshot {
             restore(node, snapshot.length)?;
         }
         Ok(node)
@@ -87,14 +96,7 @@ impl<F: NorFlash> Flash<F> {
         parts: (M, R, S),
         buffer: &mut [u8],
     ) -> Started<Raft<M, R, S, N>, F> {
-        let Recovered { hard, base, snapshot, .. } = *found;
-        let saved = Saved {
-            hard,
-            applied: snapshot.map_or(Index::ZERO, |snapshot| snapshot.applied.index),
-            base,
-            configuration: snapshot.map_or(Index::ZERO, |snapshot| snapshot.configuration),
-            members: self.read_members(buffer)?.and_then(Members::parse),
-        };
+        let saved = self.saved(found, buffer)?;
         let mut started = recover(options, others, parts, &saved);
         if let Ok(raft) = &mut started {
             let take = |entry: &[u8]| raft.recover_run(entry).map_err(StartError::Entries);
@@ -103,6 +105,18 @@ impl<F: NorFlash> Flash<F> {
             }
         }
         started
+    }
+
+    /// The stored state other than the entries. The members are read into `buffer`.
+    fn saved<'b>(&mut self, found: &Recovered, buffer: &'b mut [u8]) -> Started<Saved<'b>, F> {
+        let Recovered { hard, base, snapshot, .. } = *found;
+        Ok(Saved {
+            hard,
+            applied: snapshot.map_or(Index::ZERO, |snapshot| snapshot.applied.index),
+            base,
+            configuration: snapshot.map_or(Index::ZERO, |snapshot| snapshot.configuration),
+            members: self.read_members(buffer)?.and_then(Members::parse),
+        })
     }
 }
 
@@ -124,17 +138,6 @@ fn begin<E, M: Memory, R: Rng, S: Seal, const N: usize>(
     (memory, random, seal): (M, R, S),
 ) -> Result<Raft<M, R, S, N>, StartError<E>> {
     Raft::new(options, others, memory, random, seal).map_err(StartError::Setup)
-}
-
-/// Takes the raft as a `Result`, because unwrapping it in the caller would cost another copy.
-#[inline(never)]
-fn assemble<E, P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
-    place: &mut MaybeUninit<Node<P, MEMBERS, SESSIONS, PENDING>>,
-    raft: Result<RaftOf<P, MEMBERS>, E>,
-    storage: P::Storage,
-    machine: impl FnOnce() -> P::Machine,
-) -> Result<&mut Node<P, MEMBERS, SESSIONS, PENDING>, E> {
-    Ok(place.write(Node::new(raft?, storage, machine())))
 }
 
 #[inline(never)]

@@ -20,11 +20,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     ) -> Result<EntryId, ProposeError> {
         let is_waived = self.machine.era().is_some() && self.raft.wants_copies() && is_exempt();
         let waived = is_waived.then(|| self.raft.waive_copies());
-        let proposed = self.propose_content(level, |space| content.write(space));
+        let proposed = self.propose_encoded(level, &content);
         if let Some(copies) = waived {
             self.raft.need_copies(copies);
         }
         proposed
+    }
+
+    /// The part of `propose_request` that does not depend on its closure, and is compiled once.
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
+    fn propose_encoded(
+        &mut self,
+        level: u8,
+        content: &Content<'_>,
+    ) -> Result<EntryId, ProposeError> {
+        self.propose_content(level, |space| content.write(space))
     }
 
     /// Whether the client of this applied entry may be told its result.

@@ -7,7 +7,7 @@ use super::{Destination, Node, Platform};
 use crate::configuration::MembersBuffer;
 use crate::encode::encoded_length;
 use crate::machine::StateMachine;
-use crate::message::{AdminAnswer, Answer, Message, Refusal, Reply};
+use crate::message::{AdminAnswer, Answer, Refusal, Reply};
 use crate::seal::Seal;
 use crate::wire::body::Kind;
 use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, Route};
@@ -22,6 +22,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
     /// Writes the next reply that is ready.
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn write_answer(
         &mut self,
         buffer: &mut [u8],
@@ -75,25 +76,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 let answer = self.machine.query(query);
                 return self.write_payload(asker, ANSWERED, &place, &answer, buffer);
             }
-            Work::Status { with_health } => {
-                let status = self.status();
-                let health = Trailing(status.health.as_ref().filter(|_| *with_health));
-                let upgrade = Trailing(with_health.then(|| status.upgrade.unwrap_or_default()));
-                let witness = Trailing(status.witness.filter(|_| *with_health));
-                let crowding = Trailing(status.crowding.filter(|_| *with_health));
-                let host = Trailing(health.0.map(|health| (health.stale, health.date)));
-                let alarms = Trailing(health.0.map(|it| (it.other_cluster, it.rolled_back)));
-                #[cfg(feature = "alloc")]
-                let expires = health.0.and_then(|it| it.stale.certificate_expires);
-                let payload = (&status, health, upgrade, witness, crowding, host, alarms);
-                #[cfg(feature = "alloc")]
-                let payload = {
-                    let machine = status.health.map(|it| (it.diverged_from, it.has_bad_snapshot));
-                    let machine = machine.filter(|it| *with_health && *it != (None, false));
-                    (payload, Trailing(expires.or(machine.map(|_| 0))), Trailing(machine))
-                };
-                return self.write_payload(asker, STATUS, &[], &payload, buffer);
-            }
+            Work::Status { with_health } => return self.write_status(asker, *with_health, buffer),
             Work::Members => return self.write_members(asker, buffer),
             Work::Admin(answer) => Answer::Admin(*answer),
             Work::Peers(first) => return self.write_peers(asker, *first, buffer),
@@ -111,6 +94,33 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.write_plain(asker, answer, buffer)
     }
 
+    /// Writes the status. Kept out of line, because it is large.
+    #[inline(never)]
+    fn write_status(
+        &self,
+        asker: &Asker<P::Address>,
+        with_health: bool,
+        buffer: &mut [u8],
+    ) -> Option<usize> {
+        let status = self.status();
+        let health = Trailing(status.health.as_ref().filter(|_| with_health));
+        let upgrade = Trailing(with_health.then(|| status.upgrade.unwrap_or_default()));
+        let witness = Trailing(status.witness.filter(|_| with_health));
+        let crowding = Trailing(status.crowding.filter(|_| with_health));
+        let host = Trailing(health.0.map(|health| (health.stale, health.date)));
+        let alarms = Trailing(health.0.map(|it| (it.other_cluster, it.rolled_back)));
+        #[cfg(feature = "alloc")]
+        let expires = health.0.and_then(|it| it.stale.certificate_expires);
+        let payload = (&status, health, upgrade, witness, crowding, host, alarms);
+        #[cfg(feature = "alloc")]
+        let payload = {
+            let machine = status.health.map(|it| (it.diverged_from, it.has_bad_snapshot));
+            let machine = machine.filter(|it| with_health && *it != (None, false));
+            (payload, Trailing(expires.or(machine.map(|_| 0))), Trailing(machine))
+        };
+        self.write_payload(asker, STATUS, &[], &payload, buffer)
+    }
+
     /// Writes the current configuration. Kept out of line, because its buffer is large.
     #[inline(never)]
     fn write_members(&self, asker: &Asker<P::Address>, buffer: &mut [u8]) -> Option<usize> {
@@ -124,6 +134,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.write_plain(asker, Answer::Admin(answer), buffer)
     }
 
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn header(&self, asker: &Asker<P::Address>) -> Header {
         let route = ClientRoute {
             cluster: self.raft.cluster(),
@@ -141,8 +152,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         buffer: &mut [u8],
     ) -> Option<usize> {
         let from = self.raft.member().id;
-        let reply = Message::Reply(Reply { echo: asker.number, from, answer });
-        wire::encode(&self.header(asker), &reply, self.raft.seal_ref(), buffer)
+        let (reply, seal) = (Reply { echo: asker.number, from, answer }, self.raft.seal_ref());
+        wire::encode_with(&self.header(asker), Kind::Reply, seal, buffer, |writer| {
+            writer.postcard(&reply)
+        })
     }
 
     /// Writes a reply with its payload encoded in place: the variant, `numbers` (a term and index,
@@ -171,6 +184,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
 
     /// Writes as many peers as fit the request's length, but at least one, so that a client with
     /// too little padding learns how much it needs.
+    #[inline(never)]
     fn write_peers(
         &self,
         asker: &Asker<P::Address>,

@@ -14,6 +14,7 @@ use crate::wire::PaddingHint;
 impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
     Node<P, MEMBERS, SESSIONS, PENDING>
 {
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(super) fn on_request(&mut self, from: P::Address, request: &ClientRequest<'_>) {
         let asker = Asker {
             client: request.route.client,

@@ -146,21 +146,25 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
     /// `None` if the session is not open; otherwise the stored response, if this command has taken
     /// effect.
     pub(super) fn peek(&self, id: SessionId, sequence: u64) -> Option<Option<(EntryId, R)>> {
-        let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
-        let last = self.open.get(place)?.last.as_ref();
+        let last = self.open.get(self.place_of(id)?)?.last.as_ref();
         let last = last.filter(|last| last.sequence == sequence);
         Some(last.map(|last| (last.entry, last.response.clone())))
     }
 
     /// The session's client, if it is open.
     pub(super) fn client(&self, id: SessionId) -> Option<ClientId> {
-        let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
-        self.open.get(place).map(|session| session.client)
+        self.open.get(self.place_of(id)?).map(|session| session.client)
     }
 
     fn find_mut(&mut self, id: SessionId) -> Option<&mut Session<R>> {
-        let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
+        let place = self.place_of(id)?;
         self.open.get_mut(place)
+    }
+
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
+    fn place_of(&self, id: SessionId) -> Option<usize> {
+        self.open.binary_search_by_key(&id, |session| session.id).ok()
     }
 }
 
@@ -168,8 +172,7 @@ impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
 impl<R: Clone, const CAPACITY: usize> Sessions<R, CAPACITY> {
     /// The sequence number of the session's retained response.
     pub(super) fn sequence(&self, id: SessionId) -> Option<u64> {
-        let place = self.open.binary_search_by_key(&id, |session| session.id).ok()?;
-        self.open.get(place)?.last.as_ref().map(|last| last.sequence)
+        self.open.get(self.place_of(id)?)?.last.as_ref().map(|last| last.sequence)
     }
 
     /// The retained responses, each with its entry's index and its session.

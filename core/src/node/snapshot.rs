@@ -78,7 +78,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Ok(());
         }
         if self.raft.may_save_snapshot() {
-            return self.save();
+            if let Some(Saving::Done(outcome)) = self.save()? {
+                self.saved(outcome);
+            }
+            return Ok(());
         }
         if !self.storage.is_durable() {
             self.raft.compact(self.raft.compactable());
@@ -86,14 +89,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(())
     }
 
-    /// Saves a snapshot of the applied state, and drops the entries that it covers.
-    fn save(&mut self) -> Result<(), ErrorOf<P>> {
-        let Some(applied) = self.raft.applied_entry() else { return Ok(()) };
+    /// Submits a snapshot of the applied state, if there is one. Kept out of line, because its
+    /// buffers are large.
+    #[inline(never)]
+    fn save(&mut self) -> Result<Option<Saving>, ErrorOf<P>> {
+        let Some(applied) = self.raft.applied_entry() else { return Ok(None) };
         let base = self.raft.base_behind_snapshot();
-        let Some(term) = self.raft.term_at(base) else { return Ok(()) };
+        let Some(term) = self.raft.term_at(base) else { return Ok(None) };
         let configuration = self.raft.applied_configuration();
         let mut space = MembersBuffer::<MEMBERS>::new();
-        let Some(members) = space.write(&configuration.members) else { return Ok(()) };
+        let Some(members) = space.write(&configuration.members) else { return Ok(None) };
         let snapshot = Snapshot {
             applied,
             base: EntryId { term, index: base },
@@ -106,11 +111,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             state::write(sessions, machine, &mut sink)
         })?;
         self.raft.snapshot_submitted(applied, base);
-        match saving {
-            Saving::Done(outcome) => self.saved(outcome),
-            Saving::Submitted => {}
-        }
-        Ok(())
+        Ok(Some(saving))
     }
 
     /// Reports the outcome of a [submitted](Saving::Submitted) snapshot. If it was stored, the
@@ -183,6 +184,7 @@ fn read_head<S: Storage, const N: usize>(
 
 /// Writes a chunk of the stored snapshot and returns its length; zero if there is nothing left to
 /// send.
+#[inline(never)]
 pub(super) fn send<M, R, S, K, const N: usize>(
     chunk: SendChunk<'_, M, R, S, N>,
     storage: &mut K,
@@ -207,6 +209,7 @@ where
 
 /// Verifies the staged snapshot, and replaces the sessions, state and log with it. Returns its last
 /// entry, or `None` if it was damaged.
+#[inline(never)]
 pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     install: Install<'_, P::Memory, P::Random, P::Seal, MEMBERS>,
     storage: &mut P::Storage,
@@ -246,6 +249,7 @@ pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
 }
 
 /// Whether the staged bytes match the checksum in their name.
+#[inline(never)]
 fn is_intact<S: Storage>(storage: &mut S, name: SnapshotName) -> Result<bool, S::Error> {
     let mut digest = CRC.digest();
     let mut offset = 0;

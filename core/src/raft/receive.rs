@@ -146,7 +146,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Handles a message from a node that knows our tag, and is therefore in the epoch.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     fn step_tagged(
         &mut self,
         peer: usize,
@@ -193,7 +194,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         kind: Kind,
         body: &[u8],
     ) -> Result<(), Dropped> {
-        let message = body::read(kind, body)?;
+        let message = body::read_for_member(kind, body)?;
         self.mark_inside(peer);
         self.step(peer, number, &message)
     }
@@ -207,7 +208,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         kind: Kind,
         body: &'d [u8],
     ) -> Result<Received<'d>, Dropped> {
-        let message = body::read(kind, body)?;
+        let message = body::read_for_member(kind, body)?;
         let peer = self.introduced(introduction, kind)?;
         if kind == Kind::Chunk {
             if introduction.epoch != self.hard.epoch || self.hard.epoch == Epoch(0) {
@@ -228,7 +229,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         number: u64,
         body: &'d [u8],
     ) -> Result<Received<'d>, Dropped> {
-        let Message::Chunk(chunk) = body::read(Kind::Chunk, body)? else {
+        let Message::Chunk(chunk) = body::read_for_member(Kind::Chunk, body)? else {
             return Err(Dropped::Impossible);
         };
         self.mark_inside(peer);
@@ -509,7 +510,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 #[cfg_attr(target_pointer_width = "64", inline)]
 #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 fn read_request(kind: Kind, body: &[u8]) -> Result<Request<'_>, Dropped> {
-    let Message::Request(request) = body::read(kind, body)? else {
+    let Message::Request(request) = body::read_for_member(kind, body)? else {
         return Err(Dropped::Impossible);
     };
     Ok(request)

@@ -88,7 +88,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         buffer: &mut [u8],
     ) -> Option<usize> {
         let number = self.next_number(peer)?;
-        wire::encode(&Header { number, route }, message, &self.seal, buffer)
+        let write = |writer: &mut Writer<'_>| body::write_to_peer(message, writer);
+        wire::encode_with(&Header { number, route }, message.kind(), &self.seal, buffer, write)
     }
 
     /// Seals a body of this kind to a peer in the epoch.

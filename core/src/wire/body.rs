@@ -1,17 +1,20 @@
-//! Message bodies, all in postcard format. Frequent ones are encoded by hand, which saves about 170
-//! instructions each; rare ones are derived.
+//! Message bodies, all in postcard format. Those that a member reads are decoded by hand, which
+//! takes a fraction of the derived code's flash and instructions.
 
 use super::DecodeError;
+use super::reader::Reader;
+use super::request::read_request;
 use super::writer::Writer;
 use crate::configuration::Members;
 use crate::encode::derived;
 use crate::message::{
-    Append, AppendOutcome, AppendReply, Ask, Chunk, ChunkOutcome, ChunkReply, Lend, Message,
-    Promise, ReadReply, ReadRequest, TimeoutNow, VoteReply, VoteRequest,
+    Append, AppendOutcome, AppendReply, Ask, BootReply, Chunk, ChunkOutcome, ChunkReply, Hello,
+    HelloReply, Lend, Message, Promise, ReadReply, ReadRequest, Standing, TimeoutNow, VoteReply,
+    VoteRequest,
 };
+use crate::sizes::Sizes;
 use crate::snapshot::SnapshotName;
-use crate::types::{EntryId, Index, Nonce, Term, Ticks};
-use crate::varint;
+use crate::types::{EntryId, Epoch, Index, Term, Ticks};
 
 macro_rules! kinds {
     ($($name:ident = $code:literal),*; $($other:ident = $other_code:literal),* $(,)?) => {
@@ -72,10 +75,27 @@ kinds! {
 
 pub(crate) fn write(message: &Message<'_>, writer: &mut Writer<'_>) -> Option<()> {
     match message {
-        Message::Hello(hello) => writer.postcard(hello),
-        Message::HelloReply(reply) => writer.postcard(reply),
+        Message::Request(request) => writer.postcard(request),
+        Message::Reply(reply) => writer.postcard(reply),
+        _ => write_to_peer(message, writer),
+    }
+}
+
+/// Like [`write`], but only for messages between members, so that it links no client's code.
+pub(crate) fn write_to_peer(message: &Message<'_>, writer: &mut Writer<'_>) -> Option<()> {
+    match message {
+        Message::Hello(hello) => {
+            writer.fixed(hello.nonce.0)?;
+            writer.fixed(hello.ids.0)?;
+            write_sizes(hello.sizes, writer)?;
+            writer.put(&hello.padding)
+        }
+        Message::HelloReply(reply) => write_hello_reply(reply, writer),
         Message::Boot(members) => writer.put(members.bytes()),
-        Message::BootReply(reply) => writer.postcard(reply),
+        Message::BootReply(reply) => {
+            writer.fixed(reply.epoch.0)?;
+            writer.byte(u8::from(reply.accepted))
+        }
         Message::PreVote(request) | Message::Vote(request) => {
             writer.varint(request.term.0)?;
             write_entry_id(request.last, writer)?;
@@ -86,12 +106,12 @@ pub(crate) fn write(message: &Message<'_>, writer: &mut Writer<'_>) -> Option<()
         Message::AppendReply(reply) => write_append_reply(reply, writer),
         Message::ReadRequest(request) => {
             writer.varint(request.term.0)?;
-            writer.put(&request.nonce.0.to_le_bytes())
+            writer.fixed(request.nonce.0)
         }
         Message::ReadReply(reply) => {
             writer.varint(reply.term.0)?;
             writer.varint(reply.echo)?;
-            writer.put(&reply.nonce.0.to_le_bytes())?;
+            writer.fixed(reply.nonce.0)?;
             writer.varint(reply.index.0)
         }
         Message::Chunk(chunk) => {
@@ -106,15 +126,43 @@ pub(crate) fn write(message: &Message<'_>, writer: &mut Writer<'_>) -> Option<()
                 ChunkOutcome::Taken { upto, taken } => {
                     writer.byte(0)?;
                     writer.varint(u64::from(upto))?;
-                    writer.put(&taken.to_le_bytes())
+                    writer.fixed(taken)
                 }
                 ChunkOutcome::TooLarge => writer.byte(1),
             }
         }
         Message::TimeoutNow(order) => writer.varint(order.term.0),
-        Message::Request(request) => writer.postcard(request),
-        Message::Reply(reply) => writer.postcard(reply),
+        Message::Request(_) | Message::Reply(_) => None,
     }
+}
+
+fn write_hello_reply(reply: &HelloReply, writer: &mut Writer<'_>) -> Option<()> {
+    writer.fixed(reply.nonce.0)?;
+    match reply.standing {
+        Standing::Blank => writer.byte(0)?,
+        Standing::In { epoch, hopeless, leader } => {
+            writer.byte(1)?;
+            writer.fixed(epoch.0)?;
+            writer.byte(u8::from(hopeless))?;
+            writer.byte(u8::from(leader.is_some()))?;
+            if let Some(leader) = leader {
+                writer.varint(u64::from(leader.0))?;
+            }
+        }
+        Standing::OtherIds => writer.byte(2)?,
+        Standing::FirstStart => writer.byte(3)?,
+    }
+    write_sizes(reply.sizes, writer)?;
+    let address = reply.address.as_bytes();
+    writer.varint(u64::try_from(address.len()).ok()?)?;
+    writer.put(address)
+}
+
+fn write_sizes(sizes: Sizes, writer: &mut Writer<'_>) -> Option<()> {
+    let (bytes, slots) = sizes.log.code();
+    writer.varint(u64::from(sizes.datagram))?;
+    writer.varint(u64::from(bytes))?;
+    writer.byte(slots)
 }
 
 pub(crate) fn write_vote_reply(reply: &VoteReply, writer: &mut Writer<'_>) -> Option<()> {
@@ -194,19 +242,28 @@ pub(crate) fn write_promise(promise: &Promise, writer: &mut Writer<'_>) -> Optio
 }
 
 #[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 fn write_entry_id(id: EntryId, writer: &mut Writer<'_>) -> Option<()> {
     writer.varint(id.term.0)?;
     writer.varint(id.index.0)
 }
 
 pub(crate) fn read(kind: Kind, body: &[u8]) -> Result<Message<'_>, DecodeError> {
+    match kind {
+        Kind::Reply => derived(body).map(Message::Reply).ok_or(DecodeError::Body),
+        _ => read_for_member(kind, body),
+    }
+}
+
+/// Like [`read`], but refuses replies to clients, so that it links no client's code.
+pub(crate) fn read_for_member(kind: Kind, body: &[u8]) -> Result<Message<'_>, DecodeError> {
     let message = match kind {
         Kind::Append => read_append(body).map(Message::Append),
         Kind::AppendReply => read_append_reply(body).map(Message::AppendReply),
-        Kind::Hello => derived(body).map(Message::Hello),
-        Kind::HelloReply => derived(body).map(Message::HelloReply),
+        Kind::Hello => read_hello(body).map(Message::Hello),
+        Kind::HelloReply => read_hello_reply(body).map(Message::HelloReply),
         Kind::Boot => Members::parse(body).map(Message::Boot),
-        Kind::BootReply => derived(body).map(Message::BootReply),
+        Kind::BootReply => read_boot_reply(body).map(Message::BootReply),
         Kind::PreVote => read_vote_request(body).map(Message::PreVote),
         Kind::PreVoteReply => read_vote_reply(body).map(Message::PreVoteReply),
         Kind::Vote => read_vote_request(body).map(Message::Vote),
@@ -216,63 +273,10 @@ pub(crate) fn read(kind: Kind, body: &[u8]) -> Result<Message<'_>, DecodeError> 
         Kind::Chunk => read_chunk(body).map(Message::Chunk),
         Kind::ChunkReply => read_chunk_reply(body).map(Message::ChunkReply),
         Kind::TimeoutNow => read_timeout_now(body).map(Message::TimeoutNow),
-        Kind::Request => derived(body).map(Message::Request),
-        Kind::Reply => derived(body).map(Message::Reply),
-        Kind::Level | Kind::Ask | Kind::Lend | Kind::Promise | Kind::Reminder => None,
+        Kind::Request => read_request(body).map(Message::Request),
+        Kind::Reply | Kind::Level | Kind::Ask | Kind::Lend | Kind::Promise | Kind::Reminder => None,
     };
     message.ok_or(DecodeError::Body)
-}
-
-/// Reads the fields of a hand-written body, in order.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn varint(&mut self) -> Option<u64> {
-        let (value, rest) = varint::read_u64(self.0)?;
-        self.0 = rest;
-        Some(value)
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn byte(&mut self) -> Option<u8> {
-        let (byte, rest) = self.0.split_first()?;
-        self.0 = rest;
-        Some(*byte)
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn flag(&mut self) -> Option<bool> {
-        match self.byte()? {
-            0 => Some(false),
-            1 => Some(true),
-            _ => None,
-        }
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn entry_id(&mut self) -> Option<EntryId> {
-        let term = Term(self.varint()?);
-        Some(EntryId { term, index: Index(self.varint()?) })
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn bytes<const BYTES: usize>(&mut self) -> Option<[u8; BYTES]> {
-        let (bytes, rest) = self.0.split_first_chunk::<BYTES>()?;
-        self.0 = rest;
-        Some(*bytes)
-    }
-
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn nonce(&mut self) -> Option<Nonce> {
-        Some(Nonce(u64::from_le_bytes(self.bytes()?)))
-    }
-
-    /// Returns `value` if the whole body has been read.
-    #[cfg_attr(target_pointer_width = "64", inline)]
-    fn end<T>(self, value: T) -> Option<T> {
-        self.0.is_empty().then_some(value)
-    }
 }
 
 #[cfg_attr(target_pointer_width = "64", inline(always))]
@@ -302,6 +306,37 @@ pub(crate) fn read_append_reply(body: &[u8]) -> Option<AppendReply> {
         _ => return None,
     };
     reader.end(AppendReply { term, echo, outcome })
+}
+
+pub(crate) fn read_hello(body: &[u8]) -> Option<Hello> {
+    let mut reader = Reader(body);
+    let (nonce, ids, sizes) = (reader.nonce()?, reader.nonce()?, reader.sizes()?);
+    let padding = reader.bytes()?;
+    reader.end(Hello { nonce, ids, sizes, padding })
+}
+
+pub(crate) fn read_hello_reply(body: &[u8]) -> Option<HelloReply> {
+    let mut reader = Reader(body);
+    let nonce = reader.nonce()?;
+    let standing = match reader.byte()? {
+        0 => Standing::Blank,
+        1 => Standing::In {
+            epoch: Epoch(reader.fixed()?),
+            hopeless: reader.flag()?,
+            leader: reader.optional_id()?,
+        },
+        2 => Standing::OtherIds,
+        3 => Standing::FirstStart,
+        _ => return None,
+    };
+    let (sizes, address) = (reader.sizes()?, reader.address()?);
+    reader.end(HelloReply { nonce, standing, sizes, address })
+}
+
+fn read_boot_reply(body: &[u8]) -> Option<BootReply> {
+    let mut reader = Reader(body);
+    let (epoch, accepted) = (Epoch(reader.fixed()?), reader.flag()?);
+    reader.end(BootReply { epoch, accepted })
 }
 
 pub(crate) fn read_ask(body: &[u8]) -> Option<Ask> {
@@ -400,7 +435,7 @@ fn read_chunk_reply(body: &[u8]) -> Option<ChunkReply> {
     let outcome = match reader.byte()? {
         0 => {
             let upto = u32::try_from(reader.varint()?).ok()?;
-            let taken = u64::from_le_bytes(reader.bytes::<8>()?);
+            let taken = reader.fixed()?;
             ChunkOutcome::Taken { upto, taken }
         }
         1 => ChunkOutcome::TooLarge,

@@ -48,15 +48,23 @@ impl<'b> Writer<'b> {
     }
 
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn byte(&mut self, byte: u8) -> Option<()> {
         *self.array()? = [byte];
         Some(())
     }
 
     #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn varint(&mut self, value: u64) -> Option<()> {
         let length = varint::write_u64(value, self.rest)?;
         self.room(length).map(|_| ())
+    }
+
+    /// Writes a number in eight little-endian bytes.
+    #[inline(never)]
+    pub(crate) fn fixed(&mut self, value: u64) -> Option<()> {
+        self.put(&value.to_le_bytes())
     }
 
     /// Writes a value in its postcard form.

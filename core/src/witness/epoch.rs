@@ -6,7 +6,7 @@ use super::Witness;
 use super::record::Progress;
 use super::servers::{Answer, Owed, Server};
 use crate::configuration::{Members, Part};
-use crate::encode::derived;
+
 use crate::message::{Hello, HelloReply, Standing};
 use crate::raft::{Dropped, Granted};
 use crate::seal::Seal;
@@ -44,8 +44,12 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         let malformed = Dropped::Undecodable(DecodeError::Body);
         if epoch == Epoch(0) {
             match kind {
-                Kind::Hello => self.on_hello(place, from, &derived(body).ok_or(malformed)?),
-                Kind::HelloReply => self.on_answer(place, from, &derived(body).ok_or(malformed)?),
+                Kind::Hello => {
+                    self.on_hello(place, from, &body::read_hello(body).ok_or(malformed)?);
+                }
+                Kind::HelloReply => {
+                    self.on_answer(place, from, &body::read_hello_reply(body).ok_or(malformed)?);
+                }
                 Kind::Boot => self.on_boot(place, from, Members::parse(body).ok_or(malformed)?),
                 // A witness never proposes a cluster, so it expects no boot reply.
                 _ => return Err(Dropped::Impossible),

@@ -1,11 +1,13 @@
 //! What a node is told at its start, and how its parts are put together.
 
 use std::any::Any;
+use std::mem::MaybeUninit;
 
 use coracle::{
-    Address, Array, BadSnapshot, Checksum, ClusterId, Full, Incarnation, LogSize, MAX_MEMBERS,
-    Member, MemberId, Node, NodeId, Options, Raft, RandomFn, SetupError, Sink, Sizes, SnapshotName,
-    Source, Staging, Storage, Ticks, Timing, Volatile, VolatileSnapshots, Witness, encode_members,
+    Address, Array, BadSnapshot, Checksum, ClusterId, EntryId, Epoch, Full, HardState, Incarnation,
+    Index, LogSize, MAX_MEMBERS, Member, MemberId, Node, NodeId, Options, Raft, RandomFn, Saved,
+    Setup, SetupError, Sink, Sizes, SnapshotName, Source, Staging, Storage, Term, Ticks, Timing,
+    Volatile, VolatileSnapshots, Witness, encode_members,
 };
 use rand_core::Rng;
 
@@ -96,6 +98,55 @@ fn a_node_without_a_durable_storage_says_so() {
     }
     assert_eq!(is_stored(Volatile), (false, false));
     assert_eq!(is_stored(VolatileSnapshots::new([0; 64], [0; 64])), (false, false));
+}
+
+#[test]
+fn a_node_built_in_place_equals_one_built_by_value() {
+    type Thin = Node<Board<Sum>, 4, 4, 4>;
+    let mut options = Options::new(ClusterId(7), NodeId(2), Timing::from_heartbeat(Ticks(50)));
+    options.is_first_start = true;
+    let others = [NodeId(3), NodeId(1)];
+    let setup = || Setup::new(&options, &others, Array::zeroed(), Dice(7), Checksum);
+
+    let raft = Raft::new(&options, &others, Array::zeroed(), Dice(7), Checksum).unwrap();
+    let mut place = MaybeUninit::uninit();
+    assert_eq!(
+        Raft::<_, _, _, 4>::new_in(&mut place, setup()).unwrap().fingerprint(),
+        raft.fingerprint()
+    );
+
+    let moved = Thin::new(raft, Volatile, Sum(0));
+    let mut place = MaybeUninit::uninit();
+    let built = Thin::new_in(&mut place, setup(), Volatile, || Sum(0)).unwrap();
+    assert_eq!(built.raft().fingerprint(), moved.raft().fingerprint());
+    assert_eq!(built.status(), moved.status());
+    assert!(!built.raft().is_first_start(), "it has no storage");
+}
+
+#[test]
+fn a_node_recovered_in_place_has_its_stored_state_unless_that_is_inconsistent() {
+    type Thin = Node<Board<Sum>, 4, 4, 4>;
+    let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
+    let setup = || Setup::new(&options, &[NodeId(2)], Array::zeroed(), Dice(7), Checksum);
+    let hard = HardState {
+        incarnation: Incarnation(5),
+        epoch: Epoch(6),
+        term: Term(3),
+        ..HardState::default()
+    };
+    let (base, none) = (EntryId::default(), Index::ZERO);
+    let saved = Saved { hard, applied: none, base, configuration: none, members: None };
+    let mut place = MaybeUninit::uninit();
+
+    let node = Thin::new_in(&mut place, setup().recovering(&saved), Volatile, || Sum(0)).unwrap();
+    let noop_of_term_2 = [2, 0, 2, 0];
+    assert_eq!(node.recover_entries(|_, take| take(&noop_of_term_2)), Ok(()));
+    assert_eq!(node.raft().hard_state(), hard);
+    assert_eq!(node.raft().last(), EntryId { term: Term(2), index: Index(1) });
+
+    let without_epoch = Saved { hard: HardState { epoch: Epoch(0), ..hard }, ..saved };
+    let refused = Thin::new_in(&mut place, setup().recovering(&without_epoch), Volatile, || Sum(0));
+    assert_eq!(refused.err(), Some(SetupError::Stored));
 }
 
 #[test]

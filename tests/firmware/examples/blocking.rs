@@ -9,7 +9,7 @@
 
 use coracle::{
     Array, BadSnapshot, Buffers, Checksum, ClusterId, Destination, Event, Full, Node, NodeId,
-    Options, Platform, Raft, RoleName, Sink, Slot, Source, StateMachine, Ticks, Timing, Volatile,
+    Options, Platform, RoleName, Setup, Sink, Slot, Source, StateMachine, Ticks, Timing, Volatile,
 };
 use coracle_firmware::board::{Address, Clock, Line, stop};
 use coracle_firmware::random::Random;
@@ -122,10 +122,8 @@ fn set_up() -> Option<&'static mut Member> {
     let mut options = Options::new(ClusterId(7), OWN, Timing::from_heartbeat(Ticks(50)));
     options.datagram = DATAGRAM;
     let random = Random::new(u64::from(OWN.0));
-    match Raft::new(&options, &OTHERS, LOG.try_take()?, random, Checksum) {
-        Ok(raft) => MEMBER.try_init_with(|| Node::new(raft, Volatile, Lamps::default())),
-        Err(_) => None,
-    }
+    let setup = Setup::new(&options, &OTHERS, LOG.try_take()?, random, Checksum);
+    Node::new_in(MEMBER.try_uninit()?, setup, Volatile, Lamps::default).ok()
 }
 
 /// The leader switches its own lamp, once a second. If the log is full it tries again in the next.

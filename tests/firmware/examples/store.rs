@@ -6,8 +6,8 @@
 #![no_main]
 
 use coracle::{
-    Array, Buffers, Checksum, ClusterId, Destination, Event, Node, NodeId, Options, Platform, Raft,
-    Slot, Ticks, Timing, Volatile,
+    Array, Buffers, Checksum, ClusterId, Destination, Event, Node, NodeId, Options, Platform,
+    Setup, Slot, Ticks, Timing, Volatile,
 };
 use coracle_firmware::board::{Address, Clock, Line, stop};
 use coracle_firmware::random::Random;
@@ -64,12 +64,9 @@ fn set_up() -> Option<&'static mut Member> {
     let mut options = Options::new(ClusterId(7), OWN, Timing::from_heartbeat(Ticks(50)));
     options.datagram = DATAGRAM;
     let random = Random::new(u64::from(OWN.0));
-    match Raft::new(&options, &OTHERS, LOG.try_take()?, random, Checksum) {
-        Ok(raft) => MEMBER.try_init_with(|| {
-            Node::new(raft, Volatile, Store::new(Number::ZERO, CAPACITY, Ticks(1)))
-        }),
-        Err(_) => None,
-    }
+    let setup = Setup::new(&options, &OTHERS, LOG.try_take()?, random, Checksum);
+    let store = || Store::new(Number::ZERO, CAPACITY, Ticks(1));
+    Node::new_in(MEMBER.try_uninit()?, setup, Volatile, store).ok()
 }
 
 #[inline(never)]

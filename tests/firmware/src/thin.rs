@@ -4,7 +4,7 @@
 use crate::random::Random;
 use coracle::{
     Array, BadSnapshot, Checksum, ClusterId, Envelope, Full, Node, NodeId, Options, Platform, Raft,
-    Sink, Source, StateMachine, Ticks, Timing, Volatile, Witness,
+    Setup, Sink, Source, StateMachine, Ticks, Timing, Volatile, Witness,
 };
 
 use static_cell::StaticCell;
@@ -82,10 +82,8 @@ pub fn protocol(
     id: NodeId,
     others: &[NodeId],
 ) -> Option<&'static mut Protocol> {
-    match Raft::new(&options(id), others, log, random(id), Checksum) {
-        Ok(raft) => place.try_init_with(|| raft),
-        Err(_) => None,
-    }
+    Raft::new_in(place.try_uninit()?, Setup::new(&options(id), others, log, random(id), Checksum))
+        .ok()
 }
 
 /// A blank member, made where it stays.
@@ -96,10 +94,9 @@ pub fn member(
     id: NodeId,
     others: &[NodeId],
 ) -> Option<&'static mut Member> {
-    match Raft::new(&options(id), others, log, random(id), Checksum) {
-        Ok(raft) => place.try_init_with(|| Node::new(raft, Volatile, Total(0))),
-        Err(_) => None,
-    }
+    let options = options(id);
+    let setup = Setup::new(&options, others, log, random(id), Checksum);
+    Node::new_in(place.try_uninit()?, setup, Volatile, || Total(0)).ok()
 }
 
 /// A witness that keeps its vote, made where it stays; `record` is what it has stored.

@@ -1,0 +1,101 @@
+//! Construction of a node, by value or in place.
+
+use core::mem::MaybeUninit;
+
+use super::pending::PendingTable;
+use super::sessions::Sessions;
+use super::{Node, Platform, RaftOf};
+use crate::machine::StateMachine;
+use crate::options::SetupError;
+use crate::raft::{RecoverError, Setup};
+use crate::status::StaleCredentials;
+use crate::storage::Storage;
+
+impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>
+    Node<P, MEMBERS, SESSIONS, PENDING>
+{
+    /// Assembles a node.
+    ///
+    /// If `raft` was recovered and there is a snapshot, call [`restore`](Self::restore) next.
+    /// Without durable storage, [`Options::is_first_start`](crate::Options::is_first_start) is
+    /// ignored, since every restart would claim it.
+    pub fn new(mut raft: RaftOf<P, MEMBERS>, storage: P::Storage, machine: P::Machine) -> Self {
+        Self::adapt(&mut raft, &storage, &machine);
+        Self::assemble(raft, storage, machine)
+    }
+
+    /// Like [`new`](Self::new), but builds the node and its protocol in `place`, which never drops
+    /// them. In an optimised build they do not pass through the stack.
+    ///
+    /// On a microcontroller, use a static: `MEMBER.uninit()` of a `static_cell::StaticCell`. After
+    /// [`Setup::recovering`], call [`recover_entries`](Self::recover_entries) next.
+    ///
+    /// ```
+    /// # use coracle::*;
+    /// # fn start<P>(memory: P::Memory, random: P::Random) -> Result<(), SetupError>
+    /// # where P: Platform<Seal = Checksum, Storage = Volatile, Machine: Default> {
+    /// let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
+    /// let setup = Setup::new(&options, &[NodeId(2), NodeId(3)], memory, random, Checksum);
+    /// let mut place = core::mem::MaybeUninit::<Node<P, 4, 4, 4>>::uninit();
+    /// let node = Node::new_in(&mut place, setup, Volatile, Default::default)?;
+    /// node.tell_time(Ticks(0));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`SetupError`]: `place` holds no usable node.
+    pub fn new_in<'p>(
+        place: &'p mut MaybeUninit<Self>,
+        setup: Setup<'_, P::Memory, P::Random, P::Seal>,
+        storage: P::Storage,
+        machine: impl FnOnce() -> P::Machine,
+    ) -> Result<&'p mut Self, SetupError> {
+        let put = move |raft| place.write(Self::assemble(raft, storage, machine()));
+        let node = setup.build(put, |node| &mut node.raft)?;
+        Self::adapt(&mut node.raft, &node.storage, &node.machine);
+        Ok(node)
+    }
+
+    /// Loads the stored entries of a node that was recovered in place, before any other call.
+    ///
+    /// `read` gets the storage and [`Raft::recover_run`](crate::Raft::recover_run), and passes the
+    /// entries from one to the other. Its result is returned.
+    pub fn recover_entries<T>(
+        &mut self,
+        read: impl FnOnce(&mut P::Storage, &mut dyn FnMut(&[u8]) -> Result<(), RecoverError>) -> T,
+    ) -> T {
+        read(&mut self.storage, &mut |run| self.raft.recover_run(run))
+    }
+
+    /// Tells the protocol what kind of storage and state machine it serves.
+    fn adapt(raft: &mut RaftOf<P, MEMBERS>, storage: &P::Storage, machine: &P::Machine) {
+        raft.mark_incarnation(storage.is_durable(), machine.era().map_or(1, |era| era.known));
+        if !storage.is_durable() {
+            raft.waive_first_start();
+        }
+    }
+
+    #[inline(always)]
+    fn assemble(raft: RaftOf<P, MEMBERS>, storage: P::Storage, machine: P::Machine) -> Self {
+        Self {
+            raft,
+            storage,
+            machine,
+            sessions: Sessions::new(),
+            pending: PendingTable::new(),
+            #[cfg(feature = "alloc")]
+            long: super::long::Long::default(),
+            founder: None,
+            answers: 0,
+            is_dead: false,
+            key: 0,
+            stale: StaleCredentials::default(),
+            date: None,
+            #[cfg(feature = "alloc")]
+            diverged_from: None,
+            #[cfg(feature = "alloc")]
+            has_bad_snapshot: false,
+            failure: None,
+        }
+    }
+}

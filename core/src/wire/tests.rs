@@ -1,0 +1,100 @@
+//! The handwritten codecs must agree with the derived ones, which define the format.
+
+extern crate std;
+
+use std::vec::Vec;
+
+use super::body::{self, Kind};
+use super::writer::Writer;
+use crate::admin::Change;
+use crate::configuration::Address;
+use crate::encode::derived;
+use crate::message::{
+    Admin, BootReply, HELLO_PADDING, Hello, HelloReply, Message, Request, Standing, Want,
+};
+use crate::sizes::{LogSize, Sizes};
+use crate::types::{Epoch, Incarnation, MemberId, NodeId, Nonce, SessionId};
+
+#[test]
+fn handwritten_bodies_are_those_that_serde_derives() {
+    for message in samples() {
+        assert_eq!(read_derived(message.kind(), &bytes_of(&message)), Some(message));
+    }
+}
+
+#[test]
+fn handwritten_decoders_accept_exactly_what_derived_ones_do() {
+    for message in samples() {
+        let (kind, bytes) = (message.kind(), bytes_of(&message));
+        let check = |body: &[u8]| {
+            assert_eq!(body::read(kind, body).ok(), read_derived(kind, body), "{kind:?} {body:?}");
+        };
+        for at in 0..=bytes.len() {
+            let (before, after) = bytes.split_at(at);
+            check(before);
+            for byte in 0..=u8::MAX {
+                let rest = after.get(1..).unwrap_or_default();
+                check(&[before, &[byte], after].concat());
+                check(&[before, &[byte], rest].concat());
+                // An overlong varint, if the byte has its top bit set.
+                check(&[before, &[byte, 0], rest].concat());
+            }
+        }
+    }
+}
+
+fn bytes_of(message: &Message<'_>) -> Vec<u8> {
+    let mut space = [0; 128];
+    let mut writer = Writer::new(&mut space);
+    body::write(message, &mut writer).unwrap();
+    let length = writer.written();
+    space[..length].to_vec()
+}
+
+fn read_derived(kind: Kind, body: &[u8]) -> Option<Message<'_>> {
+    match kind {
+        Kind::Hello => derived(body).map(Message::Hello),
+        Kind::HelloReply => derived(body).map(Message::HelloReply),
+        Kind::BootReply => derived(body).map(Message::BootReply),
+        Kind::Request => derived(body).map(Message::Request),
+        _ => panic!("{kind:?} has no derived form"),
+    }
+}
+
+/// Every variant, with the largest numbers, so that a changed byte makes them overflow.
+fn samples() -> Vec<Message<'static>> {
+    let (id, nonce, epoch) = (NodeId(u32::MAX), Nonce(0x0102_0304_0506_0708), Epoch(9 << 56 | 1));
+    let sizes = Sizes { datagram: u16::MAX, log: LogSize::new(1 << 24, 16) };
+    let address = Address::new(&[7; Address::MAX_BYTES]).unwrap();
+    let member = MemberId { id, incarnation: Incarnation(11) };
+    let standings = [
+        Standing::Blank,
+        Standing::In { epoch, hopeless: true, leader: None },
+        Standing::In { epoch, hopeless: false, leader: Some(id) },
+        Standing::OtherIds,
+        Standing::FirstStart,
+    ];
+    let wants = [
+        Want::Open,
+        Want::Command { session: SessionId(u64::MAX), sequence: 300, command: b"abc" },
+        Want::Query { query: b"de" },
+        Want::Status,
+        Want::Peers { first: 200 },
+        Want::Admin(Admin::Change(Change::Add { member, sizes, address, is_voter: true })),
+        Want::Admin(Admin::Change(Change::Remove(id))),
+        Want::Admin(Admin::Change(Change::Promote(id))),
+        Want::Admin(Admin::Change(Change::Demote(id))),
+        Want::Admin(Admin::Transfer(None)),
+        Want::Admin(Admin::Transfer(Some(id))),
+        Want::Admin(Admin::Members),
+        Want::Admin(Admin::FoundAlone(epoch)),
+    ];
+    let hello =
+        Hello { nonce, ids: Nonce(3), sizes: Sizes::witness(256), padding: [0; HELLO_PADDING] };
+    let mut samples =
+        std::vec![Message::Hello(hello), Message::BootReply(BootReply { epoch, accepted: true })];
+    let reply = |standing| Message::HelloReply(HelloReply { nonce, standing, sizes, address });
+    samples.extend(standings.map(reply));
+    samples.extend(wants.map(|want| Message::Request(Request { want, padding: &[0; 3] })));
+    samples
+}
