@@ -1,4 +1,4 @@
-//! What nodes answer to clients' requests.
+//! Replies to clients' requests.
 
 use coracle::message::{Answer, Refusal, Reply, Request, Want};
 use coracle::wire::ClientRoute;
@@ -42,7 +42,8 @@ impl FirstState for Machine {
 
 type Cluster = ClusterOf<Machine, 4>;
 
-/// Asks a node, and hands over what it has answered within half a heartbeat, and how long the request was.
+/// Sends a request, and returns the reply that arrives within half a heartbeat and the request's
+/// length.
 fn ask<R>(
     cluster: &mut Cluster,
     place: usize,
@@ -59,7 +60,7 @@ fn ask<R>(
     take(answer, length)
 }
 
-/// Hands a request to a node. Gives its number and its length.
+/// Delivers a request to a node, and returns its number and length.
 fn send(cluster: &mut Cluster, place: usize, request: Request<'_>) -> (u64, usize) {
     let number = cluster.now;
     (number, cluster.request(place, 5, number, request))
@@ -81,7 +82,7 @@ fn health_is_told_to_clients_that_ask_for_more() {
     }
 }
 
-/// Some drivers look at requests before they hand them over.
+/// Some drivers inspect requests before passing them on.
 #[test]
 fn a_request_that_was_decoded_before_is_answered_too() {
     let (mut cluster, leader) = Cluster::formed(true);
@@ -117,7 +118,7 @@ fn the_others_are_told_in_pages_that_fit_the_request() {
         });
         pages.push(page);
     }
-    // They grow with time, so a page may have room for one, and not for the next that is asked for.
+    // Entries grow over time, so a page may fit one but not the next.
     assert!((0..=2).all(|count| pages.contains(&count)), "{pages:?}");
     assert!(pages.iter().rev().take(200).all(|count| *count == 2), "{pages:?}");
     let request = Request { want: Want::Peers { first: 1 }, padding: &[0; 400] };
@@ -181,7 +182,7 @@ fn a_command_that_a_later_one_has_overtaken_is_not_known_any_more() {
     assert_eq!(cluster.node(leader).machine().0, 1, "one of them has taken effect");
 }
 
-/// The client has given the first one up.
+/// The client has abandoned the first request.
 #[test]
 fn another_command_is_no_copy_of_the_one_that_waits() {
     let (mut cluster, leader) = Cluster::formed(true);

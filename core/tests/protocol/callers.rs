@@ -1,4 +1,4 @@
-//! Programs on all members have commands take effect, whichever of them leads.
+//! Programs on every member can run commands, whichever member leads.
 
 use std::collections::VecDeque;
 
@@ -15,14 +15,14 @@ use crate::support::sum::Sum;
 
 type Member = Node<Board<Sum>, 4, 4, 8>;
 
-/// Three programs, each with a node and a caller; addresses are ids.
+/// Three programs, each with a node and a caller. Ids serve as addresses.
 struct Programs {
     now: u64,
     members: Vec<(Member, Caller<Board<Sum>, Dice, 64>)>,
     network: VecDeque<(u32, u32, Vec<u8>)>,
-    /// The one whose datagrams are all lost.
+    /// The node whose datagrams are all lost.
     cut: Option<u32>,
-    /// How many thousandths of the others are lost.
+    /// The loss rate of the other datagrams, in thousandths.
     loss: u64,
     dice: Dice,
 }
@@ -46,7 +46,7 @@ impl Programs {
         Self { now: 0, members, network, cut: None, loss, dice: Dice(seed) }
     }
 
-    /// A millisecond goes by.
+    /// Advances by a millisecond.
     fn turn(&mut self) {
         self.now += 1;
         let mut buffer = [0; 512];
@@ -54,7 +54,7 @@ impl Programs {
             let is_lost = self.dice.below(1024) < self.loss;
             if !is_lost && self.cut != Some(to) && self.cut != Some(from) {
                 let (node, caller) = &mut self.members[to as usize - 1];
-                // It may be late.
+                // It may be stale.
                 let _dropped = caller.receive(node, from, &datagram);
             }
         }
@@ -72,7 +72,8 @@ impl Programs {
         }
     }
 
-    /// Each program adds a number and learns the sum. Those sums are different if each took effect once.
+    /// Each program adds a number and gets the sum. The sums differ if each command took effect
+    /// once.
     fn each_adds(&mut self, who: &[usize], number: u64) -> Vec<u64> {
         for at in who {
             self.members[*at].1.command(&number).unwrap();
@@ -139,7 +140,7 @@ fn a_command_finds_the_next_leader() {
         let others: Vec<usize> = (0..3).filter(|at| *at != leader).collect();
         programs.cut = Some(u32::try_from(leader).unwrap() + 1);
         assert_eq!(programs.each_adds(&others, 1), [4, 5]);
-        // The old leader's own program learns that too, and is told of the present.
+        // The old leader's program learns that too, and sees the current state.
         programs.members[leader].1.query(&()).unwrap();
         (0..500).for_each(|_| programs.turn());
         let mut buffer = [0; 512];
@@ -157,7 +158,7 @@ fn a_command_finds_the_next_leader() {
     }
 }
 
-/// It would look as if somebody had taken it.
+/// It would look as if the command had been accepted.
 #[test]
 fn an_answer_to_another_client_is_dropped_with_an_error() {
     let mut programs = Programs::new(1, 0);

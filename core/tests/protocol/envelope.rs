@@ -1,4 +1,4 @@
-//! Sealed datagrams, as processes and those between them see them.
+//! Sealed datagrams, as seen by their endpoints and by the network.
 
 use self::processes::{
     BEAT, Process, SECRET, Sent, answer, deliver, meet, members, request, say, tick, understands,
@@ -122,7 +122,7 @@ fn after_a_restart_nothing_from_before_counts() {
     let met = all[0].send(2, b"");
     deliver(&mut all, met);
     let (before, proof) = (all[0].send(2, b"old"), {
-        // A proof that was held back.
+        // A delayed proof.
         tick(&mut all[..1], 60);
         let greeting = all[0].send(2, b"").remove(0);
         let challenge = all[1].receive(&greeting).unwrap().1.unwrap();
@@ -135,7 +135,7 @@ fn after_a_restart_nothing_from_before_counts() {
     assert_eq!(all[1].receive(&before[0]), Err(Refused::Unknown));
     assert_eq!(all[1].receive(&proof), Err(Refused::Late), "an older process replaces a newer one");
     assert!(say(&mut all, 1, 2, b"still there"));
-    // The other side is restarted, and the first one does not know: it greets after two beats.
+    // The other side restarts unnoticed, so the first one greets it after two beats.
     all[1] = Process::new(2, 2, &[SECRET]);
     let beats = (0..9).position(|_| {
         tick(&mut all, 1);
@@ -276,7 +276,7 @@ fn clients_without_a_place_wait_until_others_are_gone() {
     assert!(!say(&mut all, 104, 1, &wish));
     assert!(!say(&mut all, 104, 1, &wish), "there is room for three");
     assert!(say(&mut all, 102, 1, &wish), "and those are still heard");
-    // Two hundred beats later at most, the places of those that said nothing are free.
+    // Within two hundred beats, the slots of silent peers are freed.
     tick(&mut all, 201);
     say(&mut all, 104, 1, &wish);
     tick(&mut all, 1);
@@ -284,7 +284,7 @@ fn clients_without_a_place_wait_until_others_are_gone() {
     assert!(say(&mut all, 1, 104, b"answer"));
 }
 
-/// Has everybody speak to everybody while files change one after the other, and counts what is lost.
+/// Sends between all pairs while the key files change one by one, and counts the losses.
 fn roll(all: &mut [Process], steps: &[(&[u32], Vec<Key>)]) {
     let wish = request(Want::Open);
     for (step, (whose, keys)) in steps.iter().enumerate() {
@@ -349,7 +349,7 @@ fn who_speaks_without_sealing_has_nobody_forgotten() {
     let wish = request(Want::Status);
     let sealed = client.send(1, &wish).remove(0);
     assert_eq!(all[0].receive(&sealed).unwrap().0, Some(wish.clone()));
-    // Anybody can send this under the client's address, as long as a node takes it.
+    // Anybody can send this from the client's address, as long as a node accepts it.
     assert!(all[0].receive(&(101, 1, wish)).is_ok());
     all[0].envelope.replace_keys(&[SECRET]).unwrap();
     let _met_again = all[0].receive(&proof);
@@ -371,7 +371,7 @@ fn a_server_at_two_addresses_is_heard_once() {
     }
     let said = server.send(101, b"answer").remove(0);
     assert_eq!(client.receive(&said).unwrap().0.as_deref(), Some(&b"answer"[..]));
-    // It is started anew, and met where it was met first, and last.
+    // It restarts, and completes handshakes at its first address and its latest.
     let mut server = Process::new(1, 2, &[SECRET]);
     tick(std::slice::from_mut(&mut client), 3);
     for at in [1, 2] {
@@ -402,14 +402,14 @@ fn a_refused_challenge_moves_no_server() {
     let challenge = server.receive(&greeting).unwrap().1.unwrap();
     assert!(client.receive(&challenge).is_ok());
     let _lost = client.send(2, b"");
-    // The network repeats it under the address of another server.
+    // The network replays it from another server's address.
     assert_eq!(client.receive(&(2, 101, challenge.2)), Err(Refused::Repeated));
     assert_eq!(client.send(1, b"asks").len(), 1, "the server at 1 is still met");
     let mut buffer = [0; 100];
     assert!(client.envelope.seal(Destination::Client(1), &mut buffer, 4).is_some());
 }
 
-/// Node 3 is gone, say, and node 4 is at its address, and passes a request on.
+/// For example, node 4 has taken over node 3's address, and forwards a request.
 #[test]
 fn of_two_processes_at_an_address_the_one_that_was_met_last_gets_its_answers() {
     let key = SECRET.client().unwrap();
@@ -458,7 +458,7 @@ fn a_member_is_followed_to_another_address_and_a_server_is_not() {
     let sealed = member.send(1, b"moved").remove(0);
     node.receive(&(60, 1, sealed.2)).unwrap();
     assert!(understands(&mut member, &answer(&mut node, 60)));
-    // A client knows a server by where it asks it, wherever the answers come from.
+    // A client identifies a server by the address that it asks, wherever the replies come from.
     let mut client = Process::new(101, 1, &[SECRET.client().unwrap()]);
     meet(&mut client, &mut node, 101);
     let (_, _, sealed) = answer(&mut node, 101);
@@ -475,7 +475,7 @@ fn a_client_without_a_key_gets_its_answers_where_a_member_was() {
     let challenge = all[0].receive(&(101, 1, greeting.2)).unwrap().1.unwrap();
     let proof = all[1].receive(&(1, 3, challenge.2)).unwrap().1.unwrap();
     all[0].receive(&(101, 1, proof.2)).unwrap();
-    // Another program speaks from there now, without a key.
+    // Another program now sends from there, without a key.
     let wish = request(Want::Status);
     assert!(all[0].receive(&(101, 1, wish)).is_ok());
     assert_eq!(all[0].send(101, b"answer"), [(1, 101, b"answer".to_vec())]);

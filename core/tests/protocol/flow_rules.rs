@@ -1,4 +1,4 @@
-//! What a leader and its followers owe each other: one node among peers that the test makes up.
+//! Flow control between a leader and its followers, with one real node among scripted peers.
 
 mod appends;
 mod members;

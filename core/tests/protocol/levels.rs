@@ -1,4 +1,4 @@
-//! Commands of later levels, the cluster's time, and what leaders keep alive, on three whole nodes.
+//! Command levels, cluster time and keep-alives, on three complete nodes.
 
 mod lamps;
 mod renewals;
@@ -9,7 +9,7 @@ use lamps::Lamps;
 
 use crate::support::cluster::{ClusterOf, FirstState, MemberOf};
 
-/// Which level each node's program knows, by its place.
+/// The level that each node's program supports, by position.
 type Levels = [u8; 3];
 
 thread_local! {

@@ -1,4 +1,4 @@
-//! Paths that drop large datagrams without a word, as tunnels do.
+//! Paths that silently drop large datagrams, as tunnels do.
 
 use coracle::{NarrowPath, NodeId};
 
@@ -18,7 +18,7 @@ fn a_path_that_drops_large_datagrams_costs_a_few_heartbeats_and_no_election() {
         assert_eq!(paths.iter().map(|path| path.to).collect::<Vec<_>>(), [NodeId(2), NodeId(3)]);
         assert!(paths.iter().all(|path| usize::from(path.datagram) <= longest), "{paths:?}");
         assert!(paths.iter().all(|path| path.blocked_by.is_none()), "{paths:?}");
-        // From now on nothing waits but where a larger one is tried.
+        // From now on, only probes of a larger size cause delays.
         for round in 1..=100 {
             trio.propose(20, 100);
             trio.beats(1);
@@ -82,7 +82,7 @@ fn loss_at_random_does_not_make_datagrams_smaller_for_long() {
         for _beat in 0..2000 {
             trio.drop_what_all_have();
             for member in &mut trio.members {
-                // Only the leader takes them, while its log has room.
+                // Only the leader accepts them, while its log has space.
                 while member.raft.last().index.0 < member.raft.commit().0 + 20
                     && member.raft.propose(&[7; 100]).is_ok()
                 {}

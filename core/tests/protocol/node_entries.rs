@@ -1,4 +1,4 @@
-//! Entries that no node writes: a leader that is broken or hostile may send them.
+//! Invalid entries, which a broken or hostile leader may send.
 
 use coracle::{
     Array, Checksum, ClusterId, Event, Node, NodeId, Options, Output, Raft, RoleName, Ticks,
@@ -15,7 +15,7 @@ fn options(id: u32) -> Options {
     Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(10)))
 }
 
-/// Lets both do all that there is to do in ten ticks.
+/// Runs both nodes for ten ticks.
 fn run(leader: &mut Leader, follower: &mut Node<Board<Sum, Volatile, 2048, 64>, 3, 4, 4>) {
     let mut buffer = [0; 1200];
     for _ in 0..10 {
@@ -24,7 +24,7 @@ fn run(leader: &mut Leader, follower: &mut Node<Board<Sum, Volatile, 2048, 64>, 
             match output {
                 Output::Transmit(datagram) => {
                     let length = datagram.write(&mut buffer).unwrap();
-                    // It may be for an earlier term.
+                    // It may belong to an earlier term.
                     let _dropped = follower.receive(1, &buffer[..length]);
                 }
                 Output::Persist(write) => write.done(),
@@ -53,7 +53,7 @@ fn a_wish_for_a_session_opens_one_only_as_it_is_written() {
     }
     assert_eq!(leader.role(), RoleName::Leader);
     let client = [9; 8];
-    // For how many sessions there is room at most, and what does not belong there.
+    // The session limit, and trailing bytes.
     for (behind, count) in [(&[0][..], 0), (&[4, 7], 0), (&[0, 7], 0), (&[], 0), (&[4], 1)] {
         let entry = leader.propose(&[&[1][..], &client, behind].concat()).unwrap();
         run(&mut leader, &mut follower);

@@ -1,4 +1,4 @@
-//! A storage that refuses something stops its node for good, and a snapshot that cannot be taken changes nothing.
+//! A storage error stops the node permanently, and a failed snapshot changes nothing.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -14,7 +14,7 @@ use coracle::{
 use crate::support::board::Board;
 use crate::support::dice::Dice;
 
-/// The sum of all commands, and how many bytes it wants of a snapshot: it writes eight.
+/// The sum of all commands, and the number of bytes that it reads from a snapshot. It writes eight.
 #[derive(Clone, Copy)]
 struct Machine {
     sum: u64,
@@ -55,9 +55,9 @@ impl StateMachine for Machine {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
-    /// This call is refused, of those that concern snapshots.
+    /// The snapshot call with this number fails.
     Refuses(u64),
-    /// This byte is another one in each snapshot that is saved.
+    /// This byte is corrupted in every saved snapshot.
     Writes(usize),
     /// The last byte of a staged snapshot is misread, this many more times.
     Misreads(u32),
@@ -152,7 +152,7 @@ fn start<S: Storage>(id: u32, others: &[NodeId], storage: S, wants: usize) -> Me
     Node::new(raft, storage, Machine { sum: 0, wants })
 }
 
-/// Node 1 leads. Node 2 is cut off for so long that it needs a snapshot.
+/// Node 1 leads. Node 2 is cut off until it needs a snapshot.
 struct Trio {
     nodes: Vec<Member<Shaky>>,
     network: VecDeque<(usize, Vec<u8>)>,
@@ -161,7 +161,7 @@ struct Trio {
 }
 
 impl Trio {
-    /// Runs until node 2 has all, or a node has ended, or for three seconds.
+    /// Runs until node 2 has caught up or a node has stopped, for at most three seconds.
     fn run(faults: [Fault; 2], wants: usize) -> Self {
         let [first, second] = faults;
         let others = |id| [1, 2, 3].map(NodeId).into_iter().filter(move |it| *it != NodeId(id));
@@ -199,7 +199,7 @@ impl Trio {
     fn turn(&mut self) {
         for (to, datagram) in std::mem::take(&mut self.network) {
             if !self.is_cut || to != 1 {
-                // It may be late.
+                // It may be stale.
                 let _dropped = self.nodes[to].receive(0, &datagram);
                 if self.nodes[to].storage().has_refused() {
                     has_stopped(&mut self.nodes[to]);
@@ -255,7 +255,7 @@ fn a_node_stops_for_good_at_the_first_thing_that_its_storage_refuses() {
     }
 }
 
-/// The name of a snapshot says of which entry it is, and so do its own first bytes, behind the epoch.
+/// A snapshot's last entry appears both in its name and in its header, after the epoch.
 #[test]
 fn a_snapshot_that_is_of_something_else_than_it_is_said_to_be_is_not_taken() {
     for at in [1, 17] {

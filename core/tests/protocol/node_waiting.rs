@@ -7,7 +7,7 @@ use coracle::{
 
 use crate::support::cluster::{Cluster, HEARTBEAT, LATENCY};
 
-/// Gives a member another address.
+/// Changes a member's address.
 fn moved(cluster: &Cluster) -> Change {
     Change::Add {
         member: cluster.member(0),
@@ -53,7 +53,7 @@ fn who_waits_for_a_leader_that_steps_down_is_told_that_nothing_is_known() {
     }
 }
 
-/// The same client has given the first one up, and asked the next leader for something else.
+/// The client has abandoned the first request, and sent the next leader another.
 #[test]
 fn a_command_is_not_answered_with_what_came_of_another_one_in_its_place() {
     let (mut cluster, leader) = Cluster::formed(true);
@@ -64,7 +64,7 @@ fn a_command_is_not_answered_with_what_came_of_another_one_in_its_place() {
     let want = |sequence, command| Want::Command { session, sequence, command };
     cluster.want(leader, 5, 2, want(1, &[2]));
     assert_eq!(cluster.node(leader).raft().last().index, last.plus(2));
-    // Its process stands still, and the others go on.
+    // Its process is paused while the others continue.
     let stopped = cluster.nodes[leader].take();
     let next = cluster.leader();
     cluster.pass(HEARTBEAT / 2);
@@ -82,7 +82,7 @@ fn a_command_is_not_answered_with_what_came_of_another_one_in_its_place() {
     assert_eq!(cluster.replies(place), [(5, 2, None)]);
 }
 
-/// Somebody else may have led and changed something in between.
+/// Another node may have led and changed the members meanwhile.
 #[test]
 fn a_query_is_not_answered_by_what_was_confirmed_before_it_was_asked() {
     let (mut cluster, leader) = Cluster::formed(true);

@@ -38,7 +38,7 @@ fn only_a_leader_nominates_and_only_another_voter() {
     assert_eq!(cluster.node(leader).nominate(NodeId(9)), Err(TransferError::UnknownMember));
 }
 
-/// A cluster, its leader, and an entry that has reached only the nodes so many places after it.
+/// A cluster, its leader, and an entry that has reached only the nodes at these offsets from it.
 fn leader_with_entry_for<const N: usize>(reached: [usize; N]) -> (Cluster, usize, EntryId) {
     let (mut cluster, leader) = Cluster::formed(true);
     cluster.pass(HEARTBEAT);

@@ -1,4 +1,4 @@
-//! What a program learns of its proposals, and of its node's place in the cluster.
+//! The outcomes of proposals, and notifications about a node's role.
 
 use coracle::{Condition, EntryId, ProposalFate, RoleName, Term};
 
@@ -42,7 +42,7 @@ fn a_proposal_of_a_leader_that_is_cut_off_is_lost_once_another_one_leads() {
     }
 }
 
-/// Without disks the log is dropped as soon as all have it.
+/// Without disks, entries are dropped as soon as every member has them.
 #[test]
 fn the_fate_of_an_entry_is_known_when_the_entry_is_gone() {
     let mut cluster = Cluster::new(3);

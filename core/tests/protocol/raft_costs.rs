@@ -1,5 +1,5 @@
-//! What commands and leaders cost on networks that take their time and lose datagrams. Nothing here may cost more
-//! than before, and what has become cheaper gets a lower budget.
+//! The cost of commands and elections on networks with delay and loss. No cost may grow. When one
+//! falls, lower its budget.
 
 mod commands;
 mod leaders;
@@ -10,7 +10,8 @@ mod witnesses;
 /// Datagrams, bytes and microseconds.
 type Costs = [u64; 3];
 
-/// Measures each case with some seeds. A budget is for all of them together, in datagrams, kilobytes and milliseconds.
+/// Measures each case with several seeds. A budget covers their sum, in datagrams, kilobytes and
+/// milliseconds.
 fn keep_to_budgets<C>(cases: &[(&str, C, Costs)], measure: impl Fn(&C, u64) -> Costs) {
     let mut wrong = Vec::new();
     for (name, case, budget) in cases {

@@ -1,4 +1,5 @@
-//! Images that no node has written, though their sums are right: a node takes none of them up, and is blank.
+//! Images with valid checksums that no node could have written. A node rejects them and stays
+//! blank.
 
 use coracle::{
     Array, Checksum, ClusterId, EntryId, HardState, Incarnation, Index, MemberId, Node, NodeId,
@@ -16,10 +17,10 @@ mod hash;
 
 type Member<const SLOTS: usize = 16> = Node<Board<Sum, Volatile, 1024, SLOTS>, 2, 2, 2>;
 
-/// Where the words of an image begin, behind mark, version, length and sum.
+/// The offset of an image's words, after the mark, version, length and checksum.
 const WORDS: usize = 24;
 
-/// The words, in their order.
+/// The words, in order.
 const NAMES: [&str; 18] = [
     "cluster",
     "id",
@@ -129,7 +130,7 @@ fn only_a_node_that_has_done_nothing_takes_up_an_image() {
     waiting.tick(Ticks(1));
     assert_eq!(waiting.raft().role(), RoleName::Blank);
     assert_eq!(waiting.resume(&mut image(Some(2))), Err(ResumeError::Running));
-    // The state has a byte too many.
+    // The state has an extra byte.
     let mut other = image(Some(2));
     other.push(0);
     let length = (other.len() - WORDS) as u64;
@@ -140,7 +141,7 @@ fn only_a_node_that_has_done_nothing_takes_up_an_image() {
     assert_eq!(node.resume(&mut image(Some(2))), Err(ResumeError::Running));
 }
 
-/// A node joins an epoch before it gets anything of it.
+/// A node joins an epoch before it receives any of its entries.
 #[test]
 fn a_stored_state_without_an_epoch_has_nothing_else_in_it() {
     let incarnation = Incarnation(5);
@@ -185,7 +186,7 @@ fn every_reason_not_to_continue_is_told_in_words() {
     assert_eq!(reasons.len(), 11, "each is another one");
 }
 
-/// What a cluster of one leaves after this many commands, or before it has formed.
+/// The image of a single-node cluster after this many commands, or before it has formed.
 fn image(commands: Option<u64>) -> Vec<u8> {
     image_of::<16>(commands)
 }
@@ -195,7 +196,7 @@ fn image_of<const SLOTS: usize>(commands: Option<u64>) -> Vec<u8> {
     for command in 0..=commands.unwrap_or(0) {
         if commands.is_some() {
             run(&mut node);
-            // The first one comes before it leads.
+            // The first one arrives before the node leads.
             let _early = node.propose(&command);
         }
     }
@@ -231,7 +232,7 @@ fn read(image: &[u8], name: &str) -> u64 {
     u64::from_le_bytes(image[place(name)].try_into().unwrap())
 }
 
-/// The image with another word, and a sum that is right.
+/// Replaces one word of the image, and fixes the checksum.
 fn write(mut image: Vec<u8>, name: &str, value: u64) -> Vec<u8> {
     image[place(name)].copy_from_slice(&value.to_le_bytes());
     let mut hash = hash::Hash::new((image.len() - WORDS) as u64);

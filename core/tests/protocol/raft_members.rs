@@ -1,4 +1,4 @@
-//! Members: which of them can be a cluster, and what a configuration says of them.
+//! Valid member lists, and the queries on a configuration.
 
 use coracle::{
     Address, Array, Checksum, ClusterId, Configuration, Incarnation, Index, LogSize, Member,
@@ -21,7 +21,8 @@ fn parse(members: &[Member]) -> Option<Configuration<8>> {
     Configuration::of(Index(1), Members::parse(&space[..length])?)
 }
 
-/// Some server can lead, and every majority has a server, which holds what was decided: in each half.
+/// In each half, some server can lead, and every majority includes a server, which stores the
+/// decisions.
 #[test]
 fn members_are_sound_if_no_majority_of_either_half_is_without_a_server() {
     let kinds = [(false, true), (false, false), (true, true)];
@@ -94,7 +95,7 @@ fn a_configuration_says_who_is_in_it() {
 
 type Node = Raft<Array<4096, 128>, Dice, Checksum, 4>;
 
-/// Their ids do not follow the order in which they are named.
+/// Their ids are not in the order in which they are listed.
 #[test]
 fn a_new_cluster_names_its_members_by_ascending_id_with_the_address_that_each_has_said() {
     let ids = [5, 2, 9];
@@ -123,7 +124,7 @@ fn a_new_cluster_names_its_members_by_ascending_id_with_the_address_that_each_ha
         }
         for (to, datagram) in network.into_iter().filter(|(_, datagram)| !datagram.is_empty()) {
             let place = ids.iter().position(|id| NodeId(*id) == to).unwrap();
-            // What a node says of an epoch may come before the other one is in it.
+            // A message of an epoch may arrive before the receiver has joined it.
             let _dropped = nodes[place].receive(&datagram);
         }
     }

@@ -1,5 +1,5 @@
-//! How many chunks of a snapshot are on their way, as in TCP: it doubles in a round trip until the first loss, is
-//! halved then, and grows by one in a round trip from there on.
+//! The congestion window of a snapshot transfer. As in TCP, it doubles every round trip until the
+//! first loss, is then halved, and grows by one per round trip after that.
 
 #[path = "../../src/raft/pace.rs"]
 mod pace;
@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use pace::Pace;
 
-/// Sends as many as may leave, and says how many that were.
+/// Sends as many chunks as allowed, and returns their number.
 fn burst(pace: &mut Pace) -> u32 {
     let sent = (0..1000).take_while(|_| {
         let may_send = pace.may_send();
@@ -20,7 +20,7 @@ fn burst(pace: &mut Pace) -> u32 {
     sent.count().try_into().unwrap()
 }
 
-/// So many leave in each round trip when all that leave arrive, one answer for each.
+/// The chunks sent in each round trip, without loss and with one reply each.
 fn bursts(pace: &mut Pace, rounds: usize) -> Vec<u32> {
     let round = |_| {
         let sent = burst(pace);
@@ -41,10 +41,10 @@ fn after_a_loss_half_as_many_leave_and_one_more_in_each_round_trip() {
     bursts(&mut pace, 3);
     assert_eq!(burst(&mut pace), 44);
     (0..40).for_each(|_| pace.on_answer(1));
-    // By then 64 might have left.
+    // By then the window could be 64.
     pace.on_lost(4);
     assert_eq!(bursts(&mut pace, 4), [32, 33, 34, 35]);
-    // However much is lost, one may leave at once.
+    // Whatever the loss, one chunk may be sent at once.
     for _ in 0..10 {
         burst(&mut pace);
         pace.on_lost(0);
@@ -58,7 +58,7 @@ fn what_was_lost_is_on_its_way_no_longer() {
     assert_eq!(bursts(&mut pace, 1), [1]);
     assert_eq!(burst(&mut pace), 11);
     pace.on_lost(9);
-    // Two are still on their way, of five that may be.
+    // Two are still in flight, with a window of five.
     assert_eq!(burst(&mut pace), 3);
     pace.forget();
     assert_eq!(burst(&mut pace), 5);
@@ -80,7 +80,7 @@ fn after_a_silence_one_chunk_is_tried_whose_answer_may_be_that_of_a_heartbeat() 
     assert_eq!(burst(&mut heartbeat), 22, "the chunk was");
 }
 
-/// Searches through all states of a cluster take two with the same words for one.
+/// Model checkers treat states with equal fingerprints as one.
 #[test]
 fn what_is_known_of_the_pace_is_in_its_words() {
     let (mut known, mut dice) = (HashMap::new(), 1_u64);

@@ -1,4 +1,4 @@
-//! How a leader finds out which datagrams a path takes, where large ones are dropped without a word.
+//! Path MTU discovery, on paths that silently drop large datagrams.
 
 #[path = "../../src/raft/path.rs"]
 mod path;
@@ -7,16 +7,16 @@ use std::collections::HashMap;
 
 use path::Path;
 
-/// What both ends have room for.
+/// The datagram size that both ends support.
 const FULL: u16 = 1200;
 const ANY: u16 = u16::MAX;
-/// For how many heartbeats large ones must be lost.
+/// The number of heartbeats for which large datagrams must be lost.
 const PATIENCE: Option<u8> = Some(3);
 
-/// A path, and the leader's end of it.
+/// A path, and the leader's estimate of it.
 struct Link {
     path: Path,
-    /// The largest datagram that it takes.
+    /// The largest datagram that it carries.
     takes: u16,
     number: u64,
 }
@@ -26,7 +26,7 @@ impl Link {
         Self { path: Path::new(), takes, number: 0 }
     }
 
-    /// One that is known to take datagrams of 600 bytes and none of 1,200.
+    /// A path known to carry 600 bytes, but not 1,200.
     fn narrow(takes: u16) -> Self {
         let mut link = Self::new(700);
         assert_eq!((0..20).position(|_| link.beat(ANY)), Some(5));
@@ -34,8 +34,8 @@ impl Link {
         link
     }
 
-    /// Sends entries of so many bytes, as much as one datagram may hold, and then a heartbeat, which is answered.
-    /// Whether datagrams are smaller from now on.
+    /// Sends as many of these bytes of entries as fit a datagram, then a heartbeat, which is
+    /// answered. Returns whether the datagram size was reduced.
     fn beat(&mut self, entries: u16) -> bool {
         let length = self.path.limit.min(entries).min(FULL);
         self.send(length, entries > length);
@@ -98,7 +98,7 @@ fn no_datagram_is_smaller_than_what_every_path_takes() {
     assert_eq!(sizes, [vec![ANY; 5], vec![600; 6], vec![508; 3]].concat());
 }
 
-/// After how many heartbeats each datagram leaves that is larger than what the path is known to take.
+/// The heartbeat at which each probe is sent.
 fn trials(link: &mut Link, beats: usize) -> Vec<usize> {
     let mut last = 0;
     let mut spans = Vec::new();
@@ -157,7 +157,7 @@ fn silence_says_nothing_about_a_usual_datagram_and_ends_a_trial() {
         link.beat(ANY);
     }
     link.path.on_large(1000, FULL.into(), true);
-    // What follows is smaller, and does not hide the trial.
+    // The next datagram is smaller, and does not hide the probe.
     link.path.on_large(1002, 600, true);
     assert_eq!((link.path.in_doubt, link.path.limit), (1000, 600));
     link.path.on_silence();
@@ -234,7 +234,7 @@ fn a_larger_one_is_twice_as_large_unless_all_fit_that() {
     assert_eq!(sizes, [508, 1016]);
 }
 
-/// Searches through all states of a cluster take two with the same words for one.
+/// Model checkers treat states with equal fingerprints as one.
 #[test]
 fn what_is_known_of_a_path_is_in_its_words() {
     let (mut known, mut dice) = (HashMap::new(), 1_u64);

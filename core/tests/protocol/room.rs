@@ -1,4 +1,4 @@
-//! A cluster of as many nodes as there is room for.
+//! A cluster at its member capacity.
 
 use coracle::{Change, Condition, Crowding};
 

@@ -1,4 +1,4 @@
-//! What a node is told at its start, and how its parts are put together.
+//! Options, construction, and the interfaces between a node's parts.
 
 use std::any::Any;
 use std::mem::MaybeUninit;
@@ -17,7 +17,7 @@ use crate::support::sum::Sum;
 
 #[test]
 fn a_timing_has_the_same_spans_whatever_a_tick_is() {
-    // Ticks in a second, and the shortest retransmission in ticks.
+    // Ticks per second, and the shortest retransmission timeout in ticks.
     for (second, retransmit_min) in
         [(20, 1), (1000, 1), (1999, 1), (2000, 2), (32_768, 32), (1_000_000, 1000)]
     {
@@ -47,7 +47,7 @@ fn a_node_has_room_for_no_more_members_than_the_protocol() {
     assert_eq!((start::<3>(2), start::<3>(3)), (None, too_many(3)));
 }
 
-/// A machine hands what it is given to its parts, by reference.
+/// A state machine passes its sink and source to its parts by reference.
 #[test]
 fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
     fn store(mut sink: impl Sink) -> Result<bool, Full> {
@@ -59,7 +59,7 @@ fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
         source.read(&mut bytes)?;
         Ok((bytes, source.left()))
     }
-    /// Takes what comes later.
+    /// Accepts deferred data.
     struct Patient;
     impl Sink for Patient {
         fn write(&mut self, _: &[u8]) -> Result<(), Full> {
@@ -73,7 +73,7 @@ fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
     let mut sink = heapless::Vec::<u8, 9>::new();
     assert_eq!(store(&mut sink), Ok(false), "what is put off would be lost");
     assert_eq!(store(&mut sink), Err(Full));
-    /// Does not know how long it is.
+    /// Does not know its length.
     struct Endless;
     impl Source for Endless {
         fn read(&mut self, into: &mut [u8]) -> Result<(), BadSnapshot> {
@@ -87,7 +87,7 @@ fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
     assert_eq!((load(&mut source), source), (Err(BadSnapshot), &b"te"[..]));
 }
 
-/// The others wait for a node that is known to store its state.
+/// The other members wait for a node that is known to be durable.
 #[test]
 fn a_node_without_a_durable_storage_says_so() {
     fn is_stored<S: Storage>(storage: S) -> (bool, bool) {
@@ -163,7 +163,7 @@ fn a_function_is_a_source_of_random_numbers_of_any_length() {
     assert_eq!(bytes, [3, 7, 6, 5, 4, 3, 2, 1, 4, 7]);
 }
 
-/// All members travel in one datagram.
+/// The member list must fit one datagram.
 #[test]
 fn a_datagram_has_room_for_all_members_and_their_addresses() {
     let voter = MemberId { id: NodeId(1), incarnation: Incarnation(1) };
@@ -185,7 +185,7 @@ fn a_datagram_has_room_for_all_members_and_their_addresses() {
     }
 }
 
-/// Else a leader would send all of it before it hears that there is no room.
+/// Otherwise a leader would send the whole snapshot before learning that it does not fit.
 #[test]
 fn a_snapshot_that_will_not_fit_is_refused_at_its_first_piece() {
     let mut storage = VolatileSnapshots::new([0; 100], [0; 100]);

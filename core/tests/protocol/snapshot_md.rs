@@ -1,4 +1,5 @@
-//! What `WIRE.md` says of a snapshot: the types below derive it, and read what a node has written.
+//! Checks the snapshot format in `WIRE.md`: the types below derive it, and decode a node's
+//! snapshot.
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
@@ -13,7 +14,7 @@ use crate::support::board::Board;
 use crate::support::dice::Dice;
 use crate::support::sum::Sum;
 
-/// The protocol's own part; the members follow it.
+/// The protocol's header, followed by the members.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Front {
     version: u8,
@@ -29,7 +30,7 @@ struct Front {
     member_bytes: u16,
 }
 
-/// The sessions follow it.
+/// Followed by the sessions.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct SessionsFront {
     version: u8,
@@ -91,7 +92,7 @@ fn a_snapshot_is_as_the_document_says() {
     assert_eq!(restored.node.session_count(), 2);
 }
 
-/// Each byte of what is before the sessions counts: nothing else is taken for it.
+/// Every byte before the sessions is significant.
 #[test]
 fn a_snapshot_with_another_front_is_none() {
     let mut bytes = heapless::Vec::<u8, 256>::new();
@@ -117,7 +118,7 @@ fn a_snapshot_with_another_front_is_none() {
     assert!(!with(33, &[0xff, 0xff]), "more members than there is room for");
 }
 
-/// A cluster of one node, and the number of its clients' last request.
+/// A single-node cluster, and the number of its clients' last request.
 struct Alone {
     node: Node<Board<Sum, Volatile, 1024, 16>, 4, 4, 4>,
     number: u64,
@@ -145,7 +146,7 @@ impl Alone {
         assert_eq!(self.settle(), 1, "one answer");
     }
 
-    /// How many answers left.
+    /// The number of replies sent.
     fn settle(&mut self) -> usize {
         let mut buffer = [0; 1200];
         let mut answers = 0;

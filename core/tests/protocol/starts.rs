@@ -1,4 +1,4 @@
-//! How nodes start: for the first time, and without the storage that they had.
+//! First starts, and starts without the previous storage.
 
 mod first;
 mod forgotten;

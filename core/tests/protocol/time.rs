@@ -1,11 +1,11 @@
-//! Time that drivers tell by a clock of their own.
+//! Drivers that report time from their own clock.
 
 use coracle::{Array, Checksum, ClusterId, NodeId, Options, Raft, RoleName, Ticks, Timing};
 
 use crate::support::dice::Dice;
 
-/// A clock that counts microseconds, a node that counts milliseconds, and a loop that comes round every 400
-/// microseconds: rounded spans would all be zero.
+/// The clock counts microseconds, the node milliseconds, and the loop runs every 400 microseconds.
+/// Rounded intervals would all be zero.
 #[test]
 fn no_time_is_lost_between_two_calls() {
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
@@ -20,7 +20,7 @@ fn no_time_is_lost_between_two_calls() {
     }
     assert_eq!(raft.next_timeout(), Some(first.since(Ticks(39))));
     assert_eq!(raft.role(), RoleName::Blank);
-    // A clock that is set back stops time, and nothing else.
+    // Setting the clock back only pauses time.
     raft.tell_time(Ticks(0));
     assert_eq!(raft.next_timeout(), Some(first.since(Ticks(39))));
 }

@@ -1,4 +1,4 @@
-//! Three nodes in one thread: the shortest way through formation, election, replication and reads.
+//! Three nodes in one thread: the shortest path through formation, election, replication and reads.
 
 use coracle::Reads;
 

@@ -63,7 +63,7 @@ fn a_leader_does_not_propose_what_it_cannot_decode() {
 #[test]
 fn a_member_stops_before_a_committed_command_that_it_cannot_decode() {
     let (mut cluster, leader) = ClusterOf::<Total, 4>::formed(true);
-    // The same log, as a program with more commands continues it.
+    // A program with more commands continues from the same log.
     let mut raft = cluster.node(leader).raft().clone();
     let mut follower = cluster.nodes[(leader + 1) % 3].take().unwrap();
     let known = raft.propose(&[0, 3]).unwrap();
@@ -75,7 +75,7 @@ fn a_member_stops_before_a_committed_command_that_it_cannot_decode() {
             match output {
                 coracle::Output::Transmit(datagram) => {
                     let length = datagram.write(&mut buffer).unwrap();
-                    // It may be for the third node.
+                    // It may be addressed to the third node.
                     let _dropped = Node::receive(&mut follower, 0, &buffer[..length]);
                 }
                 coracle::Output::Persist(write) => write.done(),

@@ -1,6 +1,6 @@
-//! `WIRE.md` says what is on the wire. Every datagram of `WIRE-VECTORS.md` is read and written as
-//! it says there, and the types below, which derive what the library writes by hand, show that it is
-//! postcard.
+//! Checks the wire format against `WIRE.md`. Every datagram in `WIRE-VECTORS.md` must decode and
+//! encode as documented. The types below derive what the library encodes by hand, to show that the
+//! format is postcard.
 
 use std::fmt::Debug;
 
@@ -19,14 +19,14 @@ use crate::support::dice::Dice;
 const WIRE_MD: &str = include_str!("../../WIRE.md");
 const VECTORS_MD: &str = include_str!("../../WIRE-VECTORS.md");
 
-/// A datagram of the page, and what it says of it.
+/// A test vector, and its documented meaning.
 struct Vector {
     bytes: Vec<u8>,
     meaning: String,
 }
 
-/// A block begins with a line of three backticks and `vector`. Its lines are bytes in hexadecimal,
-/// with remarks behind a `#`; from `=` on it is the message as `Debug` writes it.
+/// A block starts with three backticks and `vector`. Its lines hold hexadecimal bytes, with
+/// comments after `#`. From `=` on, it holds the message in `Debug` format.
 fn vectors() -> Vec<Vector> {
     let mut vectors = Vec::new();
     let mut blocks = VECTORS_MD.split("\n```vector\n");
@@ -52,7 +52,7 @@ fn encode(header: &Header, message: &Message<'_>) -> Vec<u8> {
     buffer[..length].to_vec()
 }
 
-/// The same bytes with the seal that belongs to them: what a damaged or hostile sender sends.
+/// Recomputes the seal, as a faulty or hostile sender would.
 fn sealed(content: &[u8]) -> Vec<u8> {
     let mut datagram = content.to_vec();
     datagram.resize(content.len() + Checksum::BYTES, 0);
@@ -65,7 +65,7 @@ fn content(datagram: &[u8]) -> &[u8] {
     &datagram[..datagram.len() - Checksum::BYTES]
 }
 
-/// Where the body begins.
+/// The offset of the body.
 fn body_start(datagram: &[u8]) -> usize {
     match datagram[1] >> 6 {
         0 => HEADER_BYTES,
@@ -97,7 +97,7 @@ fn every_kind_occurs_in_every_form_that_it_has() {
         vectors().iter().map(|vector| (vector.bytes[1] & 0x3f, vector.bytes[1] >> 6)).collect();
     found.sort_unstable();
     found.dedup();
-    // Those of formation are in full; those of an epoch have a tag, or are in full too.
+    // Formation messages have a full header. Those within an epoch may have either form.
     let outside = (1..=4).map(|kind| (kind, 1));
     let inside =
         |kinds: std::ops::RangeInclusive<u8>| kinds.flat_map(|kind| [(kind, 0), (kind, 1)]);
@@ -134,8 +134,8 @@ fn a_truncated_vector_is_rejected_at_every_length() {
     }
 }
 
-/// A run of entries and a list of members end with the datagram: there a whole number of pieces is
-/// well-formed, and all that follows is for the log to check.
+/// Entries and member lists extend to the end of the datagram, so any whole number of them is
+/// well-formed. The log checks the rest.
 #[test]
 fn a_truncated_body_is_rejected_under_a_seal_of_its_own() {
     for Vector { bytes, meaning } in vectors() {
@@ -195,7 +195,7 @@ fn trailing_bytes_are_rejected() {
             let datagram = sealed(&longer);
             match wire::decode(&datagram, &Checksum) {
                 Err(error) => assert_eq!(error, DecodeError::Body, "{meaning}"),
-                // Whoever takes the run finds that it is not made of entries: see below.
+                // The log rejects such a run; see below.
                 Ok((_, Message::Append(append))) => assert_eq!(append.run.last(), Some(&byte)),
                 Ok(_) => panic!("{meaning} with a byte more is a message"),
             }
@@ -213,7 +213,7 @@ fn a_number_in_a_longer_form_is_rejected() {
             _ => 0,
         };
         for place in body_start(&bytes)..content.len() - run {
-            // The last byte of a number, or else a byte of something that gets too long.
+            // Either the last byte of a number, or part of a field that becomes too long.
             if content[place] >= 0x80 {
                 continue;
             }
@@ -222,7 +222,7 @@ fn a_number_in_a_longer_form_is_rejected() {
             let datagram = sealed(&[before, &overlong, &after[1..]].concat());
             match wire::decode(&datagram, &Checksum) {
                 Err(error) => assert_eq!(error, DecodeError::Body, "byte {place} of {meaning}"),
-                // The last byte of an address is no number: this moves what is behind it.
+                // The last byte of an address is not a number, so this shifts the following fields.
                 Ok((_, message)) => {
                     assert!(meaning.contains("Change(Add"), "byte {place} of {meaning}");
                     assert_ne!(format!("{message:?}"), meaning);
@@ -252,7 +252,7 @@ fn a_wrong_seal_is_rejected() {
     }
 }
 
-/// What the document says about its world: the members' epoch, and a tag by hand.
+/// Checks the document's example cluster: its epoch, and a tag computed by hand.
 #[test]
 fn hashes_are_as_the_document_says() {
     let mut epoch = Epoch(0);
@@ -275,7 +275,7 @@ fn hashes_are_as_the_document_says() {
 }
 
 mod fixed {
-    //! Numbers of a fixed width, little-endian.
+    //! Fixed-width little-endian numbers.
     use super::{Deserialize, Serialize};
     use postcard::fixint::le;
 
@@ -287,7 +287,7 @@ mod fixed {
     pub struct U64(#[serde(with = "le")] pub u64);
 }
 
-/// What every datagram begins with.
+/// The header of every datagram.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Prefix {
     version: u8,
@@ -327,7 +327,7 @@ struct VoteReply {
     granted: bool,
 }
 
-/// The run follows it.
+/// Followed by the entries.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct AppendFields {
     term: u64,
@@ -365,7 +365,7 @@ struct ReadReply {
     index: u64,
 }
 
-/// The chunk's own bytes follow it.
+/// Followed by the chunk's data.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct ChunkFields {
     term: u64,
@@ -395,7 +395,7 @@ struct TimeoutNow {
     term: u64,
 }
 
-/// The address follows it.
+/// Followed by the address.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Member {
     id: fixed::U32,
@@ -417,7 +417,7 @@ enum MemberPart {
     Demoted,
 }
 
-/// The data follow it.
+/// Followed by the data.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct EntryHead {
     length: fixed::U16,
@@ -432,7 +432,7 @@ enum EntryKind {
     Command,
 }
 
-/// Reads one value, finds that postcard writes the same bytes, and gives what follows.
+/// Decodes one value, checks that postcard encodes it to the same bytes, and returns the rest.
 fn take<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) -> (T, &[u8]) {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes).expect("postcard reads it");
     let mut again = [0; 256];
@@ -483,7 +483,7 @@ fn the_header_is_postcard() {
     }
 }
 
-/// Those that the library writes by hand.
+/// The bodies that the library encodes by hand.
 #[test]
 fn the_bodies_are_postcard() {
     let mut compared = 0;
@@ -552,7 +552,7 @@ fn the_bodies_are_postcard() {
                 check_payload(reply.answer);
                 compared -= 1;
             }
-            // Derived in the library itself.
+            // The library's own types derive these.
             Message::Hello(_)
             | Message::HelloReply(_)
             | Message::BootReply(_)
@@ -592,7 +592,7 @@ fn compare_members(members: Members<'_>, mut rest: &[u8]) {
     assert!(rest.is_empty());
 }
 
-/// What is within some answers is the library's own, in its one encoding.
+/// Some answers embed library types, which have a single encoding.
 fn check_payload(answer: Answer<'_>) {
     if let Answer::Status(status) = answer {
         let status = Status::decode(status).expect("a status");
@@ -630,8 +630,8 @@ fn an_entry_is_postcard() {
 
 type Blank = Raft<Array<1024, 16>, Dice, Checksum, 4>;
 
-/// `decode` leaves the run to the log: there every truncation within an entry and every byte too
-/// many is found, and nothing of the run is taken.
+/// `decode` leaves the entries to the log, which rejects the whole run if an entry is truncated or
+/// has extra bytes.
 #[test]
 fn a_run_that_is_not_made_of_entries_is_not_taken() {
     let entry = [3, 0, 4, 2, 7];
@@ -649,7 +649,7 @@ fn a_run_that_is_not_made_of_entries_is_not_taken() {
     assert_eq!(last_after(&entry), Index(1));
 }
 
-/// The last entry of a blank node that was sent this run as the first of its epoch.
+/// The last entry of a blank node after it receives this run as the first of its epoch.
 fn last_after(run: &[u8]) -> Index {
     let cluster = ClusterId(1);
     let options = Options::new(cluster, NodeId(1), Timing::from_heartbeat(Ticks(10)));
@@ -671,7 +671,7 @@ fn last_after(run: &[u8]) -> Index {
     raft.last().index
 }
 
-/// The document's list of what members must be.
+/// Checks the documented rules for member lists.
 #[test]
 fn members_are_well_formed_or_not_taken() {
     let with_log =

@@ -1,4 +1,4 @@
-//! Errors are sentences, and go where errors go.
+//! Errors print as sentences, and implement `Error`.
 
 use std::error::Error;
 

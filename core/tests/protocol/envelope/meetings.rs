@@ -1,4 +1,4 @@
-//! Processes that meet again, are elsewhere, or find no place.
+//! Handshakes with processes that restart, move, or find the table full.
 
 use coracle::message::Want;
 use coracle::{Key, Refused};
@@ -9,7 +9,7 @@ fn client(address: u32) -> Process {
     Process::new(address, 1, &[SECRET.client().unwrap()])
 }
 
-/// What a process answers to this, if that is not refused.
+/// A process's reply to this datagram, unless it is refused.
 fn answered(process: &mut Process, sent: &Sent) -> Sent {
     process.receive(sent).unwrap().1.unwrap()
 }
@@ -20,7 +20,7 @@ fn a_client_that_has_met_its_node_lately_stays_when_others_lose_their_places() {
     say(&mut all, 101, 1, b"");
     tick(&mut all, 90);
     say(&mut all, 101, 1, b"");
-    // A hundred beats after its start a node looks who is gone.
+    // A hundred beats after its start, a node sweeps for silent peers.
     tick(&mut all, 15);
     let wish = request(Want::Status);
     let sealed = all[1].send(1, &wish).pop().unwrap();
@@ -48,8 +48,8 @@ fn a_server_that_is_met_again_leaves_the_answers_of_others_as_good_as_they_were(
     assert!(client.receive(&again).is_ok() && client.receive(&new).is_ok());
 }
 
-/// A server was met at 1 and has said something. Then another one is there, and somebody repeats all that the first
-/// one has ever sent.
+/// A server at address 1 completes a handshake and sends. Then another takes its address, and an
+/// attacker replays all of the first one's datagrams.
 #[test]
 fn what_a_server_has_said_is_not_taken_again_when_it_has_lost_its_place() {
     let (mut client, mut server) = (client(101), Process::new(1, 1, &[SECRET]));
@@ -65,7 +65,8 @@ fn what_a_server_has_said_is_not_taken_again_when_it_has_lost_its_place() {
     assert_eq!(client.receive(&said), Err(Refused::Unknown));
 }
 
-/// A server that was started anew is met at both of its addresses, and one of them is another server's later.
+/// A restarted server is reached at both of its addresses, one of which later passes to another
+/// server.
 #[test]
 fn a_server_that_is_met_at_another_address_is_not_known_at_the_first_one_any_more() {
     let mut client = client(101);
@@ -94,7 +95,7 @@ fn a_member_that_takes_only_what_is_sealed_is_spoken_to_like_that() {
     let mut all = [Process::new(1, 1, &[Key::Plain, SECRET]), Process::new(2, 1, &[SECRET])];
     say(&mut all, 2, 1, b"");
     assert!(say(&mut all, 2, 1, b"sealed") && say(&mut all, 1, 2, b"sealed too"));
-    // It may have got another key since.
+    // Its key may have changed since.
     tick(&mut all, 5);
     assert_eq!(all[0].send(2, b"in clear"), [(1, 2, b"in clear".to_vec())]);
 }
@@ -106,7 +107,7 @@ fn a_member_without_a_place_waits_until_another_one_can_never_be_believed_again(
         say(all, from, 1, b"");
         say(all, from, 1, b"heard")
     };
-    // Node 1 knows four others, and goes on hearing them.
+    // Node 1 knows four others, and keeps hearing them.
     for _ in 0..30 {
         assert!((2..=5).all(|from| is_met(&mut all, from)));
         assert!(!is_met(&mut all, 6));

@@ -1,4 +1,4 @@
-//! Processes at addresses that seal what they say, and the datagrams between them.
+//! Processes that seal their datagrams, and the network between them.
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
@@ -16,7 +16,7 @@ pub struct Process {
     pub envelope: Envelope<u32, 4, 3>,
 }
 
-/// What is on its way: from, to, and the bytes.
+/// A datagram in flight: sender, receiver and bytes.
 pub type Sent = (u32, u32, Vec<u8>);
 
 impl Process {
@@ -36,7 +36,7 @@ impl Process {
         }
     }
 
-    /// What leaves when this is to be sent: nothing, a greeting, the datagram, or both.
+    /// The datagrams that result from sending this: none, a greeting, the datagram, or both.
     pub fn send(&mut self, to: u32, datagram: &[u8]) -> Vec<Sent> {
         let (mut sent, mut space) = (Vec::new(), [0; MEETING_BYTES]);
         let destination = self.destination(to);
@@ -51,7 +51,7 @@ impl Process {
         sent
     }
 
-    /// What it is told by this, and what it answers.
+    /// Handles a datagram, and returns its content and the replies.
     pub fn receive(
         &mut self,
         (from, _, bytes): &Sent,
@@ -67,7 +67,7 @@ impl Process {
     }
 }
 
-/// Delivers this and all that answers it, and gives what was told to whom.
+/// Delivers this datagram and all replies, and returns what each process received.
 pub fn deliver(processes: &mut [Process], sent: Vec<Sent>) -> Vec<(u32, Vec<u8>)> {
     let (mut sent, mut told) = (std::collections::VecDeque::from(sent), Vec::new());
     while let Some(datagram) = sent.pop_front() {
@@ -88,14 +88,14 @@ pub fn tick(processes: &mut [Process], beats: u64) {
     }
 }
 
-/// Has `from` say this to `to`, and says whether it arrived.
+/// Sends this from `from` to `to`, and returns whether it arrived.
 pub fn say(processes: &mut [Process], from: u32, to: u32, text: &[u8]) -> bool {
     let place = processes.iter().position(|process| process.address == from).unwrap();
     let sent = processes[place].send(to, text);
     deliver(processes, sent).contains(&(to, text.to_vec()))
 }
 
-/// A client's request for this.
+/// Builds a client's request.
 pub fn request(want: Want<'_>) -> Vec<u8> {
     let route = ClientRoute { cluster: ClusterId(1), epoch: Epoch(0), client: ClientId(9) };
     let header = Header { number: 1, route: Route::Client(route) };
@@ -109,7 +109,7 @@ pub fn members(keys: &[Key]) -> [Process; 3] {
     [1, 2, 3].map(|address| Process::new(address, 1, keys))
 }
 
-/// Has a process meet a node, under this address.
+/// Completes a handshake between a process at this address and a node.
 pub fn meet(process: &mut Process, node: &mut Process, at: u32) {
     let to = node.address;
     let greeting = process.send(to, b"").remove(0);
@@ -118,7 +118,7 @@ pub fn meet(process: &mut Process, node: &mut Process, at: u32) {
     node.receive(&(at, to, proof.2)).unwrap();
 }
 
-/// What a node answers to a request that has come from this address.
+/// A node's reply to a request from this address.
 pub fn answer(node: &mut Process, at: u32) -> Sent {
     let mut buffer = [0; ENVELOPE_BYTES + 6];
     buffer[ENVELOPE_FRONT..][..6].copy_from_slice(b"answer");

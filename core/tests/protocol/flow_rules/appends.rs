@@ -9,7 +9,7 @@ use super::harness::{
     options, voters,
 };
 
-/// A leader that may have much on its way, whose followers have all that there is.
+/// A leader with a large window, whose followers are up to date.
 fn leader(options: &Options) -> Bench<Large> {
     let mut bench = Bench::tuned(options, Large::fresh(), voters(3), (1, None), &[1]);
     bench.disk.is_forgetful = true;
@@ -21,7 +21,7 @@ fn wide() -> Options {
     Options { window_bytes: 4096, ..options(TWO) }
 }
 
-/// The last entry that left for this node, and how many datagrams had any.
+/// The last entry sent to this node, and the number of datagrams with entries.
 fn reached(sent: &Sent, to: NodeId) -> (Index, usize) {
     let ends =
         sent.appends_to(to).filter(|(_, append)| !append.run.is_empty()).map(|(_, append)| {
@@ -42,7 +42,7 @@ fn commands_that_fill_several_datagrams_all_leave_at_once() {
     }
 }
 
-/// What was not acknowledged goes again with what is new, unless the memory of the log ends between them.
+/// Unacknowledged entries are repeated with new ones, unless the ring wraps between them.
 #[test]
 fn a_command_takes_one_datagram_to_each_follower_wherever_it_lies_in_the_log() {
     let mut bench = Bench::leader(&[1]);
@@ -59,14 +59,14 @@ fn a_command_takes_one_datagram_to_each_follower_wherever_it_lies_in_the_log() {
             bench.accepts(&second, peer);
         }
         bench.drive();
-        // What is left wanders through the memory.
+        // The remaining entries move around the ring.
         bench.raft.compact(Index(last.0 - 4));
     }
     let repeats = bench.raft.counters().repeats - before;
     assert!((150..200).contains(&repeats), "{repeats} of 200 datagrams repeated what was before");
 }
 
-/// Otherwise it could be the only one that has the latest log, and would vote for no other node.
+/// Otherwise it could be the only node with the latest log, and would vote for no other.
 #[test]
 fn a_member_without_a_vote_gets_what_is_committed_and_no_more() {
     let mut members = voters(3);
@@ -119,12 +119,12 @@ fn a_follower_that_answers_and_takes_nothing_gets_one_datagram_at_a_time() {
     assert_eq!(reached(&bench.drive(), THREE).1, 3);
 }
 
-/// How many entries the latest datagram to node 3 has.
+/// The number of entries in the latest datagram to node 3.
 fn length(sent: &Sent) -> usize {
     sent.append_to(THREE).map_or(0, |append| entries(append.run).count())
 }
 
-/// Until then all that was not acknowledged goes with each new command.
+/// Until then, each new command repeats all unacknowledged entries.
 #[test]
 fn an_answer_to_what_left_before_a_silence_shows_that_nothing_was_lost() {
     for (is_early_answered, is_late, most) in [(false, true, 1), (true, true, 1), (false, false, 3)]
@@ -137,7 +137,7 @@ fn an_answer_to_what_left_before_a_silence_shows_that_nothing_was_lost() {
         let command = bench.propose(b"a").index.0;
         let first = bench.drive();
         bench.accepts(&first, ONE);
-        // It comes again when the timer has run out.
+        // It is resent when the timer expires.
         let mut again = Sent::new();
         while length(&again) == 0 {
             again = bench.pass(Ticks(1));
@@ -156,7 +156,7 @@ fn an_answer_to_what_left_before_a_silence_shows_that_nothing_was_lost() {
     }
 }
 
-/// Where answers come within a few ticks.
+/// On a network where replies take a few ticks.
 #[test]
 fn a_busy_follower_has_a_fiftieth_of_a_heartbeat_to_answer_until_something_was_lost() {
     let timing = Timing::from_heartbeat(Ticks(5000));
@@ -190,7 +190,7 @@ fn a_busy_follower_has_a_fiftieth_of_a_heartbeat_to_answer_until_something_was_l
     assert!((2..10).contains(&wait), "{wait} ticks");
 }
 
-/// As far as anybody knows, it is as far away as the others.
+/// An unmeasured follower is assumed to be as distant as the others.
 #[test]
 fn a_follower_that_has_never_answered_is_given_half_as_much_time_again_as_the_slowest() {
     let mut bench = Bench::tuned(&wide(), Large::fresh(), voters(3), (1, None), &[1]);
@@ -229,7 +229,7 @@ fn a_question_for_a_read_that_is_lost_is_asked_again_less_and_less_often() {
     }
 }
 
-/// Searches through all states of a cluster would take both for one.
+/// Otherwise model checkers would treat both states as one.
 #[test]
 fn a_read_that_waits_for_the_next_round_is_part_of_what_a_leader_remembers() {
     let mut bench = Bench::leader(&[1]);

@@ -1,4 +1,4 @@
-//! Nodes that are not known, and members that come and go.
+//! Unknown nodes, and members that join and leave.
 
 use coracle::message::{HELLO_PADDING, Hello, HelloReply, Message, Standing};
 use coracle::{
@@ -23,7 +23,7 @@ fn a_piece_of_another_clusters_snapshot_is_dropped() {
     }
 }
 
-/// A pre-vote alone leaves it blank, and it waits for those that it was started with.
+/// A pre-vote leaves the node blank, still waiting for its initial id list.
 #[test]
 fn a_blank_node_joins_a_leader_or_a_candidate_that_became_a_member_after_it_was_set_up() {
     let epoch = Epoch(5);
@@ -61,7 +61,7 @@ fn members_that_another_leader_names_at_the_same_place_count_instead() {
     }
 }
 
-/// What only a lost leader has said of it does not count.
+/// A claim made only by a lost leader does not count.
 #[test]
 fn a_member_learns_from_a_snapshot_that_it_is_none_any_more() {
     let others = || voters(4).into_iter().filter(|voter| voter.member.id != TWO).collect();
@@ -89,7 +89,7 @@ fn a_member_learns_from_a_snapshot_that_it_is_none_any_more() {
     assert!(!leaves(bench, 2));
 }
 
-/// A log of 16 entries, of which 4 are kept for the first ones of new terms.
+/// A log of 16 entries, of which 4 are reserved for the first entries of new terms.
 #[test]
 fn where_a_log_is_nearly_full_of_first_entries_the_disk_knows_that_they_are_committed() {
     for (count, is_known) in [(6, false), (11, false), (12, true)] {

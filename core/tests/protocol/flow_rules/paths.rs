@@ -1,4 +1,4 @@
-//! Paths that drop large datagrams without a word.
+//! Paths that silently drop large datagrams.
 
 use coracle::message::{Message, VoteReply};
 use coracle::wire::{self, Header, Introduction, Route};
@@ -12,12 +12,12 @@ use super::harness::{
     matched, member, mismatch, timing,
 };
 
-/// Node 2 leads term 2, and node 1 has all that there is. What node 3 says is up to the test.
+/// Node 2 leads term 2, and node 1 is up to date. The test controls node 3.
 struct Leader {
     raft: Box<Raft<Array<65_536, 1024>, Random, Checksum, 4>>,
     to_us: Introduction,
     heard: u64,
-    /// How much time passes at once.
+    /// The duration of one step.
     step: Ticks,
 }
 
@@ -43,7 +43,7 @@ impl Leader {
         leader
     }
 
-    /// A heartbeat passes, in which node 3 answers each datagram so, by its number, content and length.
+    /// Runs for a heartbeat. Node 3 answers each datagram based on its number, content and length.
     fn beat(&mut self, three: &mut dyn FnMut(u64, Message<'_>, usize) -> Option<Message<'static>>) {
         for _ in 0..HEARTBEAT.0 / self.step.0 {
             self.raft.tick(self.step);
@@ -51,7 +51,7 @@ impl Leader {
         }
     }
 
-    /// All that there is to send leaves, and then the answers come, if there are any.
+    /// Sends all pending datagrams, then delivers any replies.
     fn exchange(
         &mut self,
         three: &mut dyn FnMut(u64, Message<'_>, usize) -> Option<Message<'static>>,
@@ -114,7 +114,7 @@ impl Leader {
         self.raft.receive(&buffer[..length]).unwrap();
     }
 
-    /// After how many of these heartbeats datagrams to node 3 are smaller, with so many commands before each.
+    /// The heartbeat at which datagrams to node 3 shrink, with this many commands before each.
     fn narrows(
         &mut self,
         (beats, commands): (usize, usize),
@@ -128,7 +128,8 @@ impl Leader {
     }
 }
 
-/// It would begin anew with those, and answers none while its medium is at work. One that answers gets large ones.
+/// Smaller chunks would restart the transfer, and a follower answers none while its storage is
+/// busy. One that answers keeps getting large ones.
 #[test]
 fn the_more_a_follower_has_of_a_snapshot_the_later_it_gets_smaller_pieces() {
     for (part, answers, step, beats) in [

@@ -1,4 +1,4 @@
-//! When a leader drops entries, and what becomes of the followers that lack them.
+//! When a leader compacts its log, and what happens to followers that lack the dropped entries.
 
 use coracle::message::Message;
 use coracle::{
@@ -37,7 +37,7 @@ fn only_a_leader_wants_a_snapshot_for_a_follower_and_not_soon_after_there_was_no
     assert!(!bench.raft.wants_snapshot());
 }
 
-/// Three eighths of the log are free, or no follower would be thought of.
+/// Three eighths of the log must be free, or followers are not considered.
 #[test]
 fn a_snapshot_lets_the_log_drop_all_but_an_eighth_and_what_followers_are_about_to_get() {
     let options = Options { window_bytes: 4096, ..options(TWO) };
@@ -95,7 +95,7 @@ fn entries_that_all_have_are_dropped_when_they_are_more_than_a_quarter() {
     assert_eq!(bench.raft.last().index, Index(40));
 }
 
-/// It is told for a while that it is none, and may lack what was dropped.
+/// A removed member is notified for a while, and may lack compacted entries.
 #[test]
 fn a_member_that_was_removed_is_sent_no_snapshot_that_ends_before_the_log() {
     let mut bench = sending(voters(3));
@@ -132,8 +132,8 @@ fn a_piece_that_cannot_be_read_is_not_offered_without_end_but_again_later() {
     }
 }
 
-/// Another leader sent it that snapshot, or this one did before it lost its office. What it has said before it
-/// refused an entry is old.
+/// That snapshot came from another leader, or from this one in an earlier term. Replies from before
+/// the follower rejected an entry are stale.
 #[test]
 fn a_follower_that_gathers_a_snapshot_is_sent_one_at_once() {
     let mut bench = behind(4);
@@ -170,7 +170,7 @@ fn a_transfer_counts_as_cut_short_and_is_waited_for_when_some_of_it_was_taken() 
     }
 }
 
-/// Before that it must make room for that entry.
+/// It must first make space for that entry.
 #[test]
 fn a_leader_with_a_full_log_waits_for_a_follower_once_its_first_entry_is_committed() {
     for is_awaited in [false, true] {
@@ -306,8 +306,8 @@ fn a_follower_that_is_far_away_is_waited_for_longer_and_others_that_have_all_cha
     assert!(far > 2 * near, "{far} ticks, and {near}");
 }
 
-/// For how many ticks the log stays full for node 3, which takes a piece now and then. Its first answers take so many
-/// ticks; the others have all entries.
+/// The number of ticks for which the log stays full for node 3, which accepts a chunk now and then.
+/// Its first replies take the given delay; the other nodes have all entries.
 fn patience(count: u32, delay: u64) -> u64 {
     let options = Options { snapshot_chunks: 16, ..tight(8) };
     let mut members = voters(count);
@@ -349,7 +349,8 @@ fn patience(count: u32, delay: u64) -> u64 {
 /// A leader that is sending a snapshot to node 3.
 struct Group {
     bench: Bench<Large>,
-    /// The number of the first datagram with a piece since the last answer, and how many pieces are there.
+    /// The number of the first chunk datagram since the last reply, and the number of chunks
+    /// received.
     piece: Option<u64>,
     upto: u32,
 }
@@ -359,7 +360,7 @@ impl Group {
         self.bench.peers().into_iter().filter(|peer| *peer != THREE).collect()
     }
 
-    /// Time passes, in which all but node 3 answer at once.
+    /// Advances time, while all nodes but node 3 reply at once.
     fn pass(&mut self, ticks: u64) {
         for tick in 0..=ticks {
             self.bench.raft.tick(Ticks(u64::from(tick > 0)));
@@ -384,7 +385,7 @@ impl Group {
         }
     }
 
-    /// Node 3 takes one more piece, and says so.
+    /// Node 3 accepts and acknowledges one more chunk.
     fn take(&mut self) {
         self.upto += 1;
         let echo = self.piece.take().expect("a piece has left");

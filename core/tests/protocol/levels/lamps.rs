@@ -1,4 +1,5 @@
-//! A state machine with two levels of commands: a sum, and lamps that burn for a time or while they are kept.
+//! A state machine with several command levels: a sum, and lamps that stay on for a duration or
+//! while they are renewed.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +9,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
     Add(u64),
-    /// Level 2: a lamp that goes out after so many milliseconds.
+    /// Level 2: a lamp that turns off after this many milliseconds.
     Light(u64),
-    /// Level 2: a lamp that goes out when it was not renewed for so long.
+    /// Level 2: a lamp that turns off unless it is renewed within this duration.
     Keep(u64),
-    /// Of leaders only: these go out; none if only time has to pass.
+    /// Proposed only by leaders: turns these lamps off. Empty if it only advances time.
     Out(Option<u64>),
     /// Level 3.
     Later,
@@ -24,20 +25,20 @@ pub enum Query {
     Renew(u64),
 }
 
-/// What is replicated, and what a leader remembers.
+/// The replicated state, and the leader's local state.
 #[derive(Clone, Debug)]
 pub struct Lamps {
     era: Era,
     pub sum: u64,
-    /// When each lamp goes out, by the index that has lit it.
+    /// When each lamp turns off, keyed by the index that lit it.
     pub burning: BTreeMap<u64, u64>,
-    /// The span of each lamp that is kept.
+    /// The duration of each renewable lamp.
     pub kept: BTreeMap<u64, u64>,
     heard: BTreeMap<u64, Time>,
     ending: Option<u64>,
     /// All moments, in order.
     pub moments: Vec<Moment>,
-    /// How often it was told that its node leads.
+    /// How many times it was told that its node leads.
     pub offices: usize,
 }
 
@@ -135,7 +136,7 @@ impl StateMachine for Lamps {
         }
     }
 
-    /// The program that knows level 3 does not do without it.
+    /// A program that knows level 3 requires it.
     fn wanted_level(&self) -> u8 {
         if self.era.known() == 3 { 3 } else { 1 }
     }

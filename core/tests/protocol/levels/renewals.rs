@@ -1,4 +1,4 @@
-//! What clients keep alive at the leader, without an entry in the log.
+//! Keep-alives, which the leader handles without a log entry.
 
 use coracle::message::{Answer, Message, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
@@ -11,7 +11,7 @@ use crate::support::cluster::HEARTBEAT;
 
 const SPAN: u64 = 1000;
 
-/// Has a client ask a node, and gives the datagram with which it has answered within half a heartbeat.
+/// Sends a client's request, and returns the reply that arrives within half a heartbeat.
 pub fn ask(cluster: &mut Cluster, place: usize, want: Want<'_>, epoch: Epoch) -> Option<Vec<u8>> {
     let request = Request { want, padding: &[0; 100] };
     let route = ClientRoute { cluster: ClusterId(7), epoch, client: ClientId(5) };
@@ -25,7 +25,7 @@ pub fn ask(cluster: &mut Cluster, place: usize, want: Want<'_>, epoch: Epoch) ->
     cluster.answers.pop()
 }
 
-/// Asks a node to keep a lamp alive, and says what it has answered.
+/// Asks a node to renew a lamp, and returns its answer.
 fn renew(cluster: &mut Cluster, place: usize, lamp: u64, epoch: Epoch) -> Option<Told> {
     let mut space = [0; 16];
     let query = postcard::to_slice(&Query::Renew(lamp), &mut space).unwrap();
@@ -120,7 +120,7 @@ fn a_leader_that_was_stopped_begins_anew() {
     propose(&mut cluster, &Command::Keep(SPAN)).unwrap();
     let leader = cluster.leader();
     let offices = cluster.node(leader).machine().offices;
-    // Its own clock jumps, though the others have heard it all the time.
+    // Its clock jumps, although the others heard it throughout.
     let pause = coracle::Ticks(4 * HEARTBEAT);
     cluster.node(leader).tick(pause);
     cluster.settle();
@@ -131,7 +131,7 @@ fn a_leader_that_was_stopped_begins_anew() {
     assert!(cluster.node(leader).raft().commit() > Index(0));
 }
 
-/// It may be the one whose epoch never was.
+/// The node's own epoch may be the one that never committed.
 #[test]
 fn a_node_that_has_lost_its_data_ends_nothing_of_another_epoch() {
     let mut cluster = formed(5, [2; 3]);

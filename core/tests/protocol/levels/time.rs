@@ -1,4 +1,4 @@
-//! The cluster's time: nothing ends early, whatever happens to nodes and their clocks.
+//! Cluster time: nothing expires early, whatever happens to nodes and their clocks.
 
 use coracle::{Array, Checksum, ClusterId, Node, NodeId, Options, Raft, Ticks, Timing, Volatile};
 
@@ -15,7 +15,7 @@ fn lamps(cluster: &Cluster) -> usize {
     cluster.running().map(|node| node.machine().burning.len()).max().unwrap()
 }
 
-/// Runs until the lamp is out, and says after how many milliseconds.
+/// Runs until the lamp is off, and returns the elapsed milliseconds.
 fn burns_for(cluster: &mut Cluster) -> u64 {
     let begin = cluster.now;
     while lamps(cluster) > 0 {
@@ -40,7 +40,7 @@ fn a_lamp_goes_out_by_itself_in_an_idle_cluster() {
     );
 }
 
-/// Its driver sleeps until the node says that something is due.
+/// The driver sleeps until the node's next timeout.
 #[test]
 fn a_leader_says_when_a_lamp_is_to_go_out() {
     let mut cluster = formed(1, [2; 3]);
@@ -87,7 +87,7 @@ fn nothing_ends_early_through_elections_restarts_and_clocks_that_differ() {
                 _ => cluster.pass(HEARTBEAT),
             }
             if let Some(since) = lit.filter(|_| lamps(&cluster) == 0) {
-                // Clocks that count the span may be one percent quick.
+                // The clocks that measure the duration may be one percent fast.
                 let burnt = (cluster.now - since) / 1000;
                 assert!(burnt >= SPAN * 98 / 100, "seed {seed}: out after {burnt} ms");
                 lit = None;
@@ -123,7 +123,7 @@ fn time_goes_on_under_a_steady_load() {
     while lamps(&cluster) > 0 {
         let leader = cluster.leader();
         cluster.node(leader).propose(&Command::Add(1)).unwrap();
-        // Each command is applied before the next one comes, and less than a millisecond has passed.
+        // Each command is applied before the next, less than a millisecond later.
         cluster.pass(700);
         assert!(cluster.now - begin < 2 * SPAN * 1000, "time stands still");
     }
@@ -146,13 +146,13 @@ fn a_node_says_for_how_long_it_has_been_in_its_epoch() {
         ages(&cluster)
     );
 
-    // After a restart it counts anew, for it cannot know how long it was away.
+    // The timer restarts with the node, which cannot know how long it was down.
     cluster.stop(2);
     cluster.start(2, true);
     cluster.pass(1_000_000);
     assert!(ages(&cluster)[2] <= 1000, "{:?}", ages(&cluster));
 
-    // All have lost their data, and form another epoch.
+    // All nodes lose their data, and form another epoch.
     let begin = cluster.now;
     (0..3).for_each(|place| cluster.stop(place));
     (0..3).for_each(|place| cluster.start(place, false));
@@ -166,7 +166,7 @@ fn a_node_says_for_how_long_it_has_been_in_its_epoch() {
     );
 }
 
-/// Its clock begins at zero again, and the cluster's time goes on from where it was.
+/// The node's clock restarts at zero, and cluster time continues.
 #[test]
 fn a_lamp_goes_out_in_time_behind_an_update_of_the_program() {
     type Alone = Node<Board<Lamps>, 1, 1, 1>;

@@ -1,4 +1,4 @@
-//! How new kinds of commands come into a running cluster.
+//! Introducing new commands into a running cluster.
 
 use coracle::message::{Answer, Message, Refusal, Want};
 use coracle::{
@@ -11,7 +11,7 @@ use super::renewals::ask;
 use super::{Cluster, Member, formed};
 use crate::support::cluster::{HEARTBEAT, LATENCY};
 
-/// Proposes on the leader until that is taken, for a second at most. Returns the entry's index.
+/// Retries a proposal on the leader for up to a second, and returns the entry's index.
 pub fn propose(cluster: &mut Cluster, command: &Command) -> Option<u64> {
     for _beat in 0..20 {
         let leader = cluster.leader();
@@ -56,7 +56,7 @@ fn a_member_is_waited_for_when_something_new_was_asked_for_and_not_before() {
     for seed in 0..5 {
         let mut cluster = formed(seed, [2, 2, 1]);
         let leader = cluster.leader();
-        // An earlier program leads, and knows of nothing new.
+        // An older version leads, and knows no new commands.
         if leader == 2 {
             continue;
         }
@@ -68,7 +68,7 @@ fn a_member_is_waited_for_when_something_new_was_asked_for_and_not_before() {
         assert_eq!(waits_for(&mut cluster), None, "seed {seed}");
         let proposed = cluster.node(leader).propose(&Command::Light(50));
         assert_eq!(proposed, Err(ProposeError::NotReady), "seed {seed}");
-        // The other one answers that it knows of it.
+        // The other member confirms the level.
         cluster.pass(HEARTBEAT / 10);
         assert_eq!(waits_for(&mut cluster), Some(3), "seed {seed}");
         asked += 1;
@@ -87,7 +87,7 @@ fn nothing_new_enters_the_log_while_a_member_does_not_know_it() {
     if leader < 2 {
         assert_eq!((upgrade.level, upgrade.waits_for.map(|id| id.0)), (1, Some(3)));
     }
-    // Its program is replaced.
+    // Upgrade its program.
     cluster.stop(2);
     super::LEVELS.set([2; 3]);
     cluster.start(2, true);
@@ -113,7 +113,7 @@ fn a_machine_that_needs_a_later_level_has_its_cluster_reach_it() {
     assert!(propose(&mut cluster, &Command::Add(1)).is_some());
 }
 
-/// The leader asks for its machine too, and that does not begin the client's wait anew.
+/// The leader also asks on behalf of its state machine, which must not restart the client's wait.
 #[test]
 fn a_client_is_refused_in_time_though_the_machine_needs_the_level_too() {
     let mut cluster = formed(8, [3, 3, 2]);
@@ -170,7 +170,7 @@ fn snapshots_change_only_when_something_new_was_used() {
     propose(&mut cluster, &Command::Light(5000)).unwrap();
     let mut new = heapless::Vec::<u8, 400>::new();
     cluster.node(leader).snapshot(&mut new).unwrap();
-    // The sessions follow the members, whose length stands at 33.
+    // The sessions follow the members, whose length is at offset 33.
     let sessions = 35 + usize::from(u16::from_le_bytes([old[33], old[34]]));
     assert_eq!((old[sessions], new[sessions], new[sessions + 1]), (1, 2, 2));
     for (known, is_read) in [(1, [true, false]), (2, [true, true])] {
@@ -194,7 +194,7 @@ fn an_entry_of_a_later_level_is_a_command_with_a_time() {
     assert!(entry.content().len() < entry.data.len());
 }
 
-/// Since then its program may have been replaced by an earlier one, as long as nothing new was used.
+/// It may have been downgraded since, as long as no new command was used.
 #[test]
 fn what_a_member_has_said_it_knows_counts_in_that_term_alone() {
     let of_first = |seed: &u64| formed(*seed, [2, 2, 1]).leader() == 0;
@@ -259,7 +259,7 @@ fn nobody_is_waited_for_where_the_latest_level_is_reached() {
     let mut cluster = formed(9, [2; 3]);
     propose(&mut cluster, &Command::Light(50)).unwrap();
     let leader = cluster.leader();
-    // A member comes back without its data, and nobody has asked it yet.
+    // A member returns without its data, and has not been asked yet.
     let place = (leader + 1) % 3;
     cluster.stop(place);
     cluster.disks[place] = crate::support::cluster::Disk::default();
@@ -282,18 +282,18 @@ fn a_follower_says_who_leads_at_each_level() {
     }
 }
 
-/// Has a node hear all that another one has to say.
+/// Delivers all of one node's pending datagrams to another.
 fn say_all(from: &mut Member, to: &mut Member) {
     let mut buffer = [0; 1200];
     while let Some(event) = from.poll(&mut buffer).unwrap() {
         if let Event::Send { datagram, .. } = event {
-            // It may be for a third one.
+            // It may be addressed to a third node.
             let _dropped = to.receive(0, datagram);
         }
     }
 }
 
-/// A new leader has the first entry of a level in its log, and has not applied it.
+/// A new leader holds the first entry of a level, but has not applied it.
 #[test]
 fn a_command_of_the_first_level_behind_one_of_the_second_takes_effect() {
     let mut cluster = formed(11, [2; 3]);
@@ -309,7 +309,7 @@ fn a_command_of_the_first_level_behind_one_of_the_second_takes_effect() {
     let places = [next, 3 - leader - next];
     let mut nodes = places.map(|place| cluster.nodes[place].take().unwrap());
     let [new, follower] = &mut nodes;
-    // A client's command comes right behind the datagram by which all is committed.
+    // A client's command arrives right after the datagram that commits everything.
     new.tick(Ticks(HEARTBEAT));
     say_all(new, follower);
     say_all(follower, new);

@@ -1,11 +1,11 @@
-//! Commands, until all members have applied them.
+//! The cost of commands, until all members have applied them.
 
 use super::network::{BAD, CALM, FAR, LOSSY, NARROW, Network, SHUFFLED, Weather};
 use super::{Costs, keep_to_budgets};
 
 pub struct Load {
     commands: usize,
-    /// How many are under way at once.
+    /// The number of commands in flight.
     together: usize,
     weather: Weather,
 }
@@ -42,7 +42,7 @@ fn a_member_that_was_away_for_half_of_them() {
     keep_to_budgets(&cases, |load, seed| measure(&mut Network::new(seed, CALM), load, true));
 }
 
-/// Costs until all have applied these commands, also a server that was away for half of them.
+/// The cost until all members have applied these commands, including a server that missed half.
 pub fn measure(network: &mut Network, load: &Load, has_straggler: bool) -> Costs {
     network.until(Network::agrees);
     let leader = network.leader().unwrap();
@@ -54,7 +54,7 @@ pub fn measure(network: &mut Network, load: &Load, has_straggler: bool) -> Costs
         let is_away = has_straggler && network.done < load.commands / 2;
         network.cut_off = is_away.then_some(usize::from(leader == 0));
         while proposed < load.commands.min(network.done + load.together) {
-            // A full log takes more soon.
+            // A full log soon has space again.
             if network.nodes[leader].propose(&[7; 20]).is_err() {
                 break;
             }

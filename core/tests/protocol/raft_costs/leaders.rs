@@ -1,4 +1,4 @@
-//! The first leader, and the next one after it was cut off.
+//! The cost of electing the first leader, and a successor after it is cut off.
 
 use super::network::{BAD, CALM, FAR, LOSSY, Network, SHUFFLED, Weather};
 use super::{Costs, keep_to_budgets};
@@ -31,7 +31,7 @@ fn the_next_leaders_until_the_one_before_is_back() {
     keep_to_budgets(&cases, |weather, seed| change(Network::new(seed, CALM), *weather));
 }
 
-/// Costs while each leader is cut off, until another one leads and the one before follows it.
+/// The cost of cutting off each leader, until another leads and the old one follows it.
 pub fn change(mut network: Network, weather: Weather) -> Costs {
     network.until(Network::agrees);
     network.weather = weather;

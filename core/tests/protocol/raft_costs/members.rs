@@ -1,4 +1,4 @@
-//! Members that store nothing come back blank, get the log or a snapshot, and have their vote again.
+//! Members without storage come back blank, receive the log or a snapshot, and regain their vote.
 
 use coracle::Part;
 

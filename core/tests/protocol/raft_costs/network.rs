@@ -1,4 +1,4 @@
-//! Three members on a network that takes its time and loses datagrams.
+//! Three members on a network with delay and loss.
 
 use std::collections::BTreeMap;
 
@@ -10,16 +10,16 @@ use coracle::{
 use crate::support::board::Board;
 use crate::support::dice::Dice;
 
-/// How a network is.
+/// The properties of a network.
 #[derive(Clone, Copy, Debug)]
 pub struct Weather {
-    /// How long a datagram is on its way, in microseconds.
+    /// The one-way delay, in microseconds.
     pub latency: u64,
-    /// How much longer some take, so that others overtake them.
+    /// The extra delay of some datagrams, which reorders them.
     pub jitter: u64,
-    /// How many of a thousand datagrams are lost.
+    /// The loss rate, in thousandths.
     pub loss: u64,
-    /// Longer ones are lost all.
+    /// Longer datagrams are always lost.
     pub takes: usize,
 }
 
@@ -31,14 +31,14 @@ pub const FAR: Weather = Weather { latency: 25_000, ..CALM };
 pub const SHUFFLED: Weather = Weather { latency: 1000, jitter: 3000, ..CALM };
 pub const NARROW: Weather = Weather { takes: 700, ..CALM };
 
-/// Three members, all of which have the same clock.
+/// Three members that share a clock.
 pub struct Network {
     pub now: u64,
     pub nodes: [Member; 3],
     under_way: BTreeMap<(u64, u64), (usize, Vec<u8>)>,
     dice: Dice,
     pub weather: Weather,
-    /// A member that nothing reaches or leaves.
+    /// A member that is cut off in both directions.
     pub cut_off: Option<usize>,
     pub datagrams: u64,
     pub bytes: u64,
@@ -52,7 +52,7 @@ impl Network {
         Self::start(seed, weather, false)
     }
 
-    /// Two servers and a witness, which is the last one.
+    /// Two servers, and a witness as the last member.
     pub fn with_witness(seed: u64, weather: Weather) -> Self {
         Self::start(seed, weather, true)
     }
@@ -73,13 +73,13 @@ impl Network {
         }
     }
 
-    /// Starts a member anew, which has forgotten everything.
+    /// Restarts a member without its data.
     pub fn restart(&mut self, place: usize) {
         let id = self.nodes[place].raft().member().id.0;
         self.nodes[place] = member(id, self.dice.next(), false);
     }
 
-    /// The place of the latest one that leads.
+    /// The position of the latest leader.
     pub fn leader(&self) -> Option<usize> {
         let nodes = self.nodes.iter().map(Node::raft).enumerate();
         let leaders =
@@ -87,7 +87,7 @@ impl Network {
         leaders.max_by_key(|(_, raft)| raft.term()).map(|(place, _)| place)
     }
 
-    /// Goes on until this is so.
+    /// Runs until the condition holds.
     pub fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
         let end = self.now + 60_000_000;
         while !is_so(self) {
@@ -96,7 +96,7 @@ impl Network {
         }
     }
 
-    /// Whether all follow one leader, and have applied what it has.
+    /// Whether all members follow one leader, and have applied its log.
     pub fn agrees(&self) -> bool {
         let Some(leader) = self.leader().map(|place| self.nodes[place].raft()) else {
             return false;
@@ -108,7 +108,7 @@ impl Network {
             .all(|raft| raft.leader() == Some(id) && (raft.applied() == last || raft.is_witness()))
     }
 
-    /// Goes on to the next thing that happens.
+    /// Advances to the next event.
     pub fn step(&mut self) {
         let due = self.nodes.iter().filter_map(Node::next_timeout).map(|span| self.now + span.0);
         let next = due.chain(self.under_way.keys().next().map(|(at, _)| *at)).min().unwrap();
@@ -117,13 +117,13 @@ impl Network {
         self.nodes.iter_mut().for_each(|node| node.tick(elapsed));
         while let Some(first) = self.under_way.first_entry().filter(|it| it.key().0 <= next) {
             let (to, datagram) = first.remove();
-            // What is late may be of no use.
+            // A late datagram may be dropped.
             let _dropped = self.nodes[to].receive(0, &datagram);
         }
         self.settle();
     }
 
-    /// Does all that there is to do now.
+    /// Handles all pending outputs.
     pub fn settle(&mut self) {
         let mut buffer = [0; 1200];
         for place in 0..self.nodes.len() {
@@ -162,7 +162,7 @@ fn member(id: u32, seed: u64, is_witness: bool) -> Member {
 
 pub type Member = Node<Board<Commands, VolatileSnapshots<Vec<u8>>>, 4, 1, 1>;
 
-/// The last commands, one behind the other.
+/// The last commands, concatenated.
 pub struct Commands(Vec<u8>);
 
 impl StateMachine for Commands {

@@ -1,4 +1,4 @@
-//! The same with two servers and a witness.
+//! The costs with two servers and a witness.
 
 use super::commands::{load, measure};
 use super::keep_to_budgets;

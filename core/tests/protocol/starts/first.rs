@@ -1,4 +1,4 @@
-//! How long a first start takes, from the start of the last node on.
+//! The duration of a first start, from when the last node starts.
 
 use coracle::Condition;
 
@@ -11,13 +11,13 @@ fn a_first_start_does_not_wait_for_a_heartbeat() {
     let (median, longest) = (spans[spans.len() / 2], spans[spans.len() - 1]);
     let late = spans.iter().filter(|span| **span > 10 * LATENCY).count();
     println!("median {median} us, longest {longest} us, {late} of 200 wait for a heartbeat");
-    // A hello, the question back and its answer, the proposal and its answer, the first entry and its
-    // answer.
+    // A hello, the return hello and its reply, the proposal and its reply, the first entry and its
+    // reply.
     assert!(longest <= 7 * LATENCY, "{longest} us");
 }
 
-/// Starts three nodes at random times within three heartbeats, in any order. How long it takes from the
-/// last start until one leads all of them, and commits.
+/// Starts three nodes in any order, at random times within three heartbeats. Returns the time from
+/// the last start until one leads them all and commits.
 fn first_start(seed: u64) -> u64 {
     let mut cluster = Cluster::new(seed);
     let mut starts: Vec<(u64, usize)> =

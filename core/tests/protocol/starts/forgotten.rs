@@ -1,5 +1,5 @@
-//! A node that is started without the storage that it had does not take the place of its earlier
-//! incarnation, which can still come back with everything.
+//! A node started without its storage does not replace its earlier incarnation, which can still
+//! come back with all its data.
 
 use coracle::{Address, Change, Condition, Member, MemberId, Part, RoleName};
 
@@ -37,12 +37,12 @@ fn a_member_without_its_storage_is_taken_in_only_if_an_operator_adds_it() {
     until_voter(&mut cluster, lost);
     assert_eq!(cluster.node(leader).raft().forgetful().count(), 0);
 
-    // Now there is nothing that could come back.
+    // Now the earlier incarnation cannot come back.
     cluster.start(lost, false);
     until_voter(&mut cluster, lost);
 }
 
-/// A warning that its storage is missing would be wrong in all other cases.
+/// In all other cases, a warning about missing storage would be wrong.
 #[test]
 fn only_a_node_that_stores_nothing_among_nodes_that_do_may_lack_its_storage() {
     let mut cluster = stored(7);
@@ -123,7 +123,7 @@ fn nodes_that_leave_their_storage_one_by_one_begin_no_empty_cluster() {
     }
 }
 
-/// The last one that has its data does not call the cluster lost for good: it names the others.
+/// The last node with data does not declare the cluster lost, and names the others instead.
 #[test]
 fn a_survivor_knows_which_nodes_can_come_back() {
     let mut cluster = stored(6);

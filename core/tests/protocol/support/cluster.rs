@@ -1,5 +1,4 @@
-//! Three whole nodes on a network that takes its time, each with or without a disk, and with a clock of its
-//! own.
+//! Three complete nodes on a network with delay, each with its own clock and optionally a disk.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,9 +15,9 @@ use super::board::Board;
 use super::dice::Dice;
 use super::sum::Sum;
 
-/// How often a leader is heard, in microseconds.
+/// The heartbeat interval, in microseconds.
 pub const HEARTBEAT: u64 = 50_000;
-/// How long each datagram is on its way.
+/// The one-way delay.
 pub const LATENCY: u64 = 200;
 
 pub type Cluster = ClusterOf<Sum, 4>;
@@ -36,18 +35,18 @@ impl FirstState for Sum {
     }
 }
 
-/// Nodes 1 to 3, some of which run. Each has room for `ROOM` members.
+/// Nodes 1 to 3, some of which are running. Each has a capacity of `ROOM` members.
 pub struct ClusterOf<M: StateMachine, const ROOM: usize> {
     pub now: u64,
     pub nodes: [Option<MemberOf<M, ROOM>>; 3],
     pub disks: [Disk; 3],
-    /// How many thousandths of the time each node's clock counts; 1,000 at first.
+    /// The rate of each node's clock, in thousandths; initially 1,000.
     pub speeds: [u64; 3],
-    /// Which nodes no datagram reaches or leaves.
+    /// The nodes that are cut off in both directions.
     pub is_cut: [bool; 3],
-    /// What nodes have answered clients.
+    /// The replies sent to clients.
     pub answers: Vec<Vec<u8>>,
-    /// What each clock has counted too little of so far.
+    /// The rounding remainder of each clock.
     remainders: [u64; 3],
     under_way: BTreeMap<(u64, u64), (usize, Vec<u8>)>,
     sent: u64,
@@ -55,7 +54,7 @@ pub struct ClusterOf<M: StateMachine, const ROOM: usize> {
 }
 
 impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
-    /// None runs, and all disks are empty.
+    /// No node is running, and all disks are empty.
     pub fn new(seed: u64) -> Self {
         Self {
             now: 0,
@@ -84,7 +83,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         self.dice.below(below)
     }
 
-    /// Starts a node anew, with what its disk holds, or without any storage.
+    /// Restarts a node from its disk, or without storage.
     pub fn start(&mut self, place: usize, has_disk: bool) {
         let id = [NodeId(1), NodeId(2), NodeId(3)][place];
         let options = Options::new(ClusterId(7), id, Timing::from_heartbeat(Ticks(HEARTBEAT)));
@@ -126,7 +125,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         self.nodes.iter().flatten()
     }
 
-    /// Runs until one leads, and says which.
+    /// Runs until a node leads, and returns it.
     pub fn leader(&mut self) -> usize {
         let leads = |node: &MemberOf<M, ROOM>| {
             let raft = node.raft();
@@ -137,7 +136,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         nodes.position(|node| node.as_ref().is_some_and(leads)).expect("it does")
     }
 
-    /// Runs until this is so, and says how long that took. It must be so within 100 heartbeats.
+    /// Runs until the condition holds, and returns the elapsed time. Fails after 100 heartbeats.
     pub fn until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) -> u64 {
         let begin = self.now;
         while !is_so(self) {
@@ -147,7 +146,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         self.now - begin
     }
 
-    /// Lets so much time pass.
+    /// Runs for this duration.
     pub fn pass(&mut self, span: u64) {
         let end = self.now + span;
         while self.now < end {
@@ -155,10 +154,10 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         }
     }
 
-    /// Goes on to the next thing that happens, but no further than `end`.
+    /// Advances to the next event, but not past `end`.
     fn step(&mut self, end: u64) {
         let due = self.running().filter_map(Node::next_timeout);
-        // A slow clock gets there a moment later, and is asked again.
+        // A slow clock reaches its deadline slightly later, and is polled again.
         let due = due.map(|it| self.now + it.0.max(1));
         let arrival = self.under_way.keys().next().map(|(at, _)| *at);
         let next = due.chain(arrival).min().unwrap_or(end).clamp(self.now, end);
@@ -179,7 +178,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         self.settle();
     }
 
-    /// Does all that there is to do now.
+    /// Handles all pending outputs.
     pub fn settle(&mut self) {
         let mut buffer = [0; 1200];
         for (place, node) in self.nodes.iter_mut().enumerate() {
@@ -203,18 +202,18 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
     }
 }
 
-/// What outlives a node.
+/// The state that survives a restart.
 #[derive(Clone, Default)]
 pub struct Disk(Rc<RefCell<Stored>>);
 
 #[derive(Default)]
 struct Stored {
     hard: Option<HardState>,
-    /// Entries, each time with the index of the first.
+    /// Runs of entries, each with its first index.
     runs: Vec<(Index, Vec<u8>)>,
 }
 
-/// A disk, or none.
+/// An optional disk.
 pub struct Medium(Option<Disk>);
 
 impl Storage for Medium {

@@ -13,14 +13,14 @@ const MEMBERS: usize = 4;
 
 pub struct Member {
     pub raft: Box<Raft<Array<65536, 1024>, Dice, Checksum, MEMBERS>>,
-    /// How many commands it has applied, which is its state.
+    /// The number of commands applied, which is its state.
     pub applied: u64,
     /// The commands that it has applied itself, and the outcomes of its reads.
     pub commands: Vec<Vec<u8>>,
     pub reads: Vec<Reads>,
     kept: heapless::Vec<u8, 8192>,
     staged: [u8; 8192],
-    /// Its disk hangs, with these writes.
+    /// The writes pending on its hung disk.
     pub is_hung: bool,
     pub hung: Vec<Receipt>,
 }
@@ -29,12 +29,12 @@ pub struct Member {
 pub struct Trio {
     pub members: Vec<Member>,
     network: VecDeque<(usize, Vec<u8>)>,
-    /// The largest datagram that a path takes.
+    /// The largest datagram that a path carries.
     pub longest: usize,
-    /// Of a thousand datagrams, how many are lost.
+    /// The loss rate, in thousandths.
     pub lost: u64,
     dice: Dice,
-    /// A node that hears nobody.
+    /// A node that receives nothing.
     pub deaf: Option<usize>,
     /// The datagrams sent, and those that their receivers have dropped.
     pub sent: usize,
@@ -192,7 +192,7 @@ impl Trio {
         assert_eq!(raft.compact(last.index), last.index);
     }
 
-    /// Nobody has stood for election since the first one.
+    /// Asserts that no node has campaigned since the first election.
     #[track_caller]
     pub fn keeps_its_leader(&self) {
         let stood = |member: &Member| member.raft.counters().pre_elections;
