@@ -1,4 +1,4 @@
-//! What a follower does with an append (figure 2, "AppendEntries RPC, receiver implementation";
+//! How a follower handles an append (figure 2, "AppendEntries RPC, receiver implementation";
 //! section 5.3).
 
 use coracle::message::AppendOutcome;
@@ -20,7 +20,7 @@ pub fn an_append_of_an_earlier_term_is_refused() {
 }
 
 /// Figure 2, receiver 2: "reply false if log doesn't contain an entry at prevLogIndex whose term
-/// matches prevLogTerm", here because there is none.
+/// matches prevLogTerm". Here the entry is missing.
 pub fn an_append_behind_a_gap_is_refused() {
     let mut bench = Bench::follower(&[1, 2]);
     let run = bench.run(6, &[2]);
@@ -30,7 +30,7 @@ pub fn an_append_behind_a_gap_is_refused() {
     assert_eq!(bench.raft.commit().0, 0, "an append that does not match commits nothing");
 }
 
-/// Figure 2, receiver 2, here because the entry is another one.
+/// Figure 2, receiver 2. Here the entry has another term.
 pub fn an_append_behind_another_entry_is_refused() {
     let mut bench = Bench::follower(&[1, 2, 2]);
     let run = bench.run(4, &[3]);
@@ -61,7 +61,7 @@ pub fn new_entries_are_appended() {
     assert!(bench.disk.log.ends_with(run.bytes()), "the disk has the leader's bytes");
 }
 
-/// Figure 2, receiver 3 and 4, together: what is there stays, what is new is added.
+/// Figure 2, receiver 3 and 4 together: existing entries stay, and new ones are added.
 pub fn an_append_that_overlaps_adds_only_what_is_new() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     let writes = bench.disk.writes;
@@ -82,7 +82,7 @@ pub fn a_follower_commits_what_the_leader_has_committed() {
     assert!(!bench.has_applied(at(1, 4)), "the leader has not committed it");
 }
 
-/// Figure 2, receiver 5, by the last new entry; PITFALLS 3: what lies behind it may be stale.
+/// Figure 2, receiver 5, limited by the last new entry: entries after it may be stale (PITFALLS 3).
 pub fn a_follower_commits_nothing_behind_the_last_new_entry() {
     let mut bench = Bench::follower(&[1, 1, 1, 1, 1]);
     let run = bench.run(3, &[1]);
@@ -91,7 +91,7 @@ pub fn a_follower_commits_nothing_behind_the_last_new_entry() {
     assert!(bench.has_applied(at(1, 3)) && !bench.has_applied(at(1, 4)));
 }
 
-/// PITFALLS 3: the last new entry of a heartbeat is the one before.
+/// PITFALLS 3: for a heartbeat, the last new entry is the preceding one.
 pub fn a_heartbeat_commits_at_most_the_entry_before() {
     let mut bench = Bench::follower(&[1, 1, 1, 1]);
     bench.answers(ONE, heartbeat(2, at(1, 2), 4));
@@ -99,8 +99,8 @@ pub fn a_heartbeat_commits_at_most_the_entry_before() {
     assert!(bench.has_applied(at(1, 2)) && !bench.has_applied(at(1, 3)));
 }
 
-/// Figure 2: matchIndex is what is *known* to be replicated, so an answer must not count entries
-/// that the leader has not spoken of.
+/// Figure 2: matchIndex is what is *known* to be replicated, so a reply must not count entries that
+/// the leader has not sent.
 pub fn an_acknowledgement_covers_only_what_the_leader_has_spoken_of() {
     let mut bench = Bench::follower(&[1, 1, 1, 1, 1]);
     let sent = bench.answers(ONE, heartbeat(2, at(1, 2), 0));
@@ -121,8 +121,8 @@ pub fn a_duplicate_append_writes_nothing() {
     assert_eq!(bench.state(), before);
 }
 
-/// PITFALLS 2; section 5.3: an append that was overtaken by a longer one truncates nothing, or it
-/// would take back what was acknowledged.
+/// Section 5.3: an append that a longer one has overtaken must not truncate, or it would undo an
+/// acknowledgement (PITFALLS 2).
 pub fn a_shorter_stale_append_truncates_nothing() {
     let mut bench = Bench::follower(&[1]);
     let run = bench.run(2, &[1, 1, 1]);
@@ -135,7 +135,7 @@ pub fn a_shorter_stale_append_truncates_nothing() {
     assert_eq!(terms(&bench.disk.log), [1, 1, 1, 1]);
 }
 
-/// PITFALLS 5: an answer that was overtaken says no less than the ones before it.
+/// PITFALLS 5: a reply to an overtaken append acknowledges no less than earlier replies.
 pub fn an_acknowledgement_in_one_term_never_falls() {
     let mut bench = Bench::follower(&[1]);
     let run = bench.run(2, &[1, 1, 1]);
@@ -154,7 +154,7 @@ pub fn an_acknowledgement_waits_for_the_disk() {
     assert_eq!(accepted(&bench.drive()), Some(2));
 }
 
-/// PITFALLS 24; the host: a heartbeat is answered while the disk is slow, with what it has.
+/// PITFALLS 24: while the disk is slow, a heartbeat is answered with what is already durable.
 pub fn a_heartbeat_is_answered_while_the_disk_is_busy() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -166,8 +166,8 @@ pub fn a_heartbeat_is_answered_while_the_disk_is_busy() {
     assert_eq!(accepted(&bench.drive()), Some(2));
 }
 
-/// The same where each heartbeat brings the entries again, since none was acknowledged: else a leader
-/// with one follower, whose disk is slow, would lose its quorum.
+/// Likewise if each heartbeat repeats the unacknowledged entries. Otherwise a leader whose only
+/// follower has a slow disk would lose its quorum.
 pub fn entries_that_come_again_are_answered_while_the_disk_is_busy() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -182,7 +182,7 @@ pub fn entries_that_come_again_are_answered_while_the_disk_is_busy() {
     assert_eq!(accepted(&bench.drive()), Some(2), "it comes when the entry is durable");
 }
 
-/// Loss: an answer names the append that it answers.
+/// A reply echoes the number of its append.
 pub fn an_answer_repeats_the_number_of_the_append() {
     let mut bench = Bench::follower(&[1]);
     for number in [7, 9, 8] {
@@ -194,8 +194,8 @@ pub fn an_answer_repeats_the_number_of_the_append() {
     assert_eq!(bench.drive().append_reply_to(ONE).map(|reply| reply.echo), Some(10));
 }
 
-/// Section 5.3, the faster way back: the hint is an entry that the follower has, before the one that
-/// did not match and of no later term.
+/// Section 5.3, fast backtracking: the hint is an entry that the follower has, before the mismatch
+/// and of no later term.
 pub fn a_refusal_hints_at_an_entry_that_may_match() {
     let mut bench = Bench::follower(&[1, 2, 2, 3, 3, 3]);
     let sent = bench.answers(ONE, heartbeat(4, at(2, 5), 0));
@@ -204,15 +204,15 @@ pub fn a_refusal_hints_at_an_entry_that_may_match() {
     assert_eq!(hint(&sent), Some((3, 6)), "there is none behind the last");
 }
 
-/// A leader that looks for where the logs agree sends a heartbeat beside each attempt: the answer to that
-/// must not hide, from a follower that takes both at once, that the attempt was refused.
+/// A leader sends a heartbeat with each probe. If both arrive together, the heartbeat's reply must
+/// not replace the rejection.
 pub fn a_refusal_that_waits_is_not_replaced_by_the_answer_to_a_heartbeat() {
     let mut bench = Bench::follower(&[1]);
     let late = bench.run(4, &[1]);
     bench.hears(ONE, append(1, at(1, 3), 0, late.bytes()));
     bench.hears(ONE, heartbeat(1, at(1, 1), 0));
     assert_eq!(hint(&bench.drive()), Some((1, 1)));
-    // What is taken meanwhile says more than the refusal.
+    // Entries accepted meanwhile supersede the rejection.
     bench.hears(ONE, append(1, at(1, 3), 0, late.bytes()));
     let run = bench.run(2, &[1, 1]);
     bench.hears(ONE, append(1, at(1, 1), 0, run.bytes()));
@@ -241,7 +241,7 @@ pub fn the_commit_index_never_falls() {
     assert_eq!(bench.applied_count, 2);
 }
 
-/// PITFALLS 2, invariant 8: what is committed is not removed, whoever asks for it.
+/// Invariant 8: committed entries are never removed, whoever asks (PITFALLS 2).
 pub fn a_committed_entry_is_never_truncated() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     bench.answers(ONE, heartbeat(1, at(1, 3), 3));
@@ -251,8 +251,7 @@ pub fn a_committed_entry_is_never_truncated() {
     assert_eq!(bench.raft.last(), at(1, 3));
 }
 
-/// Section 5.2, election safety: a follower of one leader takes nothing from another one that
-/// claims the same term.
+/// Section 5.2, election safety: a follower rejects a second leader of the same term.
 pub fn a_second_leader_of_the_same_term_is_not_believed() {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(2, at(1, 1), 0));
@@ -263,7 +262,7 @@ pub fn a_second_leader_of_the_same_term_is_not_believed() {
     assert_eq!(bench.raft.leader(), Some(ONE));
 }
 
-/// Section 5.3: an acknowledgement that is addressed to a follower means nothing to it.
+/// Section 5.3: a follower ignores acknowledgements.
 pub fn a_follower_ignores_acknowledgements() {
     let mut bench = Bench::follower(&[1, 1]);
     let before = bench.state();
@@ -272,8 +271,8 @@ pub fn a_follower_ignores_acknowledgements() {
     assert_eq!(bench.state(), before);
 }
 
-/// PITFALLS 20: a follower whose log is full takes what fits, acknowledges that and no more, and
-/// still has room for the first entry of the next leader.
+/// PITFALLS 20: a follower with a full log accepts and acknowledges only what fits, and keeps space
+/// for the next leader's first entry.
 pub fn a_follower_with_a_full_log_takes_what_fits() {
     let mut bench = Bench::limited(640, 16);
     let mut index = 1;
@@ -296,7 +295,7 @@ pub fn a_follower_with_a_full_log_takes_what_fits() {
     assert!(bench.violation.is_none());
 }
 
-/// The index up to which the leader, node 1, is told that the logs are equal.
+/// The match index reported to the leader, node 1.
 fn accepted(sent: &Sent) -> Option<u64> {
     match sent.append_reply_to(ONE)?.outcome {
         AppendOutcome::Matched(index) | AppendOutcome::Committed { matched: index, .. } => {

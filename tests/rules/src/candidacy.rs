@@ -50,7 +50,7 @@ pub fn a_deposed_leader_does_not_hold_off_an_election() {
     panic!("the heartbeats of an earlier term hold off an election");
 }
 
-/// Section 5.2: time-outs are drawn anew each time, so that split votes are rare.
+/// Section 5.2: each timeout is drawn at random, so that split votes are rare.
 pub fn election_timeouts_are_drawn_at_random_and_keep_to_their_limits() {
     let mut seen = 0_u64;
     let mut bench = Bench::follower(&[1]);
@@ -101,7 +101,7 @@ pub fn a_candidate_raises_its_term_votes_for_itself_and_asks_everybody() {
     assert!(quiet.pre_vote_to(ONE).is_none(), "the election timer was not reset");
 }
 
-/// Figure 2: its own vote is a vote, so it must be durable before anybody hears of the term.
+/// Figure 2: a candidate's own vote must be durable before it announces the term.
 pub fn a_candidate_does_not_ask_before_its_own_vote_is_durable() {
     let mut bench = Bench::follower(&[1]);
     bench.campaign();
@@ -113,7 +113,7 @@ pub fn a_candidate_does_not_ask_before_its_own_vote_is_durable() {
     assert!(bench.drive().vote_to(ONE).is_some());
 }
 
-/// Loss: a vote request may be lost, so it is repeated until it is answered, in one term.
+/// A vote request may be lost, so it is repeated within the term until it is answered.
 pub fn a_candidate_repeats_its_requests_to_those_who_have_not_answered() {
     let mut bench = Bench::follower_of_five(&[1]);
     bench.stand();
@@ -125,7 +125,7 @@ pub fn a_candidate_repeats_its_requests_to_those_who_have_not_answered() {
     assert!(!sent.has_to(ONE), "it has answered");
 }
 
-/// Loss: the same for pre-votes.
+/// Pre-votes are repeated too.
 pub fn a_pre_candidate_repeats_its_requests_to_those_who_have_not_answered() {
     let mut bench = Bench::follower_of_five(&[1]);
     bench.campaign();
@@ -198,7 +198,7 @@ pub fn a_pre_vote_does_not_count_as_a_vote() {
     assert!(leads_not(&bench.reacts(ONE, pre_granted(2))));
 }
 
-/// Formation; PITFALLS 4: votes are counted by life.
+/// PITFALLS 4: votes are counted per incarnation.
 pub fn a_vote_of_another_life_of_a_voter_does_not_count() {
     let mut bench = Bench::follower(&[1]);
     bench.stand();
@@ -208,7 +208,7 @@ pub fn a_vote_of_another_life_of_a_voter_does_not_count() {
     assert!(leads_not(&bench.drive()));
 }
 
-/// Formation: who is no member has no vote.
+/// A non-member has no vote.
 pub fn a_vote_of_a_stranger_does_not_count() {
     let mut bench = Bench::follower(&[1]);
     bench.stand();
@@ -249,8 +249,8 @@ pub fn a_candidate_that_hears_of_a_later_term_gives_up() {
     assert!(leads_not(&bench.reacts(THREE, granted(2))));
 }
 
-/// PITFALLS 14: a pre-candidate takes a later term from a refusal, or its cohort would ask in an
-/// old term for ever.
+/// PITFALLS 14: a pre-candidate adopts a later term from a refusal. Otherwise its cohort would ask
+/// in an old term forever.
 pub fn a_pre_candidate_takes_the_later_term_of_a_refusal() {
     let mut bench = Bench::follower(&[1]);
     bench.campaign();
@@ -275,7 +275,7 @@ pub fn a_new_leader_begins_with_an_entry_of_its_own_term() {
     let (mut bench, sent) = Bench::new_leader(&[1, 2]);
     let append = sent.append_to(ONE).expect("the leader speaks");
     if append.run.is_empty() {
-        // It may first ask where the logs agree.
+        // It may first probe for the match point.
         bench.accepts(&sent, ONE);
     }
     let sent = bench.drive();
@@ -294,8 +294,8 @@ pub fn a_new_leader_begins_behind_its_last_entry() {
     }
 }
 
-/// Figure 2, leaders: matchIndex is "initialized to 0": what a follower has is not known before it
-/// says so, whatever it acknowledged to an earlier leader, this node included.
+/// Figure 2, leaders: matchIndex is "initialized to 0". A follower's log is unknown until it
+/// replies, whatever it acknowledged to an earlier leader, including this node.
 pub fn a_new_leader_believes_nothing_of_its_followers() {
     let (mut bench, sent) = Bench::new_leader(&[1, 2, 2]);
     let number = sent.append_number_to(ONE).expect("the leader speaks");
@@ -305,7 +305,7 @@ pub fn a_new_leader_believes_nothing_of_its_followers() {
     assert_eq!(append.commit.0, 0, "nothing is committed yet");
 }
 
-/// PITFALLS 18: time-outs of one range of two ticks still elect.
+/// PITFALLS 18: a timeout range of only two ticks still elects a leader.
 pub fn a_range_of_two_ticks_still_elects() {
     for seed in 0..8 {
         let mut network = Network::<3>::new(seed);
@@ -319,8 +319,8 @@ pub fn a_range_of_two_ticks_still_elects() {
     }
 }
 
-/// Section 5.2, split votes: of two nodes that ask for pre-votes at once one lets the other stand.
-/// It is the one with the shorter log, or else the higher id, and it asks once more meanwhile.
+/// Section 5.2, split votes: if two nodes request pre-votes at once, the one with the shorter log,
+/// or else the higher id, yields by running another round.
 pub fn of_two_nodes_that_ask_at_once_the_better_one_stands() {
     for (rival, last, waits) in [
         (ONE, at(1, 2), true),
@@ -335,14 +335,14 @@ pub fn of_two_nodes_that_ask_at_once_the_better_one_stands() {
         assert_eq!(sent.vote_to(ONE).is_none(), waits, "{rival:?} asks with {last:?}");
         if waits {
             assert!(sent.pre_vote_to(ONE).is_some() && sent.pre_vote_to(THREE).is_some());
-            // The other one has not stood.
+            // The other node has not campaigned.
             assert!(bench.answers(THREE, pre_granted_in(1, 2)).vote_to(ONE).is_some());
         }
     }
 }
 
-/// Thesis 9.6: a pre-vote says that the voter hears no leader now. One that was given in an earlier
-/// round, or campaign, says nothing of this one.
+/// Thesis 9.6: a pre-vote means that the voter hears no leader now. One from an earlier round or
+/// campaign does not count.
 pub fn a_pre_vote_of_an_earlier_round_does_not_count() {
     let mut bench = Bench::follower(&[1]);
     bench.campaign();
@@ -355,9 +355,9 @@ pub fn a_pre_vote_of_an_earlier_round_does_not_count() {
     assert!(bench.answers(THREE, pre_granted_in(1, 3)).vote_to(ONE).is_some());
 }
 
-/// Section 5.6: a candidate must wait for votes as long as a broadcast takes. When pre-votes took
-/// longer than the shortest election timeout, the network may be slow or may have been cut: a
-/// second round shows which.
+/// Section 5.6: a candidate must wait a broadcast time for votes. If pre-votes took longer than the
+/// shortest election timeout, the network is slow or was partitioned, and a second round shows
+/// which.
 pub fn a_campaign_with_late_answers_asks_a_second_time() {
     let mut bench = Bench::follower(&[1]);
     bench.campaign();
@@ -376,7 +376,7 @@ const fn no(term: u64, asked: u64) -> VoteReply {
     VoteReply { term: Term(term), asked: Term(asked), granted: false }
 }
 
-/// Whether nothing that was sent is a leader's.
+/// Whether none of the datagrams is one that only a leader sends.
 fn leads_not(sent: &Sent) -> bool {
     sent.append_to(ONE).is_none() && sent.append_to(THREE).is_none()
 }
@@ -422,7 +422,7 @@ pub fn a_voter_with_a_slow_disk_waits_longer_for_the_winner() {
     bench.campaign();
 }
 
-/// A candidate whose vote has been on its way to the disk for `SLOW_WRITE`.
+/// A candidate whose vote has been waiting for the disk for `SLOW_WRITE`.
 pub(crate) fn slow_candidate() -> Bench {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;

@@ -1,5 +1,5 @@
-//! How the members change (thesis chapter 4; PITFALLS 8 to 10 and 20): one change at a time, what is
-//! refused changes nothing, and who goes is told.
+//! Membership changes (thesis chapter 4): one runs at a time, a refused one has no effect, and
+//! removed members are notified (PITFALLS 8 to 10 and 20).
 
 use coracle::message::{Admin, Want};
 use coracle::{
@@ -56,7 +56,7 @@ pub fn all_voters_may_change_at_once() {
     assert!(!bench.raft.is_changing());
 }
 
-/// Thesis 4.2.1: who is to vote is caught up first, and is promoted when it has the log.
+/// Thesis 4.2.1: a new voter catches up first, and is promoted once it has the log.
 pub fn a_recruit_is_promoted_when_it_has_the_log() {
     let mut bench = Bench::leader(&[1]);
     bench.raft.change(&[add(FOUR, true)]).expect("there is room");
@@ -81,7 +81,7 @@ pub fn a_recruit_is_promoted_when_it_has_the_log() {
     assert_eq!(parts(&bench)[3], (4, Part::Voter));
 }
 
-/// A recruit whose log lacks more than may be on its way is not promoted yet.
+/// A recruit that lacks more than a window of entries is not promoted yet.
 pub fn a_recruit_that_lags_is_not_promoted() {
     let mut bench = Bench::leader(&[1]);
     bench.raft.change(&[add(FOUR, true)]).expect("there is room");
@@ -102,8 +102,8 @@ pub fn a_recruit_that_lags_is_not_promoted() {
     }
 }
 
-/// Thesis 4.2.1: under a steady load a recruit always lacks what is on its way to it. That much,
-/// more than half a window here, does not keep it from its vote.
+/// Thesis 4.2.1: under steady load a recruit always lacks the entries in flight, here more than
+/// half a window. That does not delay its promotion.
 pub fn a_recruit_is_promoted_under_a_steady_load() {
     let mut bench = Bench::leader(&[1]);
     // The log has room for the commands until the next heartbeat, when the leader looks for
@@ -112,7 +112,7 @@ pub fn a_recruit_is_promoted_under_a_steady_load() {
     bench.raft.change(&[add(FOUR, true)]).expect("there is room");
     commit(&mut bench);
     bench.disk.is_forgetful = true;
-    // It has what is there. A command each tick follows, and an answer of node 4 takes three.
+    // It is up to date. Then a command follows every tick, and node 4 takes three ticks to reply.
     let (mut held, mut answers) = (bench.raft.last().index.0, heapless::Deque::<_, 3>::new());
     for _tick in 3..HEARTBEAT.0 {
         bench.propose(&[7; 34]);
@@ -140,7 +140,7 @@ pub fn a_recruit_is_promoted_under_a_steady_load() {
     panic!("it never gets its vote");
 }
 
-/// It gets what is committed, so that is what it must have, however much waits to be.
+/// It receives only committed entries, so it needs only those, however many are uncommitted.
 pub fn a_recruit_with_all_that_is_committed_is_promoted() {
     let mut bench = Bench::leader(&[1]);
     bench.raft.change(&[add(FOUR, true)]).expect("there is room");
@@ -170,7 +170,7 @@ pub fn one_change_at_a_time() {
     bench.raft.change(&[Change::Remove(THREE)]).expect("the first one is done");
 }
 
-/// A member that has moved is named with its new address, by one entry, and nothing else changes.
+/// One entry updates the address of a member that has moved, and nothing else changes.
 pub fn a_member_that_has_moved_is_named_where_it_is() {
     let mut bench = Bench::leader(&[1]);
     let address = Address::new(&[10, 0, 0, 7, 1, 2]).expect("it is short");
@@ -189,13 +189,13 @@ pub fn a_member_that_has_moved_is_named_where_it_is() {
     let named = bench.raft.configuration().find(member(THREE)).expect("it is a member");
     assert_eq!(named.address, address);
     is_refused(&mut bench, &[moved(false)], ChangeError::AlreadyMember);
-    // A member that says where it is and was removed meanwhile must not come back by that.
+    // An address update must not bring back a member that was removed meanwhile.
     let gone = added(member(FOUR), 0, true);
     is_refused(&mut bench, &[gone], ChangeError::DatagramTooSmall { least: DATAGRAM_BYTES });
     is_refused(&mut bench, &[add(THREE, true)], ChangeError::AlreadyMember);
 }
 
-/// What cannot be done is refused with the reason, and nothing has changed.
+/// An impossible change is refused with a reason, and has no effect.
 pub fn a_change_that_cannot_be_is_refused() {
     let mut bench = Bench::leader(&[1]);
     let nobody = MemberId { id: FOUR, incarnation: Incarnation(0) };
@@ -225,7 +225,7 @@ pub fn a_change_that_cannot_be_is_refused() {
     bench.raft.change(&[added(member(FOUR), DATAGRAM_BYTES, false)]).expect("it is large enough");
 }
 
-/// The last voter stays, whatever happens to it.
+/// The last voter can be neither removed nor demoted.
 pub fn the_last_voter_stays() {
     let mut bench = Bench::of_one(&[1]);
     bench.pass_unseen(Ticks(ELECTION_MAX.0 + 1));
@@ -234,7 +234,7 @@ pub fn the_last_voter_stays() {
     is_refused(&mut bench, &[Change::Demote(TWO)], ChangeError::LastVoter);
 }
 
-/// PITFALLS 20: "members full", at the border.
+/// PITFALLS 20: the member capacity, at its boundary.
 pub fn members_beyond_the_capacity_are_refused() {
     let mut bench = Bench::leader(&[1]);
     for id in 4..=5 {
@@ -244,7 +244,7 @@ pub fn members_beyond_the_capacity_are_refused() {
     assert_eq!(bench.raft.configuration().members.len(), MEMBERS);
     let full = ChangeError::TooManyMembers { capacity: 5 };
     is_refused(&mut bench, &[add(NodeId(6), false)], full);
-    // One that goes makes room, in one change too.
+    // A removal frees a slot, even within the same change.
     let changes = [Change::Remove(FIVE), add(NodeId(6), false)];
     bench.raft.change(&changes).expect("there is room again");
 }
@@ -280,7 +280,7 @@ pub fn a_removed_leader_commits_hands_over_and_steps_down() {
     bench.accepts(&sent, THREE);
     assert_eq!(bench.raft.change_is_done(entry), Some(true));
     assert!(bench.raft.propose(b"later").is_err());
-    // Whoever has all is told to stand.
+    // The up-to-date voter is told to campaign.
     let mut is_told = false;
     for _exchange in 0..4 {
         let sent = if is_told { break } else { bench.beats() };
@@ -297,14 +297,14 @@ pub fn a_removed_leader_commits_hands_over_and_steps_down() {
     }
 }
 
-/// PITFALLS 10: who is removed is told so, for a while.
+/// PITFALLS 10: a removed member is notified for a while.
 pub fn a_removed_voter_is_told() {
     let mut bench = Bench::leader(&[1]);
     bench.raft.change(&[Change::Remove(THREE)]).expect("a leader changes its members");
     is_told(&mut bench);
 }
 
-/// The same of a learner, which would wait for a leader for ever.
+/// So is a learner, which would otherwise wait for a leader forever.
 pub fn a_removed_learner_is_told() {
     let mut bench = Bench::leader(&[1]);
     bench.raft.change(&[Change::Demote(THREE)]).expect("a leader changes its members");
@@ -314,8 +314,8 @@ pub fn a_removed_learner_is_told() {
     is_told(&mut bench);
 }
 
-/// A member that is removed while it is down is told nothing for ever, and the leader has nothing to
-/// do about it: it sleeps from heartbeat to heartbeat.
+/// The leader gives up on a member that was removed while it was down, and wakes only for
+/// heartbeats.
 pub fn a_leader_forgets_who_was_removed_while_it_was_down() {
     let mut bench = Bench::leader(&[1]);
     bench.pass(Ticks(3));
@@ -336,7 +336,7 @@ pub fn a_leader_forgets_who_was_removed_while_it_was_down() {
         let due = bench.raft.next_timeout().expect("a heartbeat is due");
         assert!(due > Ticks(0) && due <= HEARTBEAT, "something is always due");
     }
-    // Nor does it stir when that member is back, or when the log is compacted.
+    // Nor does it wake when that member returns, or when the log is compacted.
     let before = bench.sent_count;
     bench.may_hear(THREE, mismatch(2, 1, at(1, 1)));
     bench.may_hear(THREE, matched(2, 1, 1));
@@ -351,7 +351,7 @@ pub fn a_leader_forgets_who_was_removed_while_it_was_down() {
 
 /// PITFALLS 10: "a removed or partitioned-and-removed node disturbs nobody".
 pub fn a_removed_node_disturbs_nobody() {
-    // It knows: it asks nobody.
+    // If it knows of its removal, it sends nothing.
     let mut bench = Bench::follower(&[1, 1]);
     let mut run = Run::new();
     run.push(1, EntryKind::Configuration, &configuration(&[voter(1), voter(3), voter(4)]));
@@ -360,7 +360,7 @@ pub fn a_removed_node_disturbs_nobody() {
     for _beat in 0..3 * ELECTION_MAX.0 / HEARTBEAT.0 {
         assert!(bench.beats().is_empty());
     }
-    // It does not know: those who hear a leader refuse it, and keep their term.
+    // If it does not, nodes that hear a leader refuse it and keep their term.
     let mut bench = Bench::follower(&[1, 1]);
     bench.answers(ONE, append(1, at(1, 2), 3, run.bytes()));
     let epoch = bench.epoch;
@@ -375,7 +375,7 @@ pub fn a_removed_node_disturbs_nobody() {
     }
 }
 
-/// And it knows that again after a restart, as soon as it knows what is committed.
+/// After a restart it learns of its removal again, once it knows the commit index.
 pub fn a_removed_node_knows_it_after_a_restart() {
     let mut bench = Bench::follower(&[1, 1]);
     let mut run = Run::new();
@@ -387,8 +387,8 @@ pub fn a_removed_node_knows_it_after_a_restart() {
     assert!(bench.raft.is_removed());
 }
 
-/// All of Raft: another life of a voter takes its place in one change, when it has the log; until
-/// then the old one counts.
+/// A voter's new incarnation replaces it in one change, once it has the log. Until then the old one
+/// counts.
 pub fn another_life_of_a_voter_takes_its_place() {
     let mut bench = Bench::leader(&[1]);
     let newer = MemberId { id: THREE, incarnation: Incarnation(0xffff) };
@@ -412,8 +412,8 @@ pub fn another_life_of_a_voter_takes_its_place() {
     assert!(bench.raft.configuration().find(newer).is_some());
 }
 
-/// Thesis 4.2.1: a learner gets everything, but nothing that a leader may still lose: else it might
-/// be the only one with the latest log, whose vote others need and to whom it gives none.
+/// Thesis 4.2.1: a learner receives only committed entries. Otherwise it might be the only node
+/// with the latest log, and refuse a vote that others need.
 pub fn a_learner_gets_what_is_committed_and_no_more() {
     let mut bench = learners_at_hand();
     let entry = bench.propose(b"x");
@@ -427,7 +427,7 @@ pub fn a_learner_gets_what_is_committed_and_no_more() {
     assert!(has_entry(&sent, FOUR) && has_entry(&sent, FIVE));
 }
 
-/// What is said of an id with two lives is said of the one that votes.
+/// A change to an id with two incarnations applies to the voter.
 pub fn a_voter_is_meant_rather_than_its_successor() {
     for incarnation in [1, 0xffff] {
         let newer = MemberId { id: THREE, incarnation: Incarnation(incarnation) };
@@ -444,8 +444,8 @@ pub fn a_voter_is_meant_rather_than_its_successor() {
     }
 }
 
-/// Formation: "a cluster that stores nothing keeps the voters' ids": learners may join it, and a new
-/// life of a voter takes its place.
+/// A cluster without storage keeps its voters' ids. Learners may join, and a voter's new
+/// incarnation may replace it.
 pub fn a_cluster_that_stores_nothing_keeps_its_voters() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -483,7 +483,7 @@ pub fn an_operator_is_told_when_a_change_is_done() {
     let change = Admin::Change(add(FIVE, true));
     cluster.ask(leader, 1, Want::Admin(change));
     assert_eq!(cluster.told(), Some(Told::NotChanged(ChangeError::FixedVoters)));
-    // Whoever does not lead says who does.
+    // A non-leader names the leader.
     let other = (leader + 1) % 3;
     cluster.ask(other, 1, Want::Admin(change));
     assert!(matches!(cluster.told(), Some(Told::NotLeader(_) | Told::NotChanged(_))));
@@ -539,7 +539,7 @@ fn learners_at_hand() -> Bench {
     bench
 }
 
-/// The change under way removes node 3, which hears of it and of its commit, and then of nothing.
+/// The current change removes node 3, which receives the change and its commit, and then nothing.
 fn is_told(bench: &mut Bench) {
     let (mut is_named, mut commit) = (false, Index::ZERO);
     for _beat in 0..6 {

@@ -51,8 +51,8 @@ pub fn an_entry_of_an_earlier_term_is_not_committed_by_counting() {
     assert!(bench.has_applied(at(1, 2)) && bench.has_applied(at(2, 3)), "now they all are");
 }
 
-/// Section 5.4.2: nor if all of them have it, as long as the leader can have an entry of its own.
-/// One that has lost its vote may still be elected, and need not have it.
+/// Section 5.4.2: not even if every member has it, as long as the leader can append its own entry.
+/// A node that has lost its vote may still be elected, and may lack it.
 pub fn an_entry_of_an_earlier_term_is_not_committed_by_all_copies_either() {
     let (mut bench, sent) = Bench::new_leader(&[1, 1, 2]);
     for peer in [ONE, THREE] {
@@ -62,9 +62,9 @@ pub fn an_entry_of_an_earlier_term_is_not_committed_by_all_copies_either() {
     assert_eq!(bench.raft.commit().0, 0);
 }
 
-/// Unlike section 5.4.2, a leader without room for an entry of its own commits what *every* member
-/// has acknowledged in its term, where those are the members that the cluster began with: no later
-/// leader can lack it then. By that the log gets free.
+/// Unlike section 5.4.2, a leader with no space for its own entry commits what *every* member has
+/// acknowledged in its term, provided that the members are the initial ones. No later leader can
+/// lack those entries, and committing them frees the log.
 pub fn what_every_founder_has_is_committed_where_the_log_is_full() {
     let memory = Small::limited(640, 16);
     let mut bench = Bench::stored(memory, voters(3), 1, None, &[1; 12]);
@@ -85,7 +85,7 @@ pub fn what_every_founder_has_is_committed_where_the_log_is_full() {
     }
 }
 
-/// And where members have changed it is not.
+/// That exception does not apply after a membership change.
 pub fn what_every_member_has_is_not_committed_by_that_where_they_have_changed() {
     let memory = Small::limited(640, 16);
     let mut bench = Bench::stored(memory, voters(4), 1, None, &[1]);
@@ -103,8 +103,8 @@ pub fn what_every_member_has_is_not_committed_by_that_where_they_have_changed() 
     assert_eq!((bench.raft.role(), bench.raft.commit().0), (RoleName::Leader, 0));
 }
 
-/// Figure 2, leaders: the N that is committed is one that *a majority* of matchIndex has reached, so
-/// the slowest of the fastest majority decides, not the fastest.
+/// Figure 2, leaders: the committed N is one that *a majority* of matchIndex has reached, so the
+/// slowest member of the fastest majority decides.
 pub fn the_commit_index_is_what_a_majority_has_reached() {
     let mut bench = Bench::leader_of_five(&[1]);
     let mut all = Sent::new();
@@ -136,7 +136,7 @@ pub fn a_command_is_applied_only_when_it_is_committed() {
     assert_eq!(bench.applied_count, 1);
 }
 
-/// Section 5.1: more than half, so of four two are not enough.
+/// Section 5.1: a majority is more than half, so two of four are not enough.
 pub fn half_of_an_even_cluster_is_no_majority() {
     let mut bench = Bench::of(4, 1, None, &[1]);
     bench.stand();
@@ -192,7 +192,7 @@ pub fn an_uncommitted_entry_of_a_deposed_leader_is_replaced() {
     }
 }
 
-/// PITFALLS 6: what lies before the first entry kept is committed, so it matches.
+/// PITFALLS 6: entries before the log's base are committed, so they match.
 pub fn an_append_into_the_compacted_part_matches() {
     let mut bench = Bench::follower(&[1, 1, 1, 1]);
     compact_all(&mut bench);
@@ -205,7 +205,7 @@ pub fn an_append_into_the_compacted_part_matches() {
     assert!(bench.has_applied(at(1, 5)));
 }
 
-/// PITFALLS 6: a heartbeat from before the first entry kept is no refusal, and takes nothing back.
+/// PITFALLS 6: a heartbeat from before the log's base is not rejected, and undoes nothing.
 pub fn a_heartbeat_into_the_compacted_part_matches() {
     let mut bench = Bench::follower(&[1, 1, 1, 1]);
     compact_all(&mut bench);
@@ -215,7 +215,7 @@ pub fn a_heartbeat_into_the_compacted_part_matches() {
     assert_eq!(bench.raft.base(), at(1, 4));
 }
 
-/// Section 7; encoding: only what every member holds is dropped, or a follower could never get it.
+/// Section 7: only entries that every member holds are dropped, or a follower could never get them.
 pub fn a_leader_keeps_what_a_follower_lacks() {
     let mut bench = Bench::leader(&[1]);
     let entry = bench.propose(b"command");
@@ -229,14 +229,14 @@ pub fn a_leader_keeps_what_a_follower_lacks() {
     assert_eq!(bench.raft.compact(entry.index).0, 3);
 }
 
-/// Encoding: what a follower may drop it learns from its leader.
+/// A follower learns from its leader which entries it may drop.
 pub fn a_follower_keeps_what_another_may_lack() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     bench.answers(ONE, heartbeat(1, at(1, 3), 3));
     assert_eq!(bench.raft.compact(coracle::Index(3)).0, 0, "it is applied, but not everywhere");
 }
 
-/// Encoding: a 4 KiB log serves a working member, because what all hold is dropped.
+/// A 4 KiB log is enough for a working member, because entries that all hold are dropped.
 pub fn a_log_of_four_kibibytes_serves_a_thousand_commands() {
     let mut memory = Large::fresh();
     let mut bench = Bench::stored(&mut memory, voters(3), 1, None, &[1]);
@@ -261,7 +261,7 @@ pub fn a_log_of_four_kibibytes_serves_a_thousand_commands() {
     assert_eq!(bench.applied_count, 1_000);
 }
 
-/// The same with all three nodes and the followers' own logs.
+/// Likewise with three real nodes, including the followers' logs.
 pub fn logs_of_640_bytes_serve_three_nodes_for_a_thousand_commands() {
     let mut network = Network::<3>::new(28);
     network.form();
@@ -286,7 +286,7 @@ pub fn logs_of_640_bytes_serve_three_nodes_for_a_thousand_commands() {
     }
 }
 
-/// Drops everything from a follower's log, as a leader that knows all to have it lets it.
+/// Empties a follower's log, by telling it that every member holds the entries.
 fn compact_all(bench: &mut Bench) {
     let last = bench.raft.last();
     let beat = coracle::message::Append {

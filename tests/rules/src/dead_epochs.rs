@@ -1,5 +1,5 @@
-//! What a node learns of the others when it hears no leader, and what it does when nothing can come
-//! of its epoch any more.
+//! What a node learns about the others when it hears no leader, and what it does when its epoch can
+//! never elect one again.
 
 use coracle::message::{Hello, HelloReply, Message, Standing};
 use coracle::{
@@ -11,8 +11,8 @@ use crate::harness::{
     configuration, heartbeat, member, sizes, vote, voters,
 };
 
-/// Evidence: nobody asks who hears a leader, or whose first election timeout has passed; then all
-/// others are asked, under one nonce, and again until they answer, and then under another.
+/// A node asks only after a failed election. It then asks all others with one nonce, retries until
+/// they answer, and starts another round with a new nonce.
 pub fn who_waits_in_vain_asks_all_others_until_they_answer() {
     let mut bench = Bench::follower(&[1]);
     assert!(hellos(&bench.campaign()).is_empty(), "the first election may be won");
@@ -32,7 +32,7 @@ pub fn who_waits_in_vain_asks_all_others_until_they_answer() {
     }
 }
 
-/// Evidence: questions that some never answer are given up, and asked anew.
+/// A round that some nodes never answer is abandoned and restarted.
 pub fn a_round_that_somebody_does_not_answer_is_given_up() {
     let mut bench = Bench::follower(&[1]);
     let first = looks_around(&mut bench);
@@ -48,8 +48,8 @@ pub fn a_round_that_somebody_does_not_answer_is_given_up() {
     assert_ne!(bench.raft.condition(), Condition::Halted);
 }
 
-/// Rule 8: when other lives answer for a majority of the members, no hope is left; the node goes on
-/// following and voting, since it may be merely behind.
+/// A node is hopeless once other incarnations answer for a majority. It keeps following and voting,
+/// since it may just be behind.
 pub fn without_a_majority_that_may_be_alive_there_is_no_hope() {
     let mut bench = Bench::follower(&[1]);
     let nonce = looks_around(&mut bench);
@@ -65,7 +65,7 @@ pub fn without_a_majority_that_may_be_alive_there_is_no_hope() {
     assert_eq!(bench.raft.condition(), Condition::Ready, "somebody leads");
 }
 
-/// Rule 8: whoever asks hears that no hope is left.
+/// A hopeless node says so in its hello replies.
 pub fn who_has_no_hope_says_so() {
     let mut bench = Bench::follower(&[1]);
     assert_eq!(stated_hopeless(&mut bench), Some(false));
@@ -75,8 +75,8 @@ pub fn who_has_no_hope_says_so() {
     assert_eq!(stated_hopeless(&mut bench), Some(true));
 }
 
-/// Rule 9: one round in which nobody has hope is not enough; a second one with the same answers is.
-/// Whoever holds a command keeps it.
+/// One round in which every node is hopeless is not enough; a second with the same answers is. A
+/// node that holds a command keeps it.
 pub fn two_equal_rounds_without_hope_halt_who_holds_a_command() {
     let mut bench = with_a_command();
     let (before, last) = (bench.raft.member(), bench.raft.last());
@@ -95,7 +95,7 @@ pub fn two_equal_rounds_without_hope_halt_who_holds_a_command() {
     assert_eq!(bench.raft.counters().epochs_lost, 1, "it is the same loss");
 }
 
-/// Rule 9: a life that was restarted between two rounds makes them different.
+/// A restart between two rounds makes them differ.
 pub fn rounds_with_different_answers_halt_nobody() {
     let mut bench = with_a_command();
     let first = [(life(ONE, 1), Standing::Blank), (life(THREE, 1), Standing::Blank)];
@@ -109,7 +109,7 @@ pub fn rounds_with_different_answers_halt_nobody() {
     assert_eq!(bench.raft.condition(), Condition::Halted);
 }
 
-/// Rule 9: a single other that has hope keeps the epoch alive.
+/// A single node with hope keeps the epoch alive.
 pub fn one_other_with_hope_keeps_the_epoch_alive() {
     let mut bench = with_a_command();
     let epoch = bench.epoch;
@@ -123,7 +123,7 @@ pub fn one_other_with_hope_keeps_the_epoch_alive() {
     assert_eq!(bench.raft.condition(), Condition::Halted);
 }
 
-/// Rule 9: a leader that is heard after all ends the halt.
+/// Hearing a leader after all ends the halt.
 pub fn a_late_append_ends_a_halt() {
     let mut bench = with_a_command();
     let restarted = [(life(ONE, 1), Standing::Blank), (life(THREE, 1), Standing::Blank)];
@@ -133,7 +133,7 @@ pub fn a_late_append_ends_a_halt() {
     assert_eq!(bench.raft.condition(), Condition::Ready);
 }
 
-/// Rule 2: only an answer to the question of the current round counts.
+/// Only answers of the current round count.
 pub fn a_late_answer_of_an_older_life_condemns_nobody() {
     let mut bench = with_a_command();
     let old = looks_around(&mut bench);
@@ -148,7 +148,7 @@ pub fn a_late_answer_of_an_older_life_condemns_nobody() {
     assert!(!bench.raft.is_hopeless());
 }
 
-/// Rule 2: what was learned under another configuration says nothing of this one.
+/// Evidence staged under another configuration does not count.
 pub fn a_new_configuration_drops_the_evidence() {
     let mut bench = Bench::follower(&[1]);
     let nonce = looks_around(&mut bench);
@@ -166,8 +166,7 @@ pub fn a_new_configuration_drops_the_evidence() {
     assert!(!bench.raft.is_hopeless(), "that round is over");
 }
 
-/// Rule 12: of four members two that were restarted are too many, and of two members one is; what
-/// the others hold is kept.
+/// Two restarts are too many for four members, and one for two members. The others keep their data.
 pub fn of_four_two_and_of_two_one_are_too_many() {
     let mut bench = Bench::of(4, 1, None, &[1, 1]);
     let epoch = bench.epoch;
@@ -188,7 +187,7 @@ pub fn of_four_two_and_of_two_one_are_too_many() {
     assert_eq!(bench.raft.last(), at(1, 2));
 }
 
-/// Rule 9: whoever holds nothing that a client was told of begins anew, as another life, and blank.
+/// A node without acknowledged data starts over as a new, blank incarnation.
 pub fn who_holds_no_command_leaves_a_dead_epoch_as_another_life() {
     let mut bench = taken_in();
     let before = bench.raft.member();
@@ -208,7 +207,7 @@ pub fn who_holds_no_command_leaves_a_dead_epoch_as_another_life() {
     assert_eq!(bench.disk.hard, hard, "the new life is known to the medium");
 }
 
-/// Rule 9: entries that were stored stay stored: with a medium only an empty log is left behind.
+/// Stored entries stay stored: a durable node leaves its epoch only with an empty log.
 pub fn what_is_stored_is_not_left_behind() {
     let mut bench = Bench::follower(&[1]);
     let restarted = [(life(ONE, 1), Standing::Blank), (life(THREE, 1), Standing::Blank)];
@@ -220,8 +219,7 @@ pub fn what_is_stored_is_not_left_behind() {
     assert!(bench.raft.configuration().members.is_empty());
 }
 
-/// Rules 4 and 8: a node that a leader takes in, and whose first append it refuses, has no hope of its
-/// own, but others have.
+/// A node that joins an epoch but rejects its first append is hopeless, while the others are not.
 pub fn a_joiner_whose_first_append_is_refused_stays_who_it_is() {
     let mut bench = taken_in();
     let before = bench.raft.member();
@@ -236,7 +234,7 @@ pub fn a_joiner_whose_first_append_is_refused_stays_who_it_is() {
     assert_eq!(bench.raft.condition(), Condition::CatchingUp);
 }
 
-/// Evidence: a leader has none, and answers to what it asked before count for nothing.
+/// A leader keeps no evidence, and ignores answers to its earlier questions.
 pub fn a_leader_acts_upon_no_evidence() {
     let mut bench = Bench::follower(&[1]);
     let nonce = looks_around(&mut bench);
@@ -247,7 +245,7 @@ pub fn a_leader_acts_upon_no_evidence() {
     assert_eq!(bench.raft.condition(), Condition::Ready);
 }
 
-/// Another life of a node than the members name.
+/// An incarnation that differs from the one in the configuration.
 const fn life(id: NodeId, which: u64) -> MemberId {
     MemberId { id, incarnation: Incarnation(0xabcd_0000 + which) }
 }
@@ -257,7 +255,7 @@ fn with_a_command() -> Bench {
     Bench::follower(&[1, 1])
 }
 
-/// Node 2 of three, blank until an append of this epoch came that it had to refuse.
+/// Node 2 of three, which was blank until it rejected an append of this epoch.
 fn taken_in() -> Bench {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -267,7 +265,7 @@ fn taken_in() -> Bench {
     bench
 }
 
-/// Lets the longest election timeout pass, and a little more, tick by tick.
+/// Ticks until slightly past the longest election timeout.
 fn wait(bench: &mut Bench) -> Sent {
     for _tick in 0..2 * ELECTION_MAX.0 {
         let sent = bench.pass(Ticks(1));
@@ -278,13 +276,13 @@ fn wait(bench: &mut Bench) -> Sent {
     panic!("it asks nobody");
 }
 
-/// Lets time pass until the node asks; gives the question's nonce.
+/// Runs until the node asks, and returns the nonce.
 fn looks_around(bench: &mut Bench) -> Nonce {
     let sent = wait(bench);
     hellos(&sent)[0].1
 }
 
-/// One round: the node asks, and each answers.
+/// Runs one round, which every peer answers.
 fn round(bench: &mut Bench, answers: &[(MemberId, Standing)]) {
     let nonce = looks_around(bench);
     for (from, standing) in answers {
@@ -298,7 +296,7 @@ fn says(bench: &mut Bench, from: MemberId, nonce: Nonce, standing: Standing) {
     bench.answers_outside(from, Message::HelloReply(reply));
 }
 
-/// A member that is in some epoch with hope; which does not matter to who asks.
+/// The standing of a hopeful member of any epoch.
 fn there() -> Standing {
     let epoch = Bench::follower(&[1]).epoch;
     Standing::In { epoch, hopeless: false, leader: None }
@@ -312,7 +310,7 @@ fn hellos(sent: &Sent) -> heapless::Vec<(NodeId, Nonce), 8> {
     sent.messages().filter_map(asked).collect()
 }
 
-/// What the node answers who asks.
+/// The node's reply to a hello.
 fn stated_hopeless(bench: &mut Bench) -> Option<bool> {
     let ids = Bench::blank(3).drive().hello_to(ONE).expect("a hello").ids;
     let padding = [0; coracle::message::HELLO_PADDING];

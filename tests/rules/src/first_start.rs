@@ -1,4 +1,4 @@
-//! How a majority starts a cluster for the first time, when its operators say so.
+//! Formation by a majority, when the operators declare a first start.
 
 use coracle::message::{BootReply, HelloReply, Message, Standing};
 use coracle::{
@@ -11,8 +11,8 @@ use crate::harness::{
     Sent, THREE, TWO, at, configuration, entries, member, options, sizes,
 };
 
-/// First start: a majority that says so is enough, and names the absent without a life; but these
-/// have half a round to answer.
+/// A majority that declares a first start is enough. Absent nodes get half a round to answer, and
+/// are then listed without an incarnation.
 pub fn a_majority_proposes_the_absent_without_a_life() {
     let mut bench = Bench::first_start(3, ONE);
     let nonce = bench.drive().hello_to(TWO).expect("a hello").nonce;
@@ -28,8 +28,8 @@ pub fn a_majority_proposes_the_absent_without_a_life() {
     assert!(sent.boot_to(THREE).is_none(), "nobody is there who could accept");
 }
 
-/// First start: a blank store alone may be a lost one, so blank answers without the word of an
-/// operator start nothing, however many they are.
+/// A blank node may have lost its disk, so no number of blank answers starts a cluster without the
+/// declaration.
 pub fn without_the_word_of_an_operator_a_majority_proposes_nothing() {
     let mut told = Bench::first_start(5, ONE);
     let mut untold = Bench::blank_coordinator(5);
@@ -47,14 +47,14 @@ pub fn without_the_word_of_an_operator_a_majority_proposes_nothing() {
     }
 }
 
-/// First start: whoever is blank and does not say so counts as absent, although it answers: what it
-/// holds may have been lost.
+/// A blank node that does not declare a first start counts as absent, since it may have lost its
+/// data.
 pub fn a_blank_answer_without_the_word_counts_as_absent() {
     let mut bench = Bench::first_start(5, ONE);
     let nonce = next_nonce(&mut bench);
     bench.answers_outside(member(TWO), starting(nonce));
     bench.answers_outside(member(THREE), starting(nonce));
-    // Its life before said so, and is over.
+    // Its previous incarnation declared one, but is gone.
     bench.answers_outside(member(FOUR), starting(nonce));
     bench.answers_outside(MemberId { incarnation: Incarnation(7), ..member(FOUR) }, blank(nonce));
     let sent = bench.pass(HALF_A_ROUND);
@@ -64,8 +64,7 @@ pub fn a_blank_answer_without_the_word_counts_as_absent() {
     assert!(sent.boot_to(FOUR).is_none());
 }
 
-/// First start: "never two clusters": one node that is in an epoch, or was started with other ids,
-/// shows that this is none.
+/// A single node that is in an epoch, or has other ids, proves that this is not a first start.
 pub fn a_node_in_an_epoch_or_of_other_ids_prevents_a_first_start() {
     let other = Standing::In { epoch: Epoch(9), hopeless: false, leader: None };
     for standing in [other, Standing::OtherIds] {
@@ -85,7 +84,7 @@ pub fn a_node_in_an_epoch_or_of_other_ids_prevents_a_first_start() {
     }
 }
 
-/// First start: the lowest id of those that say so coordinates.
+/// The lowest id among the declaring nodes coordinates.
 pub fn the_lowest_of_those_who_start_coordinates() {
     let mut bench = Bench::first_start(3, TWO);
     let nonce = next_nonce(&mut bench);
@@ -98,7 +97,7 @@ pub fn the_lowest_of_those_who_start_coordinates() {
     assert!(boots(&bench.pass(HALF_A_ROUND)).next().is_none(), "node 1 does");
 }
 
-/// First start: with everybody there and blank the epoch is that of all, whoever says what.
+/// If all nodes are present and blank, all of them form the epoch, with or without a declaration.
 pub fn with_everybody_there_all_are_named() {
     let mut bench = Bench::first_start(3, ONE);
     let nonce = next_nonce(&mut bench);
@@ -112,7 +111,7 @@ pub fn with_everybody_there_all_are_named() {
     assert!(boots(&bench.pass(HALF_A_ROUND)).next().is_none(), "that is node 1's affair");
 }
 
-/// First start: one that comes while the proposal is out makes for a new one, with it.
+/// A node that arrives during a proposal causes a new proposal that includes it.
 pub fn one_that_comes_in_time_is_named() {
     let mut bench = Bench::first_start(3, ONE);
     propose(&mut bench);
@@ -123,8 +122,8 @@ pub fn one_that_comes_in_time_is_named() {
     assert!(sent.boot_to(TWO).is_some_and(is_of_all));
 }
 
-/// First start: it forms when all accept that are named with a life, in term 1, and its quorums count
-/// everybody: what the absent have not acknowledged is not committed by fewer than a majority of all.
+/// The epoch forms in term 1, once all present nodes accept. Its quorums count the absent ones too,
+/// so a commit needs a majority of all.
 pub fn the_quorums_of_a_first_start_count_the_absent() {
     let mut bench = Bench::first_start(5, ONE);
     let nonce = next_nonce(&mut bench);
@@ -150,7 +149,7 @@ pub fn the_quorums_of_a_first_start_count_the_absent() {
     assert_eq!(bench.raft.commit(), Index(1));
 }
 
-/// First start: what binds the coordinator is durable before anybody hears of the epoch.
+/// The coordinator's epoch is durable before it is announced.
 pub fn the_epoch_of_a_first_start_is_durable_before_anybody_is_in_it() {
     let mut bench = Bench::first_start(3, ONE);
     let epoch = propose(&mut bench);
@@ -162,8 +161,8 @@ pub fn the_epoch_of_a_first_start_is_durable_before_anybody_is_in_it() {
     assert!(bench.drive().append_to(TWO).is_some());
 }
 
-/// First start: a coordinator that stops before its record is on the disk is blank again, and starts
-/// anew; one that has it leads the same epoch again, with its operator's word or without.
+/// A coordinator that stops before its record is durable starts over, blank. One that has the
+/// record leads the same epoch again, with or without a declaration.
 pub fn a_coordinator_that_comes_back_has_its_own_epoch_or_none() {
     let mut bench = Bench::first_start(3, ONE);
     let epoch = propose(&mut bench);
@@ -183,7 +182,7 @@ pub fn a_coordinator_that_comes_back_has_its_own_epoch_or_none() {
     assert_eq!(bench.disk.hard.epoch, epoch);
 }
 
-/// First start: an accept of whom the proposal does not name counts for nothing.
+/// An acceptance from a node that the proposal does not name is ignored.
 pub fn an_accept_of_the_absent_does_not_count() {
     let mut bench = Bench::first_start(5, ONE);
     let nonce = next_nonce(&mut bench);
@@ -197,7 +196,7 @@ pub fn an_accept_of_the_absent_does_not_count() {
     assert_eq!(bench.raft.role(), RoleName::Blank);
 }
 
-/// First start: a node accepts to leave others out only on its own operator's word.
+/// A node agrees to leave others out only if it declares a first start itself.
 pub fn a_node_accepts_a_first_start_only_if_its_operator_says_so() {
     let mut untold = Bench::blank(3);
     assert_eq!(offer(&mut untold, [true, true, false]), Some(false));
@@ -208,8 +207,8 @@ pub fn a_node_accepts_a_first_start_only_if_its_operator_says_so() {
     assert_eq!(told.state(), before, "nothing is bound by it yet");
 }
 
-/// First start: a proposal is of a majority of our ids, names this life, and comes from the lowest
-/// id that has a life in it.
+/// A proposal must name a majority of our ids, including this incarnation, and come from its lowest
+/// present id.
 pub fn a_first_start_that_is_none_is_refused() {
     let mut bench = Bench::first_start(5, TWO);
     assert_eq!(offer(&mut bench, [true, true, false, false, false]), Some(false), "a minority");
@@ -227,7 +226,7 @@ pub fn a_first_start_that_is_none_is_refused() {
     assert_eq!(offer(&mut bench, [true, true, true, false, false]), Some(true));
 }
 
-/// First start: who knows of somebody in an epoch accepts none.
+/// A node that knows of a peer in an epoch accepts no proposal.
 pub fn who_knows_of_an_epoch_accepts_no_first_start() {
     let mut bench = Bench::first_start(3, TWO);
     let nonce = next_nonce(&mut bench);
@@ -256,8 +255,8 @@ pub fn who_has_accepted_waits_before_it_proposes() {
     assert!(proposed_after.expect("node 1 has given up") >= least);
 }
 
-/// First start: the first append binds, durably: whoever was taken into one epoch accepts no other,
-/// in no process of this life.
+/// The first append binds a node durably: that incarnation accepts no other epoch, even after a
+/// restart.
 pub fn a_member_of_a_first_start_is_in_no_other() {
     let mut bench = Bench::first_start(3, TWO);
     bench.drive();
@@ -289,8 +288,8 @@ pub fn a_member_of_a_first_start_is_in_no_other() {
     }
 }
 
-/// First start: two of three form and commit; the third comes in when it is there, with its
-/// operator's word or without, and has its own vote then.
+/// Two of three nodes form the cluster and commit. The third joins when it starts, with or without
+/// a declaration, and gets its vote.
 pub fn two_of_three_start_and_the_third_comes_in() {
     for missing in 0..3 {
         let mut network = Network::<3>::new(50);
@@ -307,8 +306,8 @@ pub fn two_of_three_start_and_the_third_comes_in() {
     }
 }
 
-/// First start: a member that never ran cannot be heard any more, so the leader takes its first
-/// incarnation in without waiting for an election timeout.
+/// A member that never ran cannot still be alive, so the leader adds its first incarnation without
+/// waiting for an election timeout.
 pub fn a_node_that_just_missed_the_first_start_votes_within_two_heartbeats() {
     let mut network = Network::<3>::new(54);
     network.start_first();
@@ -342,7 +341,7 @@ pub fn a_node_that_may_be_left_out_asks_with_every_heartbeat() {
     assert!(bench.pass(HEARTBEAT).hello_to(ONE).is_none(), "a minority starts nothing");
 }
 
-/// Three of four start likewise, at whose capacity there is room for one life more.
+/// Three of four can start too, with capacity for one more incarnation.
 pub fn three_of_four_start_and_the_fourth_comes_in() {
     for missing in 0..4 {
         let mut network = Network::<4>::new(51);
@@ -354,7 +353,7 @@ pub fn three_of_four_start_and_the_fourth_comes_in() {
     }
 }
 
-/// At the whole capacity of five, three are enough and two are not.
+/// At the full capacity of five, three are enough and two are not.
 pub fn three_of_five_start_and_two_never_do() {
     let mut network = Network::<5>::new(52);
     network.start_first();
@@ -370,7 +369,7 @@ pub fn three_of_five_start_and_two_never_do() {
     assert_eq!(named.iter().filter(|named| named.member.has_incarnation()).count(), 3);
 }
 
-/// First start: half of an even number is no majority.
+/// Half of an even number is not a majority.
 pub fn two_halves_never_start() {
     let mut network = Network::<4>::new(53);
     network.start_first();
@@ -386,7 +385,7 @@ pub fn two_halves_never_start() {
     assert!(named.iter().all(|named| named.member.has_incarnation()));
 }
 
-/// First start: with links that are cut one by one, or lose much, one epoch at most commits anything.
+/// With links that are lossy or cut one by one, at most one epoch commits anything.
 pub fn one_epoch_at_most_commits() {
     for seed in 60..72 {
         let mut network = Network::<3>::new(seed);
@@ -497,7 +496,7 @@ fn boots(sent: &Sent) -> impl Iterator<Item = Members<'_>> {
     })
 }
 
-/// The nonce of the round that runs, or of the next one.
+/// The nonce of the current round, or of the next.
 fn next_nonce(bench: &mut Bench) -> Nonce {
     for _beat in 0..10 {
         let sent = bench.pass(HEARTBEAT);
@@ -509,7 +508,7 @@ fn next_nonce(bench: &mut Bench) -> Nonce {
     panic!("a blank node asks");
 }
 
-/// Node 2 says that this is the first start, node 1 of three proposes: gives the epoch.
+/// Node 2 declares a first start, and node 1 of three proposes. Returns the epoch.
 fn propose(bench: &mut Bench) -> Epoch {
     let nonce = bench.drive().hello_to(TWO).expect("a hello").nonce;
     bench.answers_outside(member(TWO), starting(nonce));
@@ -517,7 +516,7 @@ fn propose(bench: &mut Bench) -> Epoch {
     sent.boot_to(TWO).expect("two of three say so").epoch(CLUSTER)
 }
 
-/// The members of the bench, those of them with a life that are `present`.
+/// The bench's members, of which only the `present` ones have an incarnation.
 fn lives<const N: usize>(bench: &Bench, present: [bool; N]) -> heapless::Vec<Member, 5> {
     let with = |(voter, present): (&Member, bool)| match present {
         true => *voter,
@@ -526,7 +525,7 @@ fn lives<const N: usize>(bench: &Bench, present: [bool; N]) -> heapless::Vec<Mem
     bench.voters.iter().zip(present).map(with).collect()
 }
 
-/// Node 1 proposes a first start of those who are present; whether that is accepted.
+/// Node 1 proposes a first start of the present nodes. Returns whether it is accepted.
 fn offer<const N: usize>(bench: &mut Bench, present: [bool; N]) -> Option<bool> {
     offer_from(bench, ONE, present)
 }

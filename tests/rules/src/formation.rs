@@ -11,8 +11,7 @@ use crate::harness::{
     at, configuration, entries, member, sizes, vote,
 };
 
-/// Formation: a round is a hello with a new nonce to all other ids, repeated while it is not
-/// answered.
+/// A round sends a hello with a new nonce to all other ids, and repeats it until it is answered.
 pub fn a_blank_node_asks_all_others_who_they_are() {
     let mut bench = Bench::blank(3);
     let first = bench.drive();
@@ -25,7 +24,7 @@ pub fn a_blank_node_asks_all_others_who_they_are() {
     assert!(again.hello_to(ONE).is_none(), "it has answered");
 }
 
-/// Formation: a life is on the disk before anybody hears of it, or a restart would deny it.
+/// An incarnation is durable before it is announced, or a restart would contradict it.
 pub fn a_blank_nodes_life_is_durable_before_anybody_hears_of_it() {
     let mut bench = Bench::blank(3);
     bench.persisting = Persisting::Submitted;
@@ -63,7 +62,7 @@ pub fn a_member_says_which_epoch_it_is_in() {
     assert_eq!((reply.nonce, reply.standing), (Nonce(77), standing));
 }
 
-/// PITFALLS 24: nobody who has not proved an address gets a longer answer than the question.
+/// PITFALLS 24: a reply to an unverified address is never longer than the request.
 pub fn the_answer_to_a_hello_is_no_longer_than_the_hello() {
     let mut bench = Bench::blank(3);
     let sent = bench.drive();
@@ -110,7 +109,7 @@ pub fn only_the_lowest_id_coordinates() {
     assert!(sent.boot_to(ONE).is_none() && sent.boot_to(THREE).is_none());
 }
 
-/// Formation: with fresh blank answers from *all* others.
+/// The coordinator needs fresh blank answers from *all* others.
 pub fn the_coordinator_proposes_only_when_all_are_there() {
     let mut bench = Bench::blank_coordinator(3);
     let nonce = bench.drive().hello_to(TWO).expect("a hello").nonce;
@@ -124,7 +123,7 @@ pub fn the_coordinator_proposes_only_when_all_are_there() {
     assert_eq!(sent.boot_to(THREE), Some(members));
 }
 
-/// Formation: only the current nonce counts: an old answer may be of a life that is over.
+/// Only the current nonce counts: an old answer may come from an incarnation that is gone.
 pub fn an_answer_to_an_earlier_round_does_not_count() {
     let mut bench = Bench::blank_coordinator(3);
     let old = bench.drive().hello_to(TWO).expect("a hello").nonce;
@@ -146,7 +145,7 @@ pub fn an_answer_to_an_earlier_round_does_not_count() {
     assert!(sent.boot_to(TWO).is_some());
 }
 
-/// Formation: a node that is in an epoch already is no part of a first formation.
+/// A node that is already in an epoch takes no part in a formation.
 pub fn the_coordinator_proposes_nothing_when_one_is_in_an_epoch() {
     let mut bench = Bench::blank_coordinator(3);
     let nonce = bench.drive().hello_to(TWO).expect("a hello").nonce;
@@ -158,7 +157,8 @@ pub fn the_coordinator_proposes_nothing_when_one_is_in_an_epoch() {
     assert!(sent.boot_to(TWO).is_none());
 }
 
-/// Formation: with *all* accepts it forms: epoch hash(V), log V, term 1, leader.
+/// Once *all* accept, the coordinator leads term 1. The epoch is the hash of the member list, and
+/// the first entry is that list.
 pub fn the_coordinator_forms_only_when_all_accept() {
     let mut bench = Bench::blank_coordinator(3);
     propose(&mut bench);
@@ -180,7 +180,7 @@ pub fn the_coordinator_forms_only_when_all_accept() {
     assert_eq!(bench.disk.hard.epoch, members.epoch(CLUSTER));
 }
 
-/// Formation: the epoch is durable before anybody hears of it: it is formed once per life.
+/// The epoch is durable before it is announced, because an incarnation forms only one.
 pub fn an_epoch_is_durable_before_anybody_is_in_it() {
     let mut bench = Bench::blank_coordinator(3);
     propose(&mut bench);
@@ -196,8 +196,8 @@ pub fn an_epoch_is_durable_before_anybody_is_in_it() {
     assert!(bench.drive().append_to(TWO).is_some());
 }
 
-/// Formation: a crash may leave the coordinator's hard state on the disk without its first entry.
-/// Nobody has heard of that epoch, and the same life is blank again.
+/// A crash may leave the coordinator's hard state on disk without its first entry. No other node
+/// knows that epoch, so the same incarnation becomes blank again.
 pub fn a_coordinator_without_its_first_entry_is_blank_again() {
     let mut bench = Bench::blank_coordinator(3);
     propose(&mut bench);
@@ -216,8 +216,8 @@ pub fn a_coordinator_without_its_first_entry_is_blank_again() {
     assert!(sent.hello_to(TWO).is_some() && sent.hello_to(THREE).is_some());
 }
 
-/// Formation: an accept has no nonce, and the same members may be proposed twice: what was sent before
-/// the present round is of an earlier one, and its sender may be in another epoch by now.
+/// An acceptance has no nonce, and the same members may be proposed twice. One sent before the
+/// current round is stale, and its sender may have joined another epoch.
 pub fn an_accept_of_an_earlier_round_does_not_count() {
     let mut bench = Bench::blank_coordinator(3);
     let late = bench.next_number(TWO);
@@ -230,7 +230,7 @@ pub fn an_accept_of_an_earlier_round_does_not_count() {
     assert!(bench.answers_outside(member(TWO), accept(epoch)).append_to(TWO).is_some());
 }
 
-/// Formation: an accept is for one V.
+/// An acceptance applies to one member list.
 pub fn an_accept_of_another_proposal_does_not_count() {
     let mut bench = Bench::blank_coordinator(3);
     propose(&mut bench);
@@ -243,7 +243,7 @@ pub fn an_accept_of_another_proposal_does_not_count() {
     assert_eq!(bench.raft.role(), RoleName::Blank);
 }
 
-/// Formation: who refuses is no longer what it was; the coordinator asks again.
+/// A node that refuses has changed, so the coordinator asks again.
 pub fn a_refused_proposal_is_given_up() {
     let mut bench = Bench::blank_coordinator(3);
     let old = propose(&mut bench);
@@ -257,13 +257,13 @@ pub fn a_refused_proposal_is_given_up() {
     assert!(sent.append_to(TWO).is_none(), "that proposal is over");
 }
 
-/// Formation: "a member superseded: the coordinator takes a new V".
+/// If a member is superseded, the coordinator proposes a new list.
 pub fn a_member_that_restarts_makes_for_a_new_proposal() {
     let mut bench = Bench::blank_coordinator(3);
     let old = propose(&mut bench);
     let epoch = bench.epoch;
     bench.answers_outside(member(TWO), accept(epoch));
-    // Node 3 has another life now, which does not know of the proposal.
+    // Node 3 now has another incarnation, which has not seen the proposal.
     let next = MemberId { id: THREE, incarnation: Incarnation(99) };
     for _beat in 0..40 {
         let sent = bench.pass(HEARTBEAT);
@@ -278,7 +278,7 @@ pub fn a_member_that_restarts_makes_for_a_new_proposal() {
     panic!("the coordinator waits for a life that is over");
 }
 
-/// Formation: accepting "binds it to nothing": not even a write, and another V may follow.
+/// Accepting commits a node to nothing: it needs no write, and another proposal may follow.
 pub fn accepting_a_proposal_binds_to_nothing() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -290,14 +290,14 @@ pub fn accepting_a_proposal_binds_to_nothing() {
     assert_eq!(offer(&mut bench, &second), Some(true));
     assert_eq!(bench.state(), before);
     assert_eq!(bench.raft.role(), RoleName::Blank);
-    // It is free to join whichever epoch comes to life.
+    // It is free to join whichever epoch forms.
     let epoch = Members::parse(&first).expect("well-formed members").epoch(CLUSTER);
     bench.epoch = epoch;
     assert!(bench.answers(ONE, vote(1, EntryId::default())).vote_reply_to(ONE).is_some());
     assert_eq!(bench.disk.hard.epoch, epoch);
 }
 
-/// Formation: a node accepts only what names this life of it.
+/// A node accepts only a proposal that names its incarnation.
 pub fn a_proposal_for_another_life_is_refused() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -306,7 +306,7 @@ pub fn a_proposal_for_another_life_is_refused() {
     assert_ne!(offer(&mut bench, &members), Some(true));
 }
 
-/// Formation: and only from the lowest id that it names.
+/// A node accepts a proposal only from the lowest id in it.
 pub fn a_proposal_of_another_than_the_coordinator_is_refused() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -324,7 +324,7 @@ pub fn a_member_accepts_no_proposal() {
     assert_eq!(bench.raft.term(), Term(1));
 }
 
-/// Formation: alone there is nobody to wait for.
+/// A single node has nobody to wait for.
 pub fn a_single_node_forms_alone_and_commits() {
     let mut bench = Bench::blank_sized_one();
     bench.pass(Ticks(1));
@@ -359,7 +359,7 @@ pub fn blank_nodes_form_one_epoch_and_elect() {
     }
 }
 
-/// The same through loss, duplicates and reordering.
+/// They also do with loss, duplicates and reordering.
 pub fn blank_nodes_form_one_epoch_through_loss() {
     for seed in 44..48 {
         let mut network = Network::<3>::new(seed);
@@ -373,8 +373,8 @@ pub fn blank_nodes_form_one_epoch_through_loss() {
     }
 }
 
-/// Formation: "never with fewer than n", however long they wait: the missing ones might be a
-/// cluster of their own.
+/// Without all nodes no epoch forms, however long they wait: the missing ones might be a cluster of
+/// their own.
 pub fn two_of_three_never_form() {
     for missing in 0..3 {
         let mut network = Network::<3>::new(48);
@@ -404,7 +404,7 @@ fn accept(epoch: Epoch) -> Message<'static> {
     Message::BootReply(BootReply { epoch, accepted: true })
 }
 
-/// Everybody answers blank, and the coordinator proposes; gives the round's nonce.
+/// All peers answer as blank, and the coordinator proposes. Returns the round's nonce.
 fn propose(bench: &mut Bench) -> Nonce {
     let nonce = bench.drive().hello_to(TWO).expect("a hello").nonce;
     bench.answers_outside(member(TWO), blank(nonce));
@@ -414,14 +414,14 @@ fn propose(bench: &mut Bench) -> Nonce {
     nonce
 }
 
-/// Node 1 proposes these members; whether they are accepted.
+/// Node 1 proposes these members. Returns whether they are accepted.
 fn offer(bench: &mut Bench, members: &[u8]) -> Option<bool> {
     let members = Members::parse(members).expect("well-formed members");
     let sent = bench.answers_outside(bench.member(ONE), Message::Boot(members));
     sent.boot_reply_to(ONE).map(|reply| reply.accepted)
 }
 
-/// The hash of the ids 1 to 3, as a blank node says it.
+/// The hash of the ids 1 to 3, as a blank node sends it.
 fn ids_of_three() -> Nonce {
     Bench::blank(3).drive().hello_to(ONE).expect("a hello").ids
 }

@@ -1,5 +1,5 @@
-//! What the rules are checked with: one node among forged peers, or a few nodes on a small network.
-//! Nothing here allocates; a datagram is at most [`DATAGRAM`] bytes, and nearly every log has 640.
+//! The rules' harness: one node among scripted peers, or a few nodes on a small network. Nothing
+//! here allocates. A datagram has at most [`DATAGRAM`] bytes, and nearly every log has 640.
 
 pub mod behind;
 mod bench;
@@ -34,21 +34,21 @@ pub use snapshots::{SNAPSHOT_BYTES, Snapshots, summary, write_state};
 use coracle::Member;
 use coracle::{ClusterId, Incarnation, LogSize, MemberId, NodeId, Options, Sizes, Ticks, Timing};
 
-/// The cluster that everybody here is of.
+/// The cluster id of all nodes.
 pub const CLUSTER: ClusterId = ClusterId(0x0c0f_fee0_dead_beef);
 
 /// The node with the lowest id.
 pub const ONE: NodeId = NodeId(1);
 /// The node that a [`Bench`] examines.
 pub const TWO: NodeId = NodeId(2);
-/// Another.
+/// The third node.
 pub const THREE: NodeId = NodeId(3);
 /// The fourth of five.
 pub const FOUR: NodeId = NodeId(4);
 /// The last of five.
 pub const FIVE: NodeId = NodeId(5);
 
-/// The most members that a cluster has here.
+/// The member capacity.
 pub const MEMBERS: usize = 5;
 
 /// The largest datagram here, in bytes.
@@ -57,14 +57,14 @@ pub const DATAGRAM: usize = 256;
 /// The largest datagram here, as an option.
 pub const DATAGRAM_BYTES: u16 = 256;
 
-/// How often a leader is heard.
+/// The heartbeat interval.
 pub const HEARTBEAT: Ticks = Ticks(10);
-/// Nobody campaigns before so much silence.
+/// The shortest election timeout.
 pub const ELECTION_MIN: Ticks = Ticks(30);
-/// Everybody campaigns after so much silence.
+/// The longest election timeout.
 pub const ELECTION_MAX: Ticks = Ticks(60);
 
-/// The times that nearly every rule is checked with.
+/// The timing of nearly every rule.
 #[must_use]
 pub fn timing() -> Timing {
     Timing {
@@ -75,7 +75,7 @@ pub fn timing() -> Timing {
     }
 }
 
-/// How a node is set up here.
+/// The default options of a node.
 #[must_use]
 pub fn options(id: NodeId) -> Options {
     let mut options = Options::new(CLUSTER, id, timing());
@@ -84,25 +84,25 @@ pub fn options(id: NodeId) -> Options {
     options
 }
 
-/// The ids from 1 to `count` but for `id`.
+/// The ids from 1 to `count`, except `id`.
 #[must_use]
 pub fn others(id: NodeId, count: u32) -> heapless::Vec<NodeId, 8> {
     (1..=count).map(NodeId).filter(|other| *other != id).collect()
 }
 
-/// The life of a node that a test makes up, or recovers from a disk.
+/// The incarnation of a scripted or recovered node.
 #[must_use]
 pub fn member(id: NodeId) -> MemberId {
     MemberId { id, incarnation: Incarnation(0xa000 + u64::from(id.0)) }
 }
 
-/// What a member has room for: datagrams of so many bytes, and nearly everybody's log.
+/// A member's capacities: this datagram size, and the default log.
 #[must_use]
 pub fn sizes(datagram: u16) -> Sizes {
     Sizes { datagram, log: LogSize::new(640, 32) }
 }
 
-/// The members 1 to `count` as a configuration names them.
+/// The members 1 to `count`, as a configuration lists them.
 #[must_use]
 pub fn voters(count: u32) -> heapless::Vec<Member, MEMBERS> {
     (1..=count).map(|id| Member::voter(member(NodeId(id)), sizes(DATAGRAM_BYTES))).collect()

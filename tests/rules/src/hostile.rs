@@ -1,5 +1,5 @@
-//! Datagrams that no correct peer sends, and those that come too late (PITFALLS 17 and 23): dropped
-//! and counted, and nothing has changed.
+//! Datagrams that no correct peer sends, or that arrive too late. They are dropped and counted, and
+//! have no other effect (PITFALLS 17 and 23).
 
 use coracle::message::{Append, AppendOutcome, AppendReply, Message, ReadReply};
 use coracle::wire::{Header, Introduction, Route};
@@ -12,7 +12,7 @@ use crate::harness::{
     granted, heartbeat, matched, member, mismatch, terms, vote,
 };
 
-/// PITFALLS 23: a node's own datagrams, thrown back at it.
+/// PITFALLS 23: a node's own datagrams, reflected back to it.
 pub fn a_datagram_from_itself_is_dropped() {
     let mut bench = Bench::leader(&[1]);
     let before = bench.state();
@@ -30,8 +30,8 @@ pub fn a_datagram_from_itself_is_dropped() {
     assert_eq!(bench.raft.counters().unknown_sender, 4);
 }
 
-/// PITFALLS 23: who is no member is nobody, unless it asks for a vote in our epoch: the
-/// configuration that made it a member may be among what we lack.
+/// PITFALLS 23: a non-member is ignored, unless it requests a vote in our epoch: we may lack the
+/// configuration that added it.
 pub fn a_datagram_of_an_unknown_sender_is_dropped() {
     let mut bench = Bench::follower(&[1]);
     let before = bench.state();
@@ -48,7 +48,7 @@ pub fn a_datagram_of_an_unknown_sender_is_dropped() {
     assert_eq!(bench.raft.counters().unknown_sender, 6);
 }
 
-/// All of Raft: the receiver drops what is not meant for its own life, and counts it.
+/// A node drops and counts datagrams for another of its incarnations.
 pub fn a_datagram_for_another_life_is_dropped() {
     let mut bench = Bench::follower(&[1]);
     let before = bench.state();
@@ -65,7 +65,7 @@ pub fn a_datagram_for_another_life_is_dropped() {
     assert_eq!(bench.raft.counters().misdirected, 3);
 }
 
-/// The wire: neighbours on one network do not mix.
+/// Clusters on one network do not mix.
 pub fn a_datagram_of_another_cluster_or_epoch_is_dropped() {
     let mut bench = Bench::follower(&[1]);
     let before = bench.state();
@@ -85,7 +85,7 @@ pub fn a_datagram_of_another_cluster_or_epoch_is_dropped() {
     assert_eq!(bench.state(), before);
 }
 
-/// The wire: a tag stands for the whole introduction; the right one is enough.
+/// The right tag is enough: it stands for the whole introduction.
 pub fn a_tagged_datagram_is_taken_only_with_the_right_tag() {
     let mut bench = Bench::follower(&[1]);
     let tag = bench.introduction(ONE).tag();
@@ -120,7 +120,7 @@ pub fn a_commit_beyond_the_log_commits_only_what_is_there() {
     assert_eq!(bench.violation, None);
 }
 
-/// Encoding: what all are said to hold is never above what is committed here.
+/// `everywhere` never exceeds the local commit index.
 pub fn an_entry_is_not_dropped_before_it_is_applied_whatever_the_leader_says() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     let beat = Append {
@@ -179,7 +179,7 @@ pub fn a_malformed_run_changes_nothing() {
     assert_eq!(terms(&bench.disk.log), [1, 2, 3]);
 }
 
-/// A run that is bad only behind a conflict truncates nothing either.
+/// A run that is malformed only after a conflict truncates nothing either.
 pub fn a_run_that_is_bad_behind_a_conflict_truncates_nothing() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     let mut run: heapless::Vec<u8, 32> = heapless::Vec::new();
@@ -192,8 +192,7 @@ pub fn a_run_that_is_bad_behind_a_conflict_truncates_nothing() {
     assert_eq!(bench.raft.last(), at(1, 3));
 }
 
-/// An entry that calls itself a configuration and is none, at the place of the first: the node knows
-/// no members then, and does not fail.
+/// If the first entry is a malformed configuration, the node knows no members, and does not fail.
 pub fn a_malformed_configuration_makes_no_members() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -206,7 +205,7 @@ pub fn a_malformed_configuration_makes_no_members() {
     assert_eq!(bench.violation, None);
 }
 
-/// More members than there is room for make no configuration, and no failure.
+/// A configuration that exceeds the member capacity is not adopted, and the node does not fail.
 pub fn a_configuration_beyond_the_capacity_makes_no_members() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -223,7 +222,7 @@ pub fn a_configuration_beyond_the_capacity_makes_no_members() {
     assert_eq!(bench.raft.term(), Term(1), "it campaigns in a cluster that it cannot count");
 }
 
-/// PITFALLS 23: answers that no follower gives.
+/// PITFALLS 23: replies that no correct follower sends.
 pub fn impossible_answers_change_nothing_at_a_leader() {
     let mut bench = Bench::leader(&[1, 1]);
     let before = bench.state();
@@ -269,8 +268,7 @@ pub fn a_read_index_beyond_the_log_is_waited_for() {
     assert_eq!((bench.raft.commit(), bench.violation), (Index(2), None));
 }
 
-/// The wire: a message of the protocol in a client's form, and a client's in a member's, are
-/// dropped.
+/// A member's message with a client's header is dropped, and vice versa.
 pub fn a_message_in_the_wrong_form_of_address_is_dropped() {
     let mut bench = Bench::follower(&[1]);
     let before = bench.state();
@@ -287,7 +285,7 @@ pub fn a_message_in_the_wrong_form_of_address_is_dropped() {
     assert_eq!(bench.state(), before);
 }
 
-/// PITFALLS 17: the last term has no successor: nobody wraps around into an early one.
+/// PITFALLS 17: the last term has no successor, so terms never wrap around.
 pub fn the_last_term_has_no_successor() {
     let mut bench = Bench::of(3, u64::MAX, None, &[1, u64::MAX]);
     for _beat in 0..3 * ELECTION_MAX.0 / HEARTBEAT.0 {
@@ -309,7 +307,7 @@ pub fn the_last_term_has_no_successor() {
     assert_eq!(bench.violation, None);
 }
 
-/// PITFALLS 17: a term may be as large as it likes; the log, the wire and the disk keep it.
+/// PITFALLS 17: the log, the wire and the disk can hold any term.
 pub fn terms_of_any_size_are_kept() {
     let log = [1, 127, 128, 1 << 32, u64::MAX - 1];
     let mut bench = Bench::of(3, u64::MAX - 1, None, &log);
@@ -321,8 +319,8 @@ pub fn terms_of_any_size_are_kept() {
     assert_eq!(bench.raft.last(), at(u64::MAX, 6));
 }
 
-/// PITFALLS 23: what was said once may be said again, minutes later and in any order. The replay of
-/// a whole history changes nothing.
+/// PITFALLS 23: any datagram may be repeated, minutes later and in any order. Replaying a whole
+/// history changes nothing.
 pub fn a_replayed_history_changes_nothing() {
     let mut network = Network::<3, 40>::new(50);
     network.start();
@@ -352,7 +350,7 @@ pub fn a_replayed_history_changes_nothing() {
     assert_eq!(after, before, "and nothing comes of it later");
 }
 
-/// PITFALLS 23: a datagram of the life before, to the life after: dropped, though the id is right.
+/// PITFALLS 23: a datagram for the previous incarnation is dropped, although the id is right.
 pub fn a_datagram_to_the_life_before_is_dropped() {
     let mut first = Bench::blank(3);
     let run = first.run(1, &[1]);
@@ -366,7 +364,7 @@ pub fn a_datagram_to_the_life_before_is_dropped() {
     assert_eq!(second.raft.role(), coracle::RoleName::Blank);
 }
 
-/// A stale answer speaks of a later term than ours: the leader steps down and nothing else happens.
+/// A `Stale` reply with a later term only makes the leader step down.
 pub fn a_forged_term_deposes_but_corrupts_nothing() {
     let mut bench = Bench::leader(&[1, 1]);
     let (last, commit) = (bench.raft.last(), bench.raft.commit());
@@ -378,7 +376,7 @@ pub fn a_forged_term_deposes_but_corrupts_nothing() {
     assert_eq!(bench.violation, None);
 }
 
-/// What of a node may not change by itself.
+/// The state that must not change without a cause.
 fn state(
     node: &crate::harness::Driver,
 ) -> (coracle::HardState, coracle::EntryId, Index, u64, Option<NodeId>) {

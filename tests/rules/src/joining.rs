@@ -1,4 +1,4 @@
-//! How a blank node comes into an epoch, and stays in it (formation).
+//! How a blank node joins an epoch, and stays in it.
 
 use coracle::wire::{Header, Introduction, Route};
 use coracle::{EntryId, EntryKind, Epoch, Incarnation, NodeId, RoleName, Term};
@@ -17,7 +17,7 @@ pub fn a_blank_node_grants_pre_votes_and_stays_blank() {
     assert_eq!(sent.pre_verdict_to(ONE), Some(true));
     assert_eq!(bench.raft.role(), RoleName::Blank);
     assert_eq!(bench.state(), before);
-    // It was bound to nothing: another epoch may take it in.
+    // It has promised nothing, so it may join another epoch.
     bench.epoch = Epoch(4711);
     assert_eq!(bench.answers(THREE, pre_vote(2, at(1, 1))).pre_verdict_to(THREE), Some(true));
 }
@@ -36,7 +36,7 @@ pub fn the_first_append_takes_a_blank_node_into_the_epoch() {
     assert!(bench.has_applied(at(1, 2)));
 }
 
-/// Formation: "... or vote request": a blank member of V that may not vote would deadlock.
+/// A vote request does too: a blank founder that could not vote would cause a deadlock.
 pub fn the_first_vote_request_takes_a_blank_node_into_the_epoch() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -47,7 +47,7 @@ pub fn the_first_vote_request_takes_a_blank_node_into_the_epoch() {
     assert_eq!(hard.vote, Some(member(THREE)));
 }
 
-/// Formation: nothing else of an epoch concerns a blank node.
+/// A blank node ignores an epoch's other messages.
 pub fn a_blank_node_drops_all_else_of_an_epoch() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -59,7 +59,7 @@ pub fn a_blank_node_drops_all_else_of_an_epoch() {
     assert_eq!(bench.raft.counters().misdirected, 3);
 }
 
-/// Formation: one life joins one epoch, ever.
+/// An incarnation joins only one epoch.
 pub fn a_node_never_takes_part_in_two_epochs() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -94,7 +94,7 @@ pub fn a_node_without_a_configuration_does_not_campaign() {
     }
 }
 
-/// Formation: a configuration that names another life of it does not make it a candidate either.
+/// Nor does it campaign if the configuration lists another of its incarnations.
 pub fn a_node_that_its_configuration_does_not_name_does_not_campaign() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -107,8 +107,8 @@ pub fn a_node_that_its_configuration_does_not_name_does_not_campaign() {
     }
 }
 
-/// The wire: who has spoken from inside the epoch is addressed by the tag, and nobody else: a blank
-/// node could not compute it.
+/// Only a peer that has sent from inside the epoch is addressed by tag. A blank node could not
+/// compute it.
 pub fn a_peer_is_addressed_in_full_until_it_has_answered() {
     let mut bench = Bench::follower(&[1]);
     let sent = bench.stand();
@@ -125,7 +125,7 @@ pub fn a_peer_is_addressed_in_full_until_it_has_answered() {
     }
 }
 
-/// The wire: a candidate begins anew: who was started again may not know the tag any more.
+/// A candidate goes back to full headers, since a restarted voter may no longer know the tag.
 pub fn a_candidate_addresses_everybody_in_full() {
     let mut bench = Bench::follower(&[1]);
     let sent = bench.answers(ONE, heartbeat(1, at(1, 1), 1));
@@ -136,8 +136,8 @@ pub fn a_candidate_addresses_everybody_in_full() {
     }
 }
 
-/// PITFALLS 7: the members are always those of the log that is there: when the entry that named them
-/// is replaced, they count no more.
+/// PITFALLS 7: the members always come from the current log. When their entry is replaced, they no
+/// longer count.
 pub fn a_configuration_that_is_replaced_counts_no_more() {
     let mut bench = Bench::blank(3);
     bench.drive();

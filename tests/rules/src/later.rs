@@ -1,5 +1,5 @@
-//! A medium that replaces its snapshot while the node goes on: one of the node's own state, or one of
-//! its leader (section 7; PITFALLS 16 and 22).
+//! Storage that replaces its snapshot in the background, with a local one or the leader's (section
+//! 7; PITFALLS 16 and 22).
 
 use coracle::message::{AppendOutcome, ChunkOutcome};
 use coracle::{EntryId, Index, NodeId, RoleName, SaveOutcome, Summary, Term};
@@ -24,7 +24,7 @@ pub fn the_log_is_dropped_when_the_snapshot_is_kept() {
     assert!(bench.raft.kept_snapshot().is_some());
 }
 
-/// A medium replaces one snapshot at a time, and appends, commits and heartbeats go on meanwhile.
+/// A storage replaces one snapshot at a time, and appends, commits and heartbeats go on meanwhile.
 pub fn no_other_snapshot_is_taken_while_one_is_on_its_way() {
     let mut bench = crowded_leader();
     assert!(bench.save_later());
@@ -38,7 +38,7 @@ pub fn no_other_snapshot_is_taken_while_one_is_on_its_way() {
     assert_eq!(kept.last.index, before, "it is of what was applied when it was taken");
 }
 
-/// A crash before a snapshot of the own state is kept leaves all entries.
+/// A crash before a local snapshot is stored keeps all entries.
 pub fn a_crash_while_a_snapshot_is_saved_loses_nothing() {
     for is_kept in [false, true] {
         let mut bench = crowded_leader();
@@ -53,8 +53,8 @@ pub fn a_crash_while_a_snapshot_is_saved_loses_nothing() {
     }
 }
 
-/// The same of a whole member: the storage is told once to keep a snapshot, and the log is dropped
-/// when it has. An outcome that nobody waits for changes nothing.
+/// Likewise for a complete member: the storage is asked once to save a snapshot, and the log is
+/// compacted when it has. An unexpected outcome changes nothing.
 pub fn a_member_hears_later_what_became_of_its_snapshot() {
     for has_room in [true, false] {
         let mut cluster = Cluster::<1>::new();
@@ -90,7 +90,7 @@ pub fn a_member_hears_later_what_became_of_its_snapshot() {
     }
 }
 
-/// A leader's snapshot waits for one of the own state that is on its way.
+/// A leader's snapshot waits for a local one that is being saved.
 pub fn a_leaders_snapshot_waits_for_ones_own() {
     let mut bench = Bench::follower(&[1; 12]);
     bench.answers(ONE, heartbeat(1, at(1, 12), 12));
@@ -106,8 +106,8 @@ pub fn a_leaders_snapshot_waits_for_ones_own() {
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
 }
 
-/// Persist before send: the state and the log are the snapshot's at once, but nothing of it is
-/// acknowledged before it is durable.
+/// The snapshot replaces the state and the log at once, but is not acknowledged until it is
+/// durable.
 pub fn an_installed_snapshot_is_acknowledged_when_it_is_durable() {
     let (mut bench, sent) = installing();
     assert_eq!((bench.raft.last(), bench.raft.commit()), (at(2, 9), Index(9)));
@@ -118,8 +118,8 @@ pub fn an_installed_snapshot_is_acknowledged_when_it_is_durable() {
     assert_eq!(bench.raft.durable_index(), Index(9));
 }
 
-/// Entries that were there and that no leader has committed may conflict with the snapshot: a crash
-/// before it is durable finds them again.
+/// Uncommitted entries may conflict with the snapshot, and a crash before it is durable brings them
+/// back.
 pub fn only_what_was_committed_is_acknowledged_meanwhile() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     bench.answers(ONE, heartbeat(2, at(1, 2), 2));
@@ -129,8 +129,8 @@ pub fn only_what_was_committed_is_acknowledged_meanwhile() {
     assert_eq!(matched_to(ONE, &sent), Some(2));
 }
 
-/// A slow disk does not silence a follower: heartbeats are answered while it puts a snapshot in place,
-/// and chunks of it that come once more do not put the answers off.
+/// A slow disk does not silence a follower: it answers heartbeats while it installs a snapshot, and
+/// repeated chunks do not delay the replies.
 pub fn heartbeats_are_answered_while_a_snapshot_is_put_in_place() {
     let (mut bench, _) = installing();
     let snapshot = snapshot(&bench, 2, 9);
@@ -146,7 +146,8 @@ pub fn heartbeats_are_answered_while_a_snapshot_is_put_in_place() {
     assert_eq!(matched_to(ONE, &bench.drive()), Some(9));
 }
 
-/// Entries behind the snapshot are taken, and acknowledged with it: a later receipt speaks for it.
+/// Entries after the snapshot are accepted and acknowledged with it, since a later receipt confirms
+/// it too.
 pub fn entries_behind_a_snapshot_are_taken_while_it_is_put_in_place() {
     let (mut bench, _) = installing();
     let run = bench.run(10, &[2, 2]);
@@ -159,8 +160,8 @@ pub fn entries_behind_a_snapshot_are_taken_while_it_is_put_in_place() {
     assert_eq!(matched_to(ONE, &bench.drive()), Some(11));
 }
 
-/// PITFALLS 22: entries behind the snapshot that a new leader replaces make its receipt neither void
-/// nor say anything of what stands there now.
+/// PITFALLS 22: if a new leader replaces entries after the snapshot, its receipt stays valid, but
+/// does not confirm the new entries.
 pub fn a_truncation_behind_a_snapshot_does_not_void_it() {
     let (mut bench, _) = installing();
     let run = bench.run(10, &[2, 2]);
@@ -178,19 +179,19 @@ pub fn a_truncation_behind_a_snapshot_does_not_void_it() {
     assert_eq!(terms(&bench.disk.log), [3]);
 }
 
-/// A new leader is told no more than the old one, until the snapshot is durable.
+/// Until the snapshot is durable, a new leader gets no higher acknowledgement than the old one.
 pub fn a_new_leader_hears_of_a_snapshot_when_it_is_durable() {
     let (mut bench, _) = installing();
     let sent = bench.answers(THREE, heartbeat(3, at(2, 9), 9));
     assert!(sent.is_empty(), "term 3 is not durable");
-    // Writes are done in their order.
+    // Writes complete in order.
     bench.finish(0);
     assert!(bench.drive().is_empty());
     bench.finish(0);
     assert_eq!(matched_to(THREE, &bench.drive()), Some(9));
 }
 
-/// A hard state that changes while the snapshot is put in place is not confirmed with it.
+/// A snapshot's receipt does not confirm a hard state that changed during the install.
 pub fn an_install_confirms_no_hard_state_behind_it() {
     let (mut bench, _) = installing();
     bench.persisting = Persisting::Never;
@@ -202,7 +203,7 @@ pub fn an_install_confirms_no_hard_state_behind_it() {
     assert_eq!(matched_to(THREE, &bench.drive()), Some(9));
 }
 
-/// A crash before the snapshot is durable finds the log that was there, one after it the snapshot.
+/// A crash before the snapshot is durable recovers the old log; one after it, the snapshot.
 pub fn a_crash_while_a_snapshot_is_put_in_place_finds_one_or_the_other() {
     for is_durable in [false, true] {
         let (mut bench, _) = installing();
@@ -220,7 +221,7 @@ pub fn a_crash_while_a_snapshot_is_put_in_place_finds_one_or_the_other() {
     }
 }
 
-/// A medium has one place to gather in: chunks of another snapshot are lost datagrams meanwhile.
+/// The storage has one staging area, so chunks of another snapshot count as lost meanwhile.
 pub fn chunks_of_another_snapshot_are_lost_while_one_is_put_in_place() {
     let (mut bench, _) = installing();
     let next = snapshot(&bench, 2, 19);
@@ -247,8 +248,8 @@ fn crowded_leader() -> Bench {
     bench
 }
 
-/// A follower in term 2 whose medium is busy with a snapshot up to entry 9 of it, and what the follower
-/// said last. Entry 1 was committed and durable before.
+/// A follower in term 2 that is installing a snapshot up to entry 9, and its last reply. Entry 1
+/// was already committed and durable.
 fn installing() -> (Bench, Sent) {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(2, at(1, 1), 1));
@@ -265,7 +266,7 @@ fn snapshot(bench: &Bench, term: u64, index: u64) -> Forged {
     Forged::new(bench.epoch, at(term, index), Index(1), &bench.voters, [7, 77], 130)
 }
 
-/// The node gets all chunks in order; gives what it sends at the last one.
+/// Delivers all chunks in order, and returns the response to the last.
 fn takes(bench: &mut Bench, snapshot: &Forged, term: u64) -> Sent {
     let mut sent = Sent::new();
     for chunk in 0..snapshot.count(CHUNK) {
@@ -274,7 +275,7 @@ fn takes(bench: &mut Bench, snapshot: &Forged, term: u64) -> Sent {
     sent
 }
 
-/// Up to where this node is told that the logs agree.
+/// The match index reported to this node.
 fn matched_to(peer: NodeId, sent: &Sent) -> Option<u64> {
     match sent.append_reply_to(peer)?.outcome {
         AppendOutcome::Matched(index) | AppendOutcome::Committed { matched: index, .. } => {

@@ -1,4 +1,4 @@
-//! How a leader stays one, and how it stops (figure 2, "all servers" and "leaders"; section 5.1;
+//! How a leader keeps and loses its role (figure 2, "all servers" and "leaders"; section 5.1;
 //! thesis 6.2).
 
 use coracle::message::{AppendOutcome, AppendReply, Message};
@@ -37,7 +37,7 @@ pub fn a_leader_that_hears_of_a_later_term_steps_down() {
     assert!(sent.append_to(THREE).is_none(), "it still leads");
 }
 
-/// The same in a request: the append of a later leader.
+/// Likewise in a request: the append of a later leader.
 pub fn a_leader_follows_the_leader_of_a_later_term() {
     let mut bench = Bench::leader(&[1]);
     let last = bench.raft.last();
@@ -75,7 +75,8 @@ pub fn a_leader_that_is_heard_is_not_deposed_by_a_vote_request() {
 }
 
 /// Thesis 6.2: "a leader steps down if an election timeout elapses without a successful round of
-/// heartbeats to a majority"; PITFALLS 15: then it must fall silent, to release who hears it.
+/// heartbeats to a majority". It must then fall silent, to release the nodes that still hear it
+/// (PITFALLS 15).
 pub fn a_leader_without_a_quorum_steps_down_and_sends_no_heartbeats() {
     let mut bench = Bench::leader_of_five(&[1]);
     for _beat in 0..2 * ELECTION_MIN.0 / HEARTBEAT.0 {
@@ -130,8 +131,8 @@ pub fn a_node_that_was_cut_off_does_not_depose_the_leader() {
     assert_eq!((network.leader(), network.highest_term()), (Some(leader), term));
 }
 
-/// PITFALLS 14: with pre-votes and leader stickiness, a candidate that is stuck with a higher term
-/// still comes back: the leader takes its term, and somebody is elected.
+/// PITFALLS 14: with pre-votes and leader stickiness, a candidate stuck in a higher term still
+/// rejoins: the leader adopts its term, and a new election follows.
 pub fn a_node_stuck_in_a_higher_term_is_freed() {
     let log: &[u64] = &[1, 1];
     let mut network = Network::<3>::new(3);
@@ -158,13 +159,13 @@ pub fn two_cohorts_of_different_terms_elect() {
     assert_eq!(leader.term_at(Index(3)), Some(Term(2)), "the newer log must win");
 }
 
-/// PITFALLS 15: in the bridge, two pairs are joined by one node only. It elects, and the leader of
-/// a pair that cannot see a quorum does not hold its neighbours.
+/// PITFALLS 15: in a bridge topology, one node joins two pairs. A leader is elected, and a pair's
+/// leader without a quorum does not hold back its neighbours.
 pub fn the_bridge_of_five_elects_a_leader() {
     let mut network = Network::<5>::new(6);
     network.form();
     let old = network.leader().expect("it has settled");
-    // The bridge is somebody else; the old leader is on one bank.
+    // Another node is the bridge, and the old leader is on one side.
     let bridge = (old + 1) % 5;
     let near = [old, (old + 2) % 5];
     let far = [(old + 3) % 5, (old + 4) % 5];
@@ -185,8 +186,8 @@ pub fn the_bridge_of_five_elects_a_leader() {
     assert!(network.nodes[leader].has_applied(entry));
 }
 
-/// PITFALLS 15: in the chain each node hears its neighbours only. One of the three in the middle
-/// leads, and the ends, which do not hear it, depose nobody.
+/// PITFALLS 15: in a chain, each node hears only its neighbours. One of the middle three leads, and
+/// an end that does not hear it cannot depose it.
 pub fn the_chain_of_five_elects_a_leader_that_stays() {
     for seed in [7, 8] {
         let mut network = Network::<5>::new(seed);
@@ -205,8 +206,8 @@ pub fn the_chain_of_five_elects_a_leader_that_stays() {
     }
 }
 
-/// PITFALLS 15: in the star only one node has a quorum. The leader that lost its own falls silent,
-/// or the hub would hear it and never campaign.
+/// PITFALLS 15: in a star, only the hub has a quorum. The old leader falls silent, or the hub would
+/// keep hearing it and never campaign.
 pub fn the_hub_of_a_star_of_five_is_elected() {
     let mut network = Network::<5>::new(10);
     network.form();
@@ -234,8 +235,8 @@ pub fn a_leader_that_hears_nobody_releases_who_hears_it() {
     assert!(!network.leads(old));
 }
 
-/// The only node that reaches the others lacks an entry that they hold: it borrows it, and leads. Without
-/// that nobody would before the network heals.
+/// The only node that reaches the others lacks an entry that they hold. It borrows the entry and
+/// leads; otherwise no node could until the network heals.
 pub fn the_only_node_that_reaches_a_majority_borrows_what_it_lacks_and_leads() {
     for seed in 30..34 {
         let mut network = Network::<5>::new(seed);

@@ -18,7 +18,7 @@ pub fn a_read_under_a_lease_needs_no_round() {
     assert_eq!(bench.raft.counters().lease_reads, 1);
 }
 
-/// A follower's question is answered at once, too.
+/// A follower's read request is answered at once too.
 pub fn a_followers_read_under_a_lease_is_answered_at_once() {
     let mut bench = leader(100);
     let term = bench.raft.term();
@@ -37,8 +37,8 @@ pub fn without_a_lease_every_read_asks_a_quorum() {
     assert_eq!(bench.raft.counters().lease_reads, 0);
 }
 
-/// Thesis 6.4.1: the lease counts from when the round that was answered began, and is shorter than
-/// three heartbeats by what two clocks may differ, and by a tick for each: 29 times 800 / 1200 are 19.
+/// Thesis 6.4.1: the lease starts when the answered round began. It lasts three heartbeats, less
+/// the clock drift and one tick per clock: 29 times 800 / 1200 is 19.
 pub fn a_lease_is_shortened_by_the_drift_of_clocks() {
     let mut bench = leader(200);
     // The round of this heartbeat is answered at once: it began now.
@@ -71,8 +71,8 @@ pub fn a_lease_is_renewed_while_a_quorum_answers() {
     }
 }
 
-/// Thesis 6.4.1: the lease counts from when its round began. An answer that takes longer than a
-/// lease lasts gives none, though the leader is in office still.
+/// Thesis 6.4.1: the lease starts when its round began. A reply that takes longer than the lease
+/// grants none, although the node still leads.
 pub fn a_late_answer_gives_no_longer_lease() {
     let mut bench = leader(200);
     let before = bench.beats();
@@ -81,7 +81,7 @@ pub fn a_late_answer_gives_no_longer_lease() {
     bench.drive();
     let late = bench.beats();
     for _beat in 0..4 {
-        // These keep the leader in office, and say nothing of the round that began after them.
+        // These replies maintain the quorum, but do not cover the later round.
         bench.accepts(&before, ONE);
         bench.pass_unseen(HEARTBEAT);
     }
@@ -135,8 +135,8 @@ pub fn a_new_leader_has_no_lease() {
     assert_eq!(bench.raft.counters().lease_reads, 0);
 }
 
-/// A voter that was started again does not know whom it has heard: under leases it elects nobody for
-/// the shortest election timeout.
+/// A restarted voter does not know whom it has heard, so with leases it elects nobody for the
+/// shortest election timeout.
 pub fn a_restarted_voter_waits_where_there_are_leases() {
     let mut bench = tuned(100);
     let sent = bench.answers(ONE, pre_vote(2, at(1, 9)));
@@ -149,7 +149,7 @@ pub fn a_restarted_voter_waits_where_there_are_leases() {
     assert_eq!(sent.vote_reply_to(ONE).map(|reply| reply.granted), Some(true));
 }
 
-/// Thesis 4.2.3: whom a voter has heard counts by time, whatever has become of its term since.
+/// Thesis 4.2.3: a voter's loyalty depends on time, whatever has happened to its term since.
 pub fn a_voter_stays_loyal_when_its_term_rises() {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(1, at(1, 1), 1));
@@ -164,7 +164,7 @@ pub fn a_voter_stays_loyal_when_its_term_rises() {
     assert_eq!(sent.vote_reply_to(THREE).map(|reply| reply.granted), Some(true));
 }
 
-/// What the drift leaves must be longer than a heartbeat, or no lease could be renewed in time.
+/// The lease that remains after drift must exceed a heartbeat, or it could not be renewed in time.
 pub fn a_drift_that_leaves_no_lease_is_refused() {
     fn refused(drift_permille: u16) -> Option<SetupError> {
         let options = with_lease(drift_permille);
@@ -173,7 +173,8 @@ pub fn a_drift_that_leaves_no_lease_is_refused() {
         let memory = Small::fresh();
         coracle::Raft::<_, _, _, 5>::new(&options, &others, memory, random, seal).err()
     }
-    // A heartbeat is ten ticks: 30 times 537 / 1463 are eleven, and 30 times 536 / 1464 not quite.
+    // A heartbeat is ten ticks: 30 times 537 / 1463 is eleven, and 30 times 536 / 1464 is slightly
+    // less.
     assert_eq!(HEARTBEAT, Ticks(10));
     assert_eq!(refused(463), None);
     for drift in [464, 500, 999, 1000, u16::MAX] {
@@ -188,7 +189,7 @@ fn leader(drift_permille: u16) -> Bench {
     let sent = bench.beats();
     bench.accepts(&sent, ONE);
     bench.drive();
-    // A voter is asked once it has spoken from inside the epoch.
+    // A voter is asked once it has sent from inside the epoch.
     bench.accepts(&sent, THREE);
     let sent = bench.beats();
     bench.accepts(&sent, ONE);

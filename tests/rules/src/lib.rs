@@ -1,7 +1,7 @@
 //! The rules of Raft, and coracle's own, each as a plain function that panics when it is broken.
 //!
-//! A rule says what a peer, a disk or a client could see, cites where it is from, and needs neither
-//! `std` nor an allocator: the host runs each as a `#[test]`, a microcontroller runs the same list.
+//! A rule states what a peer, a disk or a client could observe, and cites its source. It needs
+//! neither `std` nor an allocator, so the host and a microcontroller run the same list.
 #![no_std]
 #![forbid(unsafe_code)]
 

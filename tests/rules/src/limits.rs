@@ -1,4 +1,5 @@
-//! What is full says so, changes nothing, and works again when there is room (PITFALLS 17, 19, 20).
+//! A full resource reports that, changes nothing, and works again once there is space (PITFALLS 17,
+//! 19, 20).
 
 use coracle::{
     Checksum, EntryId, EntryKind, Gauge, HardState, Index, LogError, Members, NodeId, ProposeError,
@@ -11,8 +12,8 @@ use crate::harness::{
     Small, THREE, TWO, append, at, configuration, entries, member, options, others, timing, voters,
 };
 
-/// Of the room for first entries the second half is for leaders that a quorum follows: each of the others
-/// could leave one there that never commits.
+/// Half of the reserve for first entries is kept for leaders with a quorum. Any other leader could
+/// leave an entry there that never commits.
 pub fn a_leader_with_little_room_begins_its_term_when_a_quorum_has_its_log() {
     let memory = Small::limited(640, 16);
     let mut bench = Bench::stored(memory, voters(3), 1, None, &[1; 12]);
@@ -36,8 +37,8 @@ pub fn a_leader_with_little_room_begins_its_term_when_a_quorum_has_its_log() {
     assert_eq!(bench.raft.commit(), bench.raft.last().index);
 }
 
-/// Each start may need room for the first entry of another term. So in a log with little of it a start
-/// knows what is committed, and can drop that.
+/// Each restart may need space for another term's first entry. So a nearly full log stores its
+/// commit index, and can be compacted after the restart.
 pub fn with_little_room_a_restart_knows_what_is_committed() {
     let memory = Small::limited(640, 16);
     let mut bench = Bench::stored(memory, voters(3), 1, None, &[1; 12]);
@@ -63,7 +64,7 @@ pub fn a_full_log_refuses_commands() {
     assert_eq!((bench.raft.last(), bench.raft.fingerprint()), (last, fingerprint));
 }
 
-/// PITFALLS 20: and goes on when everybody has what it holds.
+/// PITFALLS 20: commands are accepted again once every member holds the log.
 pub fn a_full_log_serves_again_when_there_is_room() {
     let mut bench = Bench::leader(&[1]);
     bench.disk.is_forgetful = true;
@@ -84,7 +85,7 @@ pub fn a_full_log_serves_again_when_there_is_room() {
     }
 }
 
-/// PITFALLS 20: a log may be full of entries long before its bytes are.
+/// PITFALLS 20: a log may run out of slots long before it runs out of bytes.
 pub fn a_log_without_free_slots_refuses_commands() {
     let mut bench = Bench::limited(640, 16);
     bench.lead();
@@ -93,8 +94,8 @@ pub fn a_log_without_free_slots_refuses_commands() {
     assert!(bench.raft.status().log_bytes < 512);
 }
 
-/// PITFALLS 20: a log that is full of what was never committed can still be committed by the next
-/// leader, for which there is room.
+/// PITFALLS 20: a log full of uncommitted entries still has space for the next leader's first
+/// entry, which commits them.
 pub fn a_full_log_leaves_room_for_the_next_leaders_first_entry() {
     let mut bench = Bench::leader(&[1]);
     bench.disk.is_forgetful = true;
@@ -115,7 +116,7 @@ pub fn a_full_log_leaves_room_for_the_next_leaders_first_entry() {
     assert!(bench.raft.commit() > filled.index);
 }
 
-/// PITFALLS 19: what fits no datagram is refused with the limit, and nothing has changed.
+/// PITFALLS 19: a command that fits no datagram is refused with the limit, and nothing changes.
 pub fn a_command_that_fits_no_datagram_is_refused() {
     let mut bench = Bench::leader(&[1]);
     let (last, fingerprint) = (bench.raft.last(), bench.raft.fingerprint());
@@ -149,7 +150,7 @@ pub fn the_smallest_member_decides_what_is_too_large() {
     assert_eq!(of(DATAGRAM_BYTES) - of(200), DATAGRAM - 200);
 }
 
-/// Encoding: in the largest datagram, with the longest numbers, the largest command still fits.
+/// The largest command still fits a datagram whose numbers have their longest encoding.
 pub fn the_largest_command_fits_with_the_longest_numbers() {
     let mut bench = based(u64::MAX - 1, u64::MAX - 9_000);
     bench.stand_and_win();
@@ -188,7 +189,7 @@ pub fn the_last_index_has_no_successor() {
     assert!(bench.raft.commit() >= Index(u64::MAX - 3));
 }
 
-/// PITFALLS 17: and a follower takes nothing behind it.
+/// PITFALLS 17: a follower accepts no entry after the last index.
 pub fn a_follower_at_the_last_index_takes_nothing_more() {
     let mut bench = based(4, u64::MAX - 2);
     let mut run = Run::new();
@@ -202,7 +203,7 @@ pub fn a_follower_at_the_last_index_takes_nothing_more() {
     assert_eq!(bench.raft.commit(), bench.raft.last().index);
 }
 
-/// Only a leader takes proposals, and says who is one.
+/// Only a leader accepts proposals. Other nodes name it.
 pub fn a_follower_refuses_a_command_and_names_the_leader() {
     let mut bench = Bench::follower(&[1]);
     assert_eq!(bench.raft.propose(b"command"), Err(ProposeError::NotLeader(None)));
@@ -242,7 +243,7 @@ pub fn a_set_up_that_cannot_work_is_refused() {
     assert_eq!(new(1, &[2, 2]), Some(SetupError::DuplicateId));
 }
 
-/// Times and datagrams that cannot work are refused.
+/// Unworkable timeouts and datagram sizes are refused.
 pub fn options_that_cannot_work_are_refused() {
     let with = |change: &dyn Fn(&mut coracle::Options)| {
         let mut options = options(TWO);
@@ -266,7 +267,7 @@ pub fn options_that_cannot_work_are_refused() {
     assert!(with(&|options| options.timing = timing(10, 30, 30, 10)).is_none());
     assert!(with(&|options| options.datagram = coracle::MIN_DATAGRAM - 1).is_some());
     assert!(with(&|options| options.datagram = u16::MAX).is_none());
-    // With none of them nobody would ever catch up.
+    // With zero, no follower could ever catch up.
     assert_eq!(with(&|options| options.snapshot_chunks = 0), Some(SetupError::SnapshotChunks));
     assert_eq!(with(&|options| options.snapshot_chunks = 1), None);
     assert_eq!(with(&|options| options.window_bytes = 0), Some(SetupError::Window));
@@ -293,7 +294,7 @@ pub fn memory_that_cannot_work_is_refused() {
     }
 }
 
-/// What no node has written is not taken from a disk.
+/// Inconsistent stored state is refused.
 pub fn a_stored_state_that_no_node_wrote_is_refused() {
     let bytes = configuration(&voters(3));
     let members = Members::parse(&bytes).expect("well-formed members");
@@ -330,7 +331,7 @@ pub fn a_stored_state_that_no_node_wrote_is_refused() {
     }
 }
 
-/// A stored log that is damaged, or larger than the memory, is refused where that begins.
+/// A stored log that is damaged or too large is refused at the first bad entry.
 pub fn a_stored_log_that_is_damaged_is_refused() {
     use coracle::RecoverError;
     let mut bench = Bench::follower(&[1, 1]);
@@ -369,7 +370,7 @@ fn prints_of_a_history(is_copied: bool) -> [u64; 2] {
     [before, bench.raft.fingerprint()]
 }
 
-/// Determinism: whatever decides what the node will do is in its fingerprint.
+/// Determinism: the fingerprint covers all state that affects behaviour.
 pub fn different_states_have_different_fingerprints() {
     let mut prints: heapless::Vec<u64, 16> = heapless::Vec::new();
     let mut note = |bench: &Bench| {
@@ -402,7 +403,7 @@ pub fn different_states_have_different_fingerprints() {
     note(&bench);
 }
 
-/// PITFALLS 17: datagram numbers end at 48 bits, and before that they go up by one.
+/// PITFALLS 17: datagram numbers increase by one, and end at 48 bits.
 pub fn the_datagrams_on_a_link_are_numbered_from_one() {
     let mut bench = Bench::follower(&[1]);
     for number in 1..=5 {
@@ -414,7 +415,7 @@ pub fn the_datagrams_on_a_link_are_numbered_from_one() {
     assert!(sent.messages_to(THREE).map(|(n, _)| n).eq([1]), "each link has its own");
 }
 
-/// PITFALLS 20: how full everything is can be seen, with what there is of it.
+/// PITFALLS 20: the status shows each resource's usage and capacity.
 pub fn a_status_says_what_is_taken_of_every_limit() {
     let mut bench = Bench::leader(&[1]);
     bench.disk.is_forgetful = true;
@@ -427,7 +428,7 @@ pub fn a_status_says_what_is_taken_of_every_limit() {
         (progress.in_flight, progress.in_flight_bytes)
     };
     assert_eq!(in_flight(&bench), (0, 0));
-    // Nobody answers: all is uncommitted, and no more than the window is on its way.
+    // No follower replies, so everything is uncommitted, and at most a window is in flight.
     fill(&mut bench, &[7; 60]);
     let full = bench.raft.status();
     let added = full.log_bytes - before.log_bytes;
@@ -448,7 +449,7 @@ pub fn a_status_says_what_is_taken_of_every_limit() {
     assert_eq!(bench.raft.status().limits.uncommitted_bytes, 0);
 }
 
-/// Proposes until the log is full; how many were taken.
+/// Proposes until the log is full, and returns the number accepted.
 fn fill(bench: &mut Bench, command: &[u8]) -> usize {
     for taken in 0..1000 {
         match bench.raft.propose(command) {
@@ -464,7 +465,7 @@ fn fill(bench: &mut Bench, command: &[u8]) -> usize {
     panic!("the log never fills up");
 }
 
-/// One of three whose log begins behind `base`, in that term.
+/// One of three, in the term of `base`, whose log starts after it.
 #[must_use]
 pub fn based(term: u64, base: u64) -> Bench {
     let mut bench = Bench::of(3, term, None, &[1]);
@@ -495,7 +496,7 @@ impl Bench {
     }
 }
 
-/// A status says for how long there was no leader, also of one that has just ceased to lead.
+/// The status reports the time without a leader, also on a node that has just stepped down.
 pub fn a_status_counts_the_time_without_a_leader() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();

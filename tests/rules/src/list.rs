@@ -1,7 +1,7 @@
-//! Which rules there are. A host test compares this list with the chapters.
+//! The list of rules. A host test compares it with the chapters.
 
-/// Hands all rules to a macro, as `chapter: [rule, ..];`, so that a runner can make of each what its
-/// platform calls a test.
+/// Passes all rules to a macro, as `chapter: [rule, ..];`, so that a runner can turn each into a
+/// test of its platform.
 #[macro_export]
 macro_rules! for_each_rule {
     ($callback:ident) => {

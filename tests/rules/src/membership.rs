@@ -1,5 +1,5 @@
-//! Who counts for what (thesis 4.1 to 4.3; PITFALLS 7 to 10): voters, learners, and the two halves of
-//! a joint configuration.
+//! Who counts towards which quorum (thesis 4.1 to 4.3): voters, learners, and the two halves of a
+//! joint configuration (PITFALLS 7 to 10).
 
 use coracle::message::Message;
 use coracle::{
@@ -13,8 +13,8 @@ use crate::harness::{
     matched, member, pre_granted, pre_vote, sizes, timeout_now, vote, voters,
 };
 
-/// Thesis 6.4: a late answer proves nothing, so the numbers of a process go on when a life is named
-/// that was named before, with another one in between.
+/// Thesis 6.4: a late reply proves nothing, so datagram numbers continue when an incarnation is
+/// listed again after another one.
 pub fn the_numbers_of_a_process_never_begin_anew() {
     let mut bench = Bench::follower(&[1]);
     (0..4).for_each(|_| _ = bench.pass(ELECTION_MAX));
@@ -59,8 +59,8 @@ pub fn an_election_in_a_joint_configuration_needs_both_majorities() {
     }
 }
 
-/// The same for the commit; and "leaves the joint configuration by itself" (PITFALLS 8), also under a
-/// leader that did not begin the change.
+/// PITFALLS 8: likewise for commits. A leader leaves the joint configuration automatically, even if
+/// it did not start the change.
 pub fn a_commit_in_a_joint_configuration_needs_both_majorities() {
     for (half, other) in [([ONE, THREE], FOUR), ([FOUR, FIVE], ONE)] {
         let mut bench = joint();
@@ -84,7 +84,7 @@ pub fn a_commit_in_a_joint_configuration_needs_both_majorities() {
     }
 }
 
-/// The same for reads (thesis 6.4).
+/// Likewise for reads (thesis 6.4).
 pub fn a_read_in_a_joint_configuration_needs_both_majorities() {
     for (half, other) in [([ONE, THREE], FOUR), ([FOUR, FIVE], ONE)] {
         let mut bench = changing();
@@ -99,7 +99,7 @@ pub fn a_read_in_a_joint_configuration_needs_both_majorities() {
     }
 }
 
-/// The same for the leader's look at its quorum (thesis 6.2).
+/// Likewise for the leader's quorum check (thesis 6.2).
 pub fn a_leader_of_a_joint_configuration_needs_both_majorities() {
     let stays = |who: &[NodeId]| {
         let mut bench = changing();
@@ -131,7 +131,7 @@ pub fn two_configurations_are_rolled_back_at_once() {
     bench.answers(THREE, append(2, at(1, 1), 0, other.bytes()));
     let configuration = bench.raft.configuration();
     assert_eq!((configuration.index, configuration.members.len()), (Index(1), 3));
-    // It is the old members that are asked now.
+    // Now the old members are asked.
     let sent = bench.campaign();
     assert!(sent.pre_vote_to(ONE).is_some() && sent.pre_vote_to(THREE).is_some());
     assert!(sent.pre_vote_to(FOUR).is_none() && sent.pre_vote_to(FIVE).is_none());
@@ -164,7 +164,7 @@ pub fn learners_count_for_nothing() {
     bench.drive();
     assert_eq!(bench.raft.role(), RoleName::Candidate);
     let sent = bench.answers(ONE, granted(2));
-    // They get everything, and their word commits nothing and confirms nothing.
+    // They receive everything, but their replies neither commit entries nor confirm reads.
     [THREE, FOUR, FIVE].iter().for_each(|from| bench.accepts(&sent, *from));
     bench.drive();
     assert_eq!(bench.raft.commit(), Index(0));
@@ -225,7 +225,7 @@ pub fn a_voter_votes_for_a_candidate_that_it_does_not_know() {
     assert_eq!(bench.raft.leader(), Some(NodeId(9)));
 }
 
-/// Strangers take the places of strangers, never that of a member.
+/// A stranger can take another stranger's link, but never a member's.
 pub fn no_number_of_strangers_pushes_a_member_out() {
     let mut bench = Bench::follower(&[1, 1]);
     let epoch = bench.epoch;
@@ -240,7 +240,7 @@ pub fn no_number_of_strangers_pushes_a_member_out() {
     assert_eq!(bench.answers(ONE, vote(2, at(1, 2))).verdict_to(ONE), Some(true));
 }
 
-/// Formation: a blank node waits for those that it was started with, and for nobody else.
+/// A blank node waits only for its initial id list.
 pub fn a_stranger_does_not_keep_blank_nodes_from_forming() {
     let mut bench = Bench::blank_coordinator(3);
     bench.drive();
@@ -254,8 +254,7 @@ pub fn a_stranger_does_not_keep_blank_nodes_from_forming() {
     assert!(sent.hello_to(TWO).is_some() && sent.hello_to(THREE).is_some());
 }
 
-/// All of Raft: "both incarnations of an id can stand in one joint configuration", and each counts
-/// where it stands.
+/// Both incarnations of an id can be in one joint configuration, and each counts in its own half.
 pub fn two_lives_of_one_id_count_each_for_itself() {
     let newer = MemberId { id: THREE, incarnation: Incarnation(0xffff) };
     let members = [
@@ -292,7 +291,8 @@ pub fn two_lives_of_one_id_count_each_for_itself() {
     }
 }
 
-/// A vote for one life of a candidate is none for the other, though both are members.
+/// A vote for one incarnation of a candidate does not count for the other, although both are
+/// members.
 pub fn a_vote_for_one_of_two_lives_is_none_for_the_other() {
     let newer = MemberId { id: THREE, incarnation: Incarnation(0xffff) };
     let members = [
@@ -309,7 +309,7 @@ pub fn a_vote_for_one_of_two_lives_is_none_for_the_other() {
     assert_eq!(bench.drive().verdict_to(THREE), Some(false));
 }
 
-/// Members for which a node has no room are members all the same: it follows, and never leads.
+/// If the members exceed a node's capacity, it follows but never leads.
 pub fn a_node_without_room_for_the_members_never_leads() {
     let mut bench = Bench::follower(&[1]);
     let six: heapless::Vec<Member, 6> = (1..=6).map(voter).collect();
@@ -325,7 +325,7 @@ pub fn a_node_without_room_for_the_members_never_leads() {
     assert_eq!(bench.violation, None);
 }
 
-/// What a node says of the others is by ascending id, whatever the order in which they came.
+/// Peers are reported by ascending id, whatever the order in which they were added.
 pub fn the_others_are_told_by_ascending_id() {
     let mut bench = Bench::follower(&[1]);
     let four = Member { member: member(FOUR), ..voter(4) };
@@ -394,7 +394,7 @@ fn changing() -> Bench {
     bench
 }
 
-/// A follower confirms the leader, and has nothing new.
+/// A follower confirms the leader without acknowledging new entries.
 fn answer_beat(bench: &mut Bench, sent: &Sent, from: NodeId) {
     if let Some(number) = sent.append_number_to(from) {
         let term = bench.raft.term().0;
@@ -402,7 +402,7 @@ fn answer_beat(bench: &mut Bench, sent: &Sent, from: NodeId) {
     }
 }
 
-/// The members that the last configuration sent to a node names.
+/// The members in the last configuration sent to a node.
 fn names(sent: &Sent, to: NodeId) -> heapless::Vec<(u32, Part), MEMBERS> {
     let mut named = heapless::Vec::new();
     for (_, append) in sent.appends_to(to) {

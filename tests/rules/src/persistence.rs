@@ -1,4 +1,4 @@
-//! Persist before send (figure 2, "updated on stable storage before responding to RPCs"; persist before send).
+//! Persist before send (figure 2, "updated on stable storage before responding to RPCs").
 
 use coracle::message::AppendOutcome;
 use coracle::{EntryId, Index, NodeId, Output, Term, Ticks};
@@ -8,7 +8,7 @@ use crate::harness::{
     at, heartbeat, member, pre_vote, terms, vote,
 };
 
-/// Persist before send: a guard that is dropped is offered again, so that forgetting one costs progress only.
+/// A dropped guard is offered again, so forgetting one costs only progress.
 pub fn a_write_that_is_forgotten_is_offered_again() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Never;
@@ -20,7 +20,7 @@ pub fn a_write_that_is_forgotten_is_offered_again() {
     assert_eq!(terms(&bench.disk.log), [1, 1]);
 }
 
-/// Persist before send: the same for a datagram.
+/// A dropped datagram guard is offered again too.
 pub fn a_datagram_that_is_forgotten_is_offered_again() {
     let mut bench = Bench::follower(&[1]);
     bench.hears(ONE, heartbeat(1, at(1, 1), 0));
@@ -33,7 +33,7 @@ pub fn a_datagram_that_is_forgotten_is_offered_again() {
     assert_eq!(acknowledged(&bench.drive()), Some(1));
 }
 
-/// Persist before send: the same for a datagram whose buffer is too small.
+/// So is a datagram whose buffer is too small.
 pub fn a_datagram_that_does_not_fit_the_buffer_is_offered_again() {
     let mut bench = Bench::follower(&[1]);
     bench.hears(ONE, heartbeat(1, at(1, 1), 0));
@@ -45,7 +45,7 @@ pub fn a_datagram_that_does_not_fit_the_buffer_is_offered_again() {
     assert_eq!(acknowledged(&bench.drive()), Some(1));
 }
 
-/// Persist before send: the same for a command to be applied.
+/// So is a command to apply.
 pub fn a_command_that_is_not_applied_is_offered_again() {
     let mut bench = Bench::follower(&[1, 1]);
     bench.hears(ONE, heartbeat(1, at(1, 2), 2));
@@ -67,7 +67,7 @@ pub fn a_command_that_is_not_applied_is_offered_again() {
     assert_eq!(bench.applied_count, 1);
 }
 
-/// Persist before send: nothing at all leaves while the hard state is not durable, whatever arrives meanwhile.
+/// Nothing is sent while the hard state is not durable, whatever arrives meanwhile.
 pub fn nothing_leaves_while_the_hard_state_is_not_durable() {
     let mut bench = Bench::follower(&[1, 2]);
     bench.persisting = Persisting::Submitted;
@@ -81,7 +81,7 @@ pub fn nothing_leaves_while_the_hard_state_is_not_durable() {
     assert!(sent.has_to(ONE) && sent.has_to(THREE));
 }
 
-/// Persist before send: while a write is under way elsewhere, the node goes on.
+/// The node continues while a submitted write is pending.
 pub fn a_leader_goes_on_while_its_disk_writes() {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -98,7 +98,7 @@ pub fn a_leader_goes_on_while_its_disk_writes() {
     assert!(bench.beats().append_to(ONE).is_some(), "it beats");
 }
 
-/// Persist before send: what has been submitted is not offered a second time.
+/// A submitted write is not offered again.
 pub fn a_submitted_write_is_not_offered_again() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -108,7 +108,7 @@ pub fn a_submitted_write_is_not_offered_again() {
     assert_eq!(bench.writing.len(), 1);
 }
 
-/// Persist before send: receipts come back in the order of submission; a later one speaks for those before.
+/// Receipts return in submission order, and a later one confirms the earlier ones.
 pub fn a_later_receipt_speaks_for_the_earlier_ones() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -125,8 +125,8 @@ pub fn a_later_receipt_speaks_for_the_earlier_ones() {
     assert_eq!(bench.raft.durable_index(), Index(3), "an old receipt takes nothing back");
 }
 
-/// Persist before send: each write is acknowledged when it is durable; it does not wait for those behind it, or
-/// a busy disk would never let an answer out.
+/// Each write is acknowledged once it is durable, without waiting for later ones. Otherwise a busy
+/// disk would block every reply.
 pub fn an_acknowledgement_does_not_wait_for_later_writes() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -140,8 +140,8 @@ pub fn an_acknowledgement_does_not_wait_for_later_writes() {
     assert_eq!(acknowledged(&bench.drive()), Some(3));
 }
 
-/// PITFALLS 22: a write that finishes after its entries were overwritten acknowledges nothing of
-/// what stands there now.
+/// PITFALLS 22: a write that completes after its entries were overwritten does not acknowledge
+/// their replacements.
 pub fn a_late_write_does_not_acknowledge_what_replaced_it() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -159,8 +159,8 @@ pub fn a_late_write_does_not_acknowledge_what_replaced_it() {
     assert_eq!(terms(&bench.disk.log), [1, 2]);
 }
 
-/// PITFALLS 22: after a truncation the receipts from before say nothing, so what they stood for is
-/// written again; else it would wait for them for ever.
+/// PITFALLS 22: a truncation voids earlier receipts, so their entries are written again. Otherwise
+/// the node would wait for them forever.
 pub fn what_was_unconfirmed_is_written_again_after_a_truncation() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -173,8 +173,7 @@ pub fn what_was_unconfirmed_is_written_again_after_a_truncation() {
     assert_eq!(again.first, Index(2), "entry 2 was submitted, and nobody will hear of it");
 }
 
-/// PITFALLS 22, for a leader that was deposed: its own late write does not count for its successor's
-/// entry.
+/// PITFALLS 22: a deposed leader's late write does not count for its successor's entry.
 pub fn a_deposed_leaders_late_write_does_not_acknowledge_its_successors_entry() {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -189,7 +188,7 @@ pub fn a_deposed_leaders_late_write_does_not_acknowledge_its_successors_entry() 
     assert_eq!(acknowledged_to(THREE, &bench.drive()), Some(3));
 }
 
-/// Persist before send: everything that has arrived is written in one go: group commit without code for it.
+/// Everything that has arrived goes into one write, which gives group commit for free.
 pub fn one_write_covers_all_that_has_arrived() {
     let mut bench = Bench::follower(&[1]);
     let writes = bench.disk.writes;
@@ -251,7 +250,7 @@ pub fn a_restarted_node_does_not_guess_what_is_committed() {
     assert_eq!(bench.applied_count, 1);
 }
 
-/// Formation: the epoch that a blank node joins is durable before anybody hears from inside it.
+/// The epoch that a blank node joins is durable before it sends from inside it.
 pub fn a_node_has_joined_on_disk_before_it_answers_from_inside() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -265,8 +264,8 @@ pub fn a_node_has_joined_on_disk_before_it_answers_from_inside() {
     assert_eq!(acknowledged(&bench.drive()), Some(1));
 }
 
-/// Figure 2, persist before send, PITFALLS 22, all together: whatever the order of appends, leaders, votes and
-/// finished writes, what a node has said is on its disk.
+/// Figure 2: whatever the order of appends, leaders, votes and completed writes, everything that a
+/// node has claimed is on its disk (PITFALLS 22).
 pub fn what_a_node_has_said_is_on_its_disk() {
     for seed in 0..40 {
         let mut random = Random::new(seed);
@@ -309,7 +308,7 @@ pub fn what_a_node_has_said_is_on_its_disk() {
     }
 }
 
-/// Somebody who leads, as far as the node can tell.
+/// A scripted leader.
 struct Leader {
     id: NodeId,
     term: u64,
@@ -317,7 +316,7 @@ struct Leader {
 }
 
 impl Leader {
-    /// Adds an entry, if there is room, and sends the entries from somewhere on.
+    /// Adds an entry if there is space, and sends a suffix of the log.
     fn append(&mut self, bench: &mut Bench, random: &mut Random) {
         // A full log sends what it has.
         let _full = self.log.push(self.term);
@@ -342,7 +341,7 @@ impl Leader {
     }
 }
 
-/// How many bytes two slices have together.
+/// The combined length of two slices.
 trait ConcatLen {
     fn concat_len(&self) -> usize;
 }

@@ -27,7 +27,7 @@ pub fn a_read_waits_until_a_quorum_confirms_the_leader() {
     assert_eq!(bench.read_end(read), Some(true), "three of five");
 }
 
-/// PITFALLS 11: an answer to a heartbeat that left before the read was asked for proves nothing: the
+/// PITFALLS 11: a reply to a heartbeat sent before the read started proves nothing, since the
 /// leader may have been deposed since.
 pub fn a_delayed_heartbeat_answer_proves_nothing_for_a_later_read() {
     let mut bench = Bench::leader(&[1]);
@@ -43,7 +43,7 @@ pub fn a_delayed_heartbeat_answer_proves_nothing_for_a_later_read() {
     assert_eq!(bench.read_end(read), Some(true));
 }
 
-/// PITFALLS 11: the answers of one round, doubled, prove nothing for the next.
+/// PITFALLS 11: duplicates of one round's replies do not confirm the next.
 pub fn a_doubled_answer_proves_nothing_for_the_next_read() {
     let mut bench = Bench::leader(&[1]);
     let first = bench.read();
@@ -77,8 +77,7 @@ pub fn reads_that_wait_together_share_a_round() {
     assert!(reads.iter().all(|read| bench.read_end(*read) == Some(true)));
 }
 
-/// PITFALLS 11: a read that comes while a round is under way waits for the next one, which begins by
-/// itself.
+/// PITFALLS 11: a read that arrives during a round waits for the next, which starts automatically.
 pub fn a_read_during_a_round_waits_for_the_next() {
     let mut bench = Bench::leader(&[1]);
     let first = bench.read();
@@ -94,7 +93,7 @@ pub fn a_read_during_a_round_waits_for_the_next() {
     assert_eq!(bench.read_end(second), Some(true));
 }
 
-/// The same when the round under way is a follower's.
+/// Likewise if the current round serves a follower.
 pub fn a_read_during_a_followers_round_is_answered_in_the_next() {
     let mut bench = Bench::leader(&[1]);
     bench.hears(ONE, request(2));
@@ -109,8 +108,8 @@ pub fn a_read_during_a_followers_round_is_answered_in_the_next() {
     assert_eq!(bench.read_end(read), Some(true), "nobody begins a round for it");
 }
 
-/// Thesis 6.4, step 1: a new leader does not know what is committed before an entry of its own term
-/// is.
+/// Thesis 6.4, step 1: a new leader does not know the commit index until it commits an entry of its
+/// own term.
 pub fn a_new_leader_answers_no_read_before_it_has_committed_in_its_term() {
     let (mut bench, sent) = Bench::new_leader(&[1, 1]);
     let read = bench.read();
@@ -231,7 +230,7 @@ pub fn a_follower_asks_its_leader_and_waits_until_it_has_applied() {
     assert_eq!(bench.read_end(read), Some(true));
 }
 
-/// Loss: the question may be lost, so it is repeated.
+/// A read request may be lost, so it is repeated.
 pub fn a_follower_repeats_its_question() {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(1, at(1, 1), 1));
@@ -242,7 +241,7 @@ pub fn a_follower_repeats_its_question() {
     assert_eq!(bench.read_end(read), Some(true));
 }
 
-/// PITFALLS 11: an answer to an earlier question, to another process or from somebody else proves
+/// PITFALLS 11: a reply to an earlier request, to another process or from another node proves
 /// nothing.
 pub fn an_answer_to_another_question_is_ignored() {
     let mut bench = Bench::follower(&[1]);
@@ -274,7 +273,7 @@ pub fn a_follower_that_gets_another_leader_fails_its_reads() {
     assert_eq!(bench.reads.len(), 1, "it is told once");
 }
 
-/// The same for a follower that hears nobody any more: reads never wait for ever.
+/// So does a follower that stops hearing anybody: reads never wait forever.
 pub fn a_follower_that_hears_no_leader_fails_its_reads() {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(1, at(1, 1), 1));
@@ -318,14 +317,14 @@ pub fn a_follower_answers_nobodys_question() {
     assert!(bench.reacts(THREE, request(1)).read_reply_to(THREE).is_none());
 }
 
-/// A read needs a leader; without one nothing has begun.
+/// Without a leader, a read does not start.
 pub fn a_read_without_a_leader_is_refused() {
     let mut bench = Bench::follower(&[1]);
     assert_eq!(bench.raft.read(), Err(ReadError::NoLeader));
     assert!(bench.drive().is_empty() && bench.reads.is_empty());
 }
 
-/// Thesis 6.4: "stale" is what a leader that was cut off would answer, so it answers nothing.
+/// Thesis 6.4: a leader that is cut off could only give stale answers, so it gives none.
 pub fn a_leader_that_is_cut_off_answers_no_read() {
     let mut network = Network::<3>::new(30);
     network.form();
@@ -347,7 +346,7 @@ pub fn a_read_on_any_node_sees_all_that_was_committed() {
     let mut answered = 0;
     for count in 0..30_u64 {
         let Some(leader) = network.leader() else { continue };
-        // No leader may have been elected that takes it.
+        // There may be no leader yet to accept it.
         let _refused = network.nodes[leader].raft.propose(&count.to_le_bytes());
         network.pass(Ticks(5));
         let committed = network.nodes.iter().map(|node| node.raft.commit()).max();
@@ -385,7 +384,7 @@ const fn reply(term: u64, echo: u64, nonce: Nonce, index: u64) -> Message<'stati
     Message::ReadReply(ReadReply { term: Term(term), echo, nonce, index: Index(index) })
 }
 
-/// The number and the nonce of the question to node 1.
+/// The number and the nonce of the read request to node 1.
 fn asked(sent: &Sent) -> (u64, Nonce) {
     let number = sent.read_request_number_to(ONE).expect("the leader is asked");
     (number, sent.read_request_to(ONE).expect("the leader is asked").nonce)

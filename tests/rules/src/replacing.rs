@@ -1,4 +1,4 @@
-//! How a member that comes back with nothing is replaced by its new life.
+//! How a member that returns without its data is replaced by its new incarnation.
 
 use coracle::message::{Hello, HelloReply, Message, Standing};
 use coracle::{
@@ -11,7 +11,7 @@ use crate::harness::{
     Small, THREE, append, at, configuration, heartbeat, matched, member, sizes, vote, voters,
 };
 
-/// Replacing: a hello may be old, so the leader asks back, and believes the answer to that alone.
+/// A hello may be old, so the leader challenges it, and believes only the answer.
 pub fn a_blank_life_of_a_silent_member_is_taken_in_when_it_has_answered() {
     let mut bench = with_three_silent();
     let sent = says_hello(&mut bench, NEW);
@@ -26,8 +26,7 @@ pub fn a_blank_life_of_a_silent_member_is_taken_in_when_it_has_answered() {
     assert_eq!((named.sizes, named.address), (sizes(DATAGRAM_BYTES), there()));
 }
 
-/// Replacing: the vote goes from one life to the other by a joint configuration, once the new one has
-/// the log.
+/// A joint configuration moves the vote to the new incarnation, once that has the log.
 pub fn the_new_life_gets_the_vote_of_the_old_one_when_it_has_the_log() {
     let mut bench = with_three_silent();
     take_in(&mut bench, NEW);
@@ -45,8 +44,8 @@ pub fn the_new_life_gets_the_vote_of_the_old_one_when_it_has_the_log() {
     assert!(!bench.raft.is_changing());
 }
 
-/// Replacing: a life that is fed, and has no vote yet, is not ready, though a committed configuration
-/// names it: whoever restarted the next node now would leave too few.
+/// A recruit is not ready, although a committed configuration lists it: restarting the next node
+/// now would leave too few voters.
 pub fn a_new_life_is_ready_when_it_has_the_vote_of_the_old_one() {
     for (part, condition) in [
         (Part::Recruit, Condition::CatchingUp),
@@ -62,7 +61,7 @@ pub fn a_new_life_is_ready_when_it_has_the_vote_of_the_old_one() {
     }
 }
 
-/// Replacing: a member that is heard is not replaced by whoever has its id.
+/// A member that is heard is not replaced by another process with its id.
 pub fn a_life_that_is_heard_is_not_replaced() {
     let mut bench = Bench::leader(&[1]);
     for _beat in 0..10 {
@@ -75,7 +74,7 @@ pub fn a_life_that_is_heard_is_not_replaced() {
     }
 }
 
-/// Replacing: whoever was asked before the members changed says nothing of those after.
+/// A challenge from before a membership change is void after it.
 pub fn an_answer_from_before_a_change_takes_nobody_in() {
     let mut bench = with_three_silent();
     let question = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked back");
@@ -87,7 +86,7 @@ pub fn an_answer_from_before_a_change_takes_nobody_in() {
     assert!(before.iter().all(|(life, _)| *life != NEW.incarnation));
 }
 
-/// Replacing: whoever cannot be taken in now rests for a while, and meanwhile another one may ask.
+/// An incarnation that cannot be added now is put off for a while, and another may ask meanwhile.
 pub fn a_life_that_cannot_be_taken_in_keeps_no_other_out() {
     let mut bench = with_three_silent();
     let question = says_hello(&mut bench, OTHER).hello_to(THREE).expect("it is asked back");
@@ -103,7 +102,7 @@ pub fn a_life_that_cannot_be_taken_in_keeps_no_other_out() {
     take_in(&mut bench, NEW);
 }
 
-/// Replacing: a newer life takes the place of one that has not got its vote.
+/// A newer incarnation displaces one that has no vote yet.
 pub fn a_newer_life_takes_the_place_of_one_without_a_vote() {
     let mut bench = with_three_silent();
     take_in(&mut bench, OTHER);
@@ -113,7 +112,7 @@ pub fn a_newer_life_takes_the_place_of_one_without_a_vote() {
     assert_eq!(lives(&bench), sorted(both));
 }
 
-/// Replacing: an answer that a change has voided holds up no further question.
+/// An answer that a change has voided does not block further challenges.
 pub fn a_life_whose_answer_came_behind_a_change_is_asked_again_at_once() {
     let mut bench = with_three_silent();
     let question = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked back");
@@ -126,8 +125,8 @@ pub fn a_life_whose_answer_came_behind_a_change_is_asked_again_at_once() {
     take_in(&mut bench, NEW);
 }
 
-/// Replacing: a node had a wrong directory for a moment, and has its own again. At another address both
-/// lives may run.
+/// A node ran briefly with the wrong directory, and has its own again. At different addresses, both
+/// incarnations may be running.
 pub fn a_recruit_is_dropped_when_the_life_that_it_was_to_replace_is_back_at_its_address() {
     let patience = 2 * ELECTION_MAX.0 / HEARTBEAT.0;
     for (address, back_after, stays) in [
@@ -153,7 +152,7 @@ pub fn a_recruit_is_dropped_when_the_life_that_it_was_to_replace_is_back_at_its_
     }
 }
 
-/// Replacing: who counted for nothing counts for nothing afterwards.
+/// A learner's replacement is a learner.
 pub fn a_learner_is_replaced_by_a_learner() {
     let mut learner = Member::voter(member(THREE), sizes(DATAGRAM_BYTES));
     learner.part = Part::Learner;
@@ -167,7 +166,7 @@ pub fn a_learner_is_replaced_by_a_learner() {
     assert_eq!(lives(&bench), [(NEW.incarnation, Part::Learner)]);
 }
 
-/// Replacing: who was removed stays out, whoever it was started with.
+/// A removed node stays out, whatever its initial id list.
 pub fn whom_the_configuration_does_not_name_is_not_taken_in() {
     let mut bench = with_three_silent();
     bench.raft.change(&[Change::Remove(THREE)]).expect("a change");
@@ -182,7 +181,7 @@ pub fn whom_the_configuration_does_not_name_is_not_taken_in() {
     assert!(lives(&bench).is_empty());
 }
 
-/// Replacing: a new life is asked again if it says hello and its answer was lost, but not each time.
+/// If its answer was lost, a new incarnation is challenged again, but not on every hello.
 pub fn a_life_is_asked_again_after_a_while_and_else_told_where_we_stand() {
     let mut bench = with_three_silent();
     let first = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked back");
@@ -196,8 +195,8 @@ pub fn a_life_is_asked_again_after_a_while_and_else_told_where_we_stand() {
     assert_eq!(lives(&bench).len(), 1, "only the last question counts");
 }
 
-/// Replacing: a life that says hello does not void the question to another one, or two that say it in
-/// turn would wait for ever.
+/// One incarnation's hello does not void another's challenge, or two that take turns would wait
+/// forever.
 pub fn two_lives_that_say_hello_in_turn_are_asked_one_after_the_other() {
     let mut bench = with_three_silent();
     let first = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked back");
@@ -206,8 +205,8 @@ pub fn two_lives_that_say_hello_in_turn_are_asked_one_after_the_other() {
     assert!(bench.raft.configuration().find(NEW).is_some());
 }
 
-/// Replacing: a life that was taken into the epoch, by a leader which then lost the entry that named
-/// it, is taken in like one that is blank; one of another epoch is not.
+/// An incarnation that joined the epoch, but whose entry was lost with its leader, is added like a
+/// blank one. One from another epoch is not.
 pub fn a_life_that_is_in_the_epoch_already_is_taken_in_too() {
     let mut bench = with_three_silent();
     let question = says_hello(&mut bench, NEW).hello_to(THREE).expect("it is asked back");
@@ -221,7 +220,7 @@ pub fn a_life_that_is_in_the_epoch_already_is_taken_in_too() {
     assert_eq!(lives(&bench).len(), 2);
 }
 
-/// Replacing: whom no configuration names, and who hears no leader, asks to be found.
+/// A node that no configuration lists, and that hears no leader, sends hellos.
 pub fn a_life_that_no_configuration_names_says_hello_when_it_hears_no_leader() {
     let mut bench = Bench::blank(3);
     bench.drive();
@@ -233,8 +232,8 @@ pub fn a_life_that_no_configuration_names_says_hello_when_it_hears_no_leader() {
     assert_eq!(bench.raft.role(), RoleName::Follower);
 }
 
-/// Replacing: a life whose name was in an entry that came to nothing was no member, and is not gone: it asks
-/// to be found as one that was never named.
+/// An incarnation listed only in an overwritten entry was never a member, so it was not removed: it
+/// sends hellos like one that was never listed.
 pub fn a_life_that_was_named_in_vain_says_hello_again() {
     let voters = [ONE, THREE].map(|id| Member::voter(member(id), sizes(DATAGRAM_BYTES)));
     let with = |bench: &Bench, part: Option<Part>| {
@@ -257,18 +256,18 @@ pub fn a_life_that_was_named_in_vain_says_hello_again() {
     bench.answers(ONE, append(1, at(0, 0), 0, run(1, &with(&bench, None)).bytes()));
     bench.answers(ONE, append(1, at(1, 1), 1, run(1, &with(&bench, Some(Part::Recruit))).bytes()));
     assert!(bench.raft.configuration().find(bench.raft.member()).is_some());
-    // Another leader has not got that, and its entry in the place is committed.
+    // Another leader lacks that entry, and commits its own at that index.
     bench.answers(THREE, append(2, at(1, 1), 2, bench.run(2, &[2]).bytes()));
     assert_eq!((bench.raft.commit(), bench.raft.is_removed()), (Index(2), false));
     let sent = bench.pass(ELECTION_MAX);
     assert!(sent.hello_to(ONE).is_some() && sent.hello_to(THREE).is_some());
 }
 
-/// Two new lives of node 3, of which each begins blank.
+/// Two new, blank incarnations of node 3.
 const NEW: MemberId = MemberId { id: THREE, incarnation: Incarnation(0x1234_5678_9abc) };
 const OTHER: MemberId = MemberId { id: THREE, incarnation: Incarnation(0x1111_2222_3333) };
 
-/// How many heartbeats make a silence.
+/// The number of heartbeats after which a member counts as silent.
 const SILENCE: u64 = ELECTION_MIN.0 / HEARTBEAT.0 + 1;
 
 /// Node 2 leads, and node 3 was not heard for a while.
@@ -278,7 +277,7 @@ fn with_three_silent() -> Bench {
     bench
 }
 
-/// A heartbeat passes, which node 1 answers alone.
+/// Runs for a heartbeat, which only node 1 answers.
 fn beat(bench: &mut Bench) {
     let sent = bench.beats();
     bench.accepts(&sent, ONE);
@@ -315,7 +314,7 @@ fn there() -> Address {
     Address::new(&[1, 2, 3]).expect("a short address")
 }
 
-/// The lives of node 3 in the configuration.
+/// The incarnations of node 3 in the configuration.
 fn lives(bench: &Bench) -> heapless::Vec<(Incarnation, Part), MEMBERS> {
     let members = bench.raft.configuration().members.iter();
     let three = members.filter(|named| named.member.id == THREE);

@@ -1,5 +1,5 @@
-//! How a leader brings its log to the others (figure 2, "leaders"; section 5.3), and what it makes
-//! of lost, late and doubled answers (loss).
+//! How a leader replicates its log (figure 2, "leaders"; section 5.3), and handles lost, late and
+//! duplicate replies.
 
 use coracle::message::{AppendOutcome, AppendReply, Message};
 use coracle::{EntryKind, ProposeError, RoleName, Term, Ticks};
@@ -61,7 +61,7 @@ pub fn a_leader_does_not_count_itself_before_its_disk_has_the_entry() {
     assert!(bench.has_applied(entry));
 }
 
-/// The same from the other side: a majority of followers commits without the leader's disk.
+/// Likewise from the other side: a majority of followers commits without the leader's disk.
 pub fn a_majority_of_followers_commits_before_the_leaders_disk() {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -84,8 +84,7 @@ pub fn a_refused_append_is_tried_again_further_back() {
     assert!(entries(append.run).map(|(term, ..)| term).eq([2, 2, 3]));
 }
 
-/// Section 5.3: where the hint names an entry that the leader does not have, it goes behind the
-/// whole term.
+/// Section 5.3: if the leader lacks the hinted entry, it backs up past the whole term.
 pub fn a_hint_of_a_foreign_term_skips_that_term() {
     let (mut bench, sent) = Bench::new_leader(&[1, 1, 4, 4]);
     let number = sent.append_number_to(ONE).expect("the leader speaks");
@@ -104,8 +103,8 @@ pub fn an_acknowledged_entry_is_not_sent_again() {
     assert_eq!(entries(append.run).count(), 1);
 }
 
-/// PITFALLS 5: `matched` never falls. A refusal that comes late, to an append from before, moves
-/// nothing back behind what was acknowledged.
+/// PITFALLS 5: `matched` never falls. A late rejection of an earlier append does not back up past
+/// acknowledged entries.
 pub fn a_late_refusal_does_not_undo_an_acknowledgement() {
     let mut bench = Bench::leader(&[1]);
     let old = bench.beats();
@@ -120,10 +119,9 @@ pub fn a_late_refusal_does_not_undo_an_acknowledgement() {
     assert_eq!(sent.append_to(ONE).map(|append| append.prev.index.0), Some(3));
 }
 
-/// PITFALLS 5: a refusal that comes twice, or after a later one, does not have everything sent
-/// again: `next` does not thrash.
+/// PITFALLS 5: a duplicate or overtaken rejection causes no resend, so `next` does not thrash.
 pub fn a_doubled_refusal_is_answered_once() {
-    // One hint names an entry of the leader's own, the other one of a term that it has not got.
+    // One hint names an entry that the leader has, the other a term that it lacks.
     for hint in [at(1, 2), at(3, 4)] {
         let (mut bench, sent) = Bench::new_leader(&[1, 1, 4, 4]);
         let number = sent.append_number_to(ONE).expect("the leader speaks");
@@ -139,9 +137,8 @@ pub fn a_doubled_refusal_is_answered_once() {
     }
 }
 
-/// Loss: what is sent again after a refusal may be lost again. Then it goes once more at once, by
-/// itself, and when that too is refused, since there is no room for it, the timer and not its
-/// refusals sends it; for that no answer is needed.
+/// A resend may be lost too. It is then sent once more at once, alone. If that is rejected for lack
+/// of space, the timer paces further attempts, with or without replies.
 pub fn what_is_refused_twice_is_sent_again_without_a_heartbeat_in_between() {
     let mut bench = Bench::leader(&[1]);
     bench.propose(b"a");
@@ -165,8 +162,7 @@ pub fn what_is_refused_twice_is_sent_again_without_a_heartbeat_in_between() {
     assert!(later.appends_to(ONE).any(|(_, append)| !append.run.is_empty()));
 }
 
-/// PITFALLS 5: an acknowledgement that was overtaken says less than is known, and takes nothing
-/// back.
+/// PITFALLS 5: an overtaken acknowledgement undoes nothing.
 pub fn an_overtaken_acknowledgement_takes_nothing_back() {
     let mut bench = Bench::leader_of_five(&[1]);
     let first = bench.propose(b"first");
@@ -231,8 +227,8 @@ pub fn an_append_that_is_not_answered_is_sent_again() {
     assert!(sent.appends_to(THREE).all(|(_, append)| append.run.is_empty()), "it has answered");
 }
 
-/// Section 5.3: "the leader retries AppendEntries RPCs indefinitely", and yet does not flood who is
-/// down.
+/// Section 5.3: "the leader retries AppendEntries RPCs indefinitely", but does not flood a follower
+/// that is down.
 pub fn a_silent_follower_is_tried_for_ever_but_not_flooded() {
     let mut bench = Bench::leader(&[1]);
     bench.propose(b"command");
@@ -248,7 +244,7 @@ pub fn a_silent_follower_is_tried_for_ever_but_not_flooded() {
     assert!(sent.appends_to(ONE).any(|(_, append)| !append.run.is_empty()));
 }
 
-/// Loss: where it is usual, four losses in a row are no sign that a follower is down.
+/// On a lossy network, four losses in a row do not mean that a follower is down.
 pub fn the_wait_doubles_only_after_every_fourth_silence() {
     let mut bench = Bench::leader(&[1]);
     bench.commit(b"measured");
@@ -262,7 +258,7 @@ pub fn the_wait_doubles_only_after_every_fourth_silence() {
     assert_eq!([tries(4 * 3), tries(4 * 6)], [4, 4]);
 }
 
-/// Loss: a datagram after a lost one carries what that one carried.
+/// A datagram after a lost one repeats its entries.
 pub fn a_datagram_heals_the_loss_of_the_one_before() {
     let mut bench = Bench::leader(&[1]);
     bench.propose(b"first");
@@ -274,7 +270,7 @@ pub fn a_datagram_heals_the_loss_of_the_one_before() {
     assert!(entries(append.run).map(|(_, _, data, _)| data).eq([&b"first"[..], b"second"]));
 }
 
-/// Loss: and while there is some, it carries all that was not acknowledged, if that is short.
+/// While there is loss, a datagram repeats all unacknowledged entries, if they are short.
 pub fn a_datagram_heals_the_loss_of_several_before() {
     let mut bench = Bench::leader(&[1]);
     bench.propose(b"first");
@@ -293,7 +289,7 @@ pub fn a_datagram_heals_the_loss_of_several_before() {
     assert!(entries(append.run).map(|(_, _, data, _)| data).eq([b"2", b"3", b"4"]));
 }
 
-/// Loss: no more bytes than the window are on their way to a follower.
+/// At most a window of bytes is in flight to a follower.
 pub fn what_is_in_flight_keeps_to_the_window() {
     let mut memory = Large::fresh();
     let mut bench = Bench::stored(&mut memory, voters(3), 1, None, &[1]);
@@ -316,7 +312,7 @@ pub fn what_is_in_flight_keeps_to_the_window() {
     assert!(bytes <= 256 + 2 * 256, "{bytes} bytes are in flight");
 }
 
-/// Loss: and they flow on as soon as one is acknowledged.
+/// Sending continues as soon as one is acknowledged.
 pub fn a_full_window_opens_with_an_acknowledgement() {
     let mut bench = Bench::leader(&[1]);
     bench.disk.is_forgetful = true;
@@ -370,7 +366,7 @@ pub fn the_commit_index_rides_on_the_next_heartbeat() {
     assert_eq!((append.prev, append.commit.0), (at(2, 3), 3));
 }
 
-/// Loss; figures: an append to and an answer from each of two followers.
+/// A command costs one append and one reply for each of two followers.
 pub fn a_lone_command_costs_four_peer_messages() {
     let mut network = Network::<3>::new(12);
     network.form();
@@ -422,8 +418,8 @@ pub fn a_follower_that_was_down_catches_up() {
     assert!(network.nodes.iter().all(|node| node.applied_digest == digest));
 }
 
-/// Loss; PITFALLS 5: with loss, duplicates and reordering everything still arrives, and every
-/// node applies the same.
+/// PITFALLS 5: with loss, duplicates and reordering, everything still arrives, and every node
+/// applies the same commands.
 pub fn commands_arrive_through_loss_duplication_and_reordering() {
     let mut network = Network::<3>::new(14);
     network.form();
@@ -452,7 +448,7 @@ pub fn commands_arrive_through_loss_duplication_and_reordering() {
     }
 }
 
-/// Loss: an answer that says only that the term is over is no acknowledgement.
+/// A `Stale` reply is not an acknowledgement.
 pub fn a_stale_answer_acknowledges_nothing() {
     let mut bench = Bench::leader(&[1]);
     let entry = bench.propose(b"command");
@@ -465,7 +461,7 @@ pub fn a_stale_answer_acknowledges_nothing() {
     assert!(!bench.has_applied(entry));
 }
 
-/// Formation: who is no member acknowledges nothing.
+/// A non-member's acknowledgement does not count.
 pub fn an_acknowledgement_of_a_stranger_is_dropped() {
     let mut bench = Bench::leader(&[1]);
     let entry = bench.propose(b"command");

@@ -1,12 +1,11 @@
-//! When a leader sends again what was not answered (RFC 6298, and loss): soon where answers come
-//! soon, and not before one can have come where the way is long.
+//! When a leader retransmits (RFC 6298): soon on a fast link, and on a slow one not before a reply
+//! could have arrived.
 
 use coracle::{RoleName, Ticks};
 
 use crate::harness::{Bench, ELECTION_MIN, HEARTBEAT, ONE, THREE, at, matched, mismatch};
 
-/// RFC 6298, 5.7: silences make the wait longer. When all was acknowledged the next wait is as
-/// short as the first.
+/// RFC 6298, 5.7: timeouts increase the backoff. It is reset once everything is acknowledged.
 pub fn the_wait_is_short_again_when_all_is_acknowledged() {
     let mut bench = Bench::leader(&[1]);
     let entry = bench.propose(b"lost");
@@ -18,7 +17,7 @@ pub fn the_wait_is_short_again_when_all_is_acknowledged() {
     assert_eq!(wait(&mut bench), first);
 }
 
-/// The same when only a part of what is on its way was acknowledged.
+/// A partial acknowledgement resets it too.
 pub fn the_wait_is_short_again_when_something_is_acknowledged() {
     let mut bench = Bench::leader(&[1]);
     let entry = bench.propose(&[1; 40]);
@@ -30,9 +29,8 @@ pub fn the_wait_is_short_again_when_something_is_acknowledged() {
     assert_eq!(wait(&mut bench), first);
 }
 
-/// Section 5.3: a follower's refusal shows where the logs agree, also when the append that it
-/// answers was sent again meanwhile. Else a follower whose answers take longer than the leader
-/// waits gets nothing.
+/// Section 5.3: a rejection shows the match point even if its append has been resent since.
+/// Otherwise a follower that replies slower than the timeout would get nothing.
 pub fn a_refusal_counts_when_its_append_was_sent_again() {
     let (mut bench, sent) = Bench::new_leader(&[1, 1, 1, 1]);
     let first = sent.append_number_to(ONE).expect("the first entry of the term");
@@ -45,8 +43,8 @@ pub fn a_refusal_counts_when_its_append_was_sent_again() {
     assert_eq!((append.prev, append.run.is_empty()), (at(1, 2), false));
 }
 
-/// RFC 6298, 2: the wait follows from the round trip that was measured, however long that is. Else
-/// all is sent several times where a round trip takes longer than a heartbeat.
+/// RFC 6298, 2: the timeout follows the measured round trip, however long. Otherwise everything
+/// would be sent several times when a round trip exceeds a heartbeat.
 pub fn nothing_is_sent_again_before_an_answer_can_have_come() {
     let mut bench = Bench::leader(&[1]);
     let mut before = 0;
@@ -66,7 +64,7 @@ pub fn nothing_is_sent_again_before_an_answer_can_have_come() {
 /// A round trip that is longer than a heartbeat, and shorter than an election timeout.
 const FAR: Ticks = Ticks(ELECTION_MIN.0 - 5);
 
-/// Node 1 answers at once, and node 3 nothing: how long it takes until something is sent again.
+/// The time until a retransmission, while node 1 replies at once and node 3 is silent.
 fn wait(bench: &mut Bench) -> Ticks {
     let before = bench.raft.counters().retransmissions;
     let sent = bench.drive();
@@ -81,8 +79,7 @@ fn wait(bench: &mut Bench) -> Ticks {
     panic!("what is lost is never sent again");
 }
 
-/// The same for so long that the wait is at its longest. Gives the number of the newest append to
-/// node 3.
+/// Continues until the backoff is at its limit. Returns the number of the newest append to node 3.
 fn fall_silent(bench: &mut Bench) -> u64 {
     let mut newest = 0;
     for _beat in 0..10 {

@@ -1,6 +1,5 @@
-//! What a client sends again while it waits: it is one request, however long that takes. Else one
-//! that takes longer than a client waits before it asks again would begin anew each time, and never
-//! end.
+//! A client's retries belong to one request, however long it takes. Otherwise a request slower than
+//! the retry timeout would restart every time, and never finish.
 
 use coracle::Checksum;
 use coracle::message::{Message, Reply, Want};
@@ -25,8 +24,8 @@ pub fn an_opening_that_is_sent_again_while_it_waits_is_one_entry() {
     assert_eq!(cluster.told(), None);
 }
 
-/// Thesis 6.3: the client may have used and lost the session that its first copies asked for, and want
-/// another one. What answers those keeps their number, so that it takes no notice.
+/// Thesis 6.3: the client may have used and lost the session that its first copies asked for, and
+/// want another. The reply keeps the first copy's number, so that such a client ignores it.
 pub fn an_opening_is_answered_under_its_first_number() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -43,8 +42,8 @@ pub fn an_opening_is_answered_under_its_first_number() {
     assert_eq!(echo, first);
 }
 
-/// Thesis 6.4: the read began before the later copies, so it is none for a question that only they
-/// ask. The number tells the client which it was.
+/// Thesis 6.4: the read started before the later copies, so it is too old for a new query. The
+/// reply's number tells the client which request it answers.
 pub fn a_query_that_is_sent_again_while_it_waits_is_answered_under_its_first_number() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();

@@ -1,6 +1,5 @@
-//! A member that was taken out and is taken back, in the same life (thesis 4.2.2): while it catches
-//! up it meets the entry that took it out before the one that took it in, and must not take itself
-//! for removed.
+//! An incarnation that is removed and added again (thesis 4.2.2). While catching up it replays its
+//! removal first, and must not conclude that it was removed.
 
 use coracle::message::Message;
 use coracle::{EntryKind, Incarnation, Index, Member, MemberId, NodeId, Part};
@@ -10,8 +9,8 @@ use crate::harness::{
     heartbeat, member, sizes, vote,
 };
 
-/// What the leader has stated to be committed may take it back: until it has all of that, it does
-/// not know.
+/// Entries that the leader has reported as committed may add it again, so it cannot tell until it
+/// has them all.
 pub fn an_entry_that_takes_a_member_out_may_be_followed_by_one_that_takes_it_back() {
     let mut bench = Bench::follower(&[1]);
     bench.restart();
@@ -23,8 +22,8 @@ pub fn an_entry_that_takes_a_member_out_may_be_followed_by_one_that_takes_it_bac
     assert!(bench.raft.is_removed(), "nothing more is committed");
 }
 
-/// Section 8: a new leader does not know what is committed before an entry of its own is. What it
-/// states until then may leave out the entry that takes the member back.
+/// Section 8: a new leader does not know the commit index until it commits its own entry. Until
+/// then its reports may omit the entry that adds the member again.
 pub fn a_new_leader_may_not_know_yet_that_a_member_is_back() {
     for (last, is_removed) in [(BACK, false), (OUT, true)] {
         let mut bench = Bench::follower(&[1]);
@@ -36,8 +35,9 @@ pub fn a_new_leader_may_not_know_yet_that_a_member_is_back() {
     }
 }
 
-/// Replacing: a life that was started again may be taken back where another life of its node is named: its
-/// operator runs this one. Where none is, it was removed, and remembers that whatever terms come.
+/// A restarted incarnation may be added again if another incarnation of its node is listed, since
+/// this is the one that its operator runs. If none is, it was removed, and remembers that in later
+/// terms.
 pub fn a_life_that_another_has_replaced_may_be_taken_back() {
     let mut bench = Bench::follower(&[1]);
     bench.restart();
@@ -51,8 +51,9 @@ pub fn a_life_that_another_has_replaced_may_be_taken_back() {
     assert!(bench.raft.is_removed(), "that was for good");
 }
 
-/// Replacing: appends that are very late can make a life believe that it is a member still. It ends when
-/// it finds itself replaced, unless a leader is about to take it back, and again once it is back.
+/// Very late appends can make an incarnation believe that it is still a member. It stops when it
+/// finds itself replaced, unless a leader is about to add it again; once it is back, that exception
+/// ends.
 pub fn a_life_that_a_leader_asks_back_does_not_end_on_its_way_in() {
     for is_asked in [false, true] {
         let mut bench = Bench::follower(&[1]);
@@ -71,7 +72,7 @@ pub fn a_life_that_a_leader_asks_back_does_not_end_on_its_way_in() {
     }
 }
 
-/// Replacing: two appends with others between them that never came may both be very late.
+/// Two appends with a gap in their numbers may both be very late.
 pub fn a_life_takes_part_again_when_two_appends_have_come_in_a_row() {
     for (second, is_removed) in [(11, true), (12, false)] {
         let mut bench = Bench::follower(&[1]);
@@ -84,7 +85,7 @@ pub fn a_life_takes_part_again_when_two_appends_have_come_in_a_row() {
     }
 }
 
-/// A configuration in which another life of node 2 votes.
+/// A configuration in which another incarnation of node 2 votes.
 fn replaced() -> Run {
     let other = MemberId { id: TWO, incarnation: Incarnation(77) };
     let voters = [member(ONE), other, member(THREE)];
@@ -94,7 +95,7 @@ fn replaced() -> Run {
     replaced
 }
 
-/// What a configuration makes of node 2, beside which there are the voters 1 and 3.
+/// A configuration with voters 1 and 3, and this part for node 2.
 type Place = Option<Part>;
 const OUT: Place = None;
 const BACK: Place = Some(Part::Recruit);

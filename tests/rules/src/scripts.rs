@@ -46,7 +46,7 @@ pub fn figure_7_f_follower_with_many_other_entries_is_repaired() {
 fn figure_7(term: u64, follower: &[u64]) {
     let mut network = Network::<3>::new(7);
     network.start_from([(7, LEADER), (7, LEADER), (term, follower)]);
-    // The third is not there while the first is elected by the second.
+    // The third node is absent while the second elects the first.
     network.isolate(2);
     elect(&mut network, 0);
     assert_eq!(network.nodes[0].raft.term(), Term(8));
@@ -74,7 +74,7 @@ fn figure_7(term: u64, follower: &[u64]) {
     assert!(spent <= 26, "{spent} datagrams to repair a log");
 }
 
-/// Lets a node alone see time until it leads.
+/// Advances only this node's time, until it leads.
 fn elect<const N: usize>(network: &mut Network<N>, place: usize) {
     for _tick in 0..4 * ELECTION_MAX.0 {
         if network.leads(place) {

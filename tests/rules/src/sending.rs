@@ -1,5 +1,5 @@
-//! What a leader does for a follower that lacks what the log has dropped (section 7; PITFALLS 6 and
-//! 16): it sends its snapshot, chunk by chunk.
+//! How a leader sends its snapshot, in chunks, to a follower that lacks compacted entries (section
+//! 7; PITFALLS 6 and 16).
 
 use coracle::message::Message;
 use coracle::{Checksum, Ticks, wire};
@@ -9,8 +9,8 @@ use crate::harness::behind::{
 };
 use crate::harness::{HEARTBEAT, THREE, chunk_refused, chunk_taken, matched, summary};
 
-/// PITFALLS 6: "a probe into the compacted part leads to a snapshot", whose name and bytes are those
-/// that the medium keeps.
+/// PITFALLS 6: "a probe into the compacted part leads to a snapshot", whose name and bytes are
+/// those that the storage keeps.
 pub fn a_follower_that_lacks_what_is_dropped_is_sent_the_snapshot() {
     let mut bench = behind(1);
     let name = bench.raft.kept_snapshot().expect("it keeps one");
@@ -31,15 +31,14 @@ pub fn a_follower_that_lacks_what_is_dropped_is_sent_the_snapshot() {
     assert_eq!(bench.raft.counters().snapshots_sent, 1);
 }
 
-/// As long as nothing is known of the way, one chunk is on it.
+/// While nothing is known about the path, only one chunk is in flight.
 pub fn the_first_chunk_goes_alone() {
     let mut bench = behind(17);
     assert_eq!(numbers(&mut bench), [0]);
     assert_eq!(numbers(&mut bench), [0; 0]);
 }
 
-/// All of Raft: "limits by bytes ... on what is in flight"; invariant 9. The window is what the
-/// options say, at its border.
+/// The bytes in flight are limited by the configured window, here at its boundary.
 pub fn chunks_on_their_way_keep_to_the_window() {
     for window in [1, 2, 5] {
         let mut bench = behind(window);
@@ -48,14 +47,14 @@ pub fn chunks_on_their_way_keep_to_the_window() {
         let sent = chunks(&mut bench);
         assert_eq!(sent.len(), window, "the window has {window} chunks");
         assert!(numbers(&mut bench).is_empty());
-        // One is acknowledged, one more may leave.
+        // Each acknowledged chunk allows one more.
         answer(&mut bench, sent[0].0, 2, 0);
         assert_eq!(numbers(&mut bench).len(), 1);
     }
 }
 
-/// All of Raft: single losses are mended one by one, and only when enough has arrived behind them:
-/// datagrams overtake.
+/// Single losses are repaired selectively, and only once enough later chunks have arrived, since
+/// datagrams can be reordered.
 pub fn a_lost_chunk_is_sent_again_alone() {
     let mut bench = behind(8);
     let first = chunks(&mut bench)[0].0;
@@ -69,20 +68,20 @@ pub fn a_lost_chunk_is_sent_again_alone() {
     }
     answer(&mut bench, sent[3].0, 1, 0b1110);
     assert_eq!(numbers(&mut bench), [1]);
-    // It is not sent a third time for what left before it.
+    // Replies to earlier datagrams do not cause a third copy.
     answer(&mut bench, sent[4].0, 1, 0b11110);
     assert_eq!(numbers(&mut bench), [0; 0]);
 }
 
-/// RFC 5681: a link that loses chunks is given fewer, whatever the window, and one more in each
-/// round trip in which none is lost.
+/// RFC 5681: loss shrinks the congestion window, which then grows by one in each round trip without
+/// loss.
 pub fn after_a_loss_fewer_chunks_are_on_their_way() {
     let mut bench = behind(10);
     let first = chunks(&mut bench)[0].0;
     answer(&mut bench, first, 1, 0);
     let sent = chunks(&mut bench);
     assert_eq!(sent.len(), 10, "the window");
-    // The first of them is lost, and goes again.
+    // The first is lost, and resent.
     answer(&mut bench, sent[3].0, 1, 0b1110);
     let again = chunks(&mut bench);
     let mut upto = 11;
@@ -99,7 +98,7 @@ pub fn after_a_loss_fewer_chunks_are_on_their_way() {
     }
 }
 
-/// After a silence one chunk is tried, once, and again after the next.
+/// After a timeout, one chunk is sent as a probe, and again after the next timeout.
 pub fn after_a_silence_one_chunk_is_tried_at_a_time() {
     let mut bench = behind(8);
     let first = chunks(&mut bench)[0].0;
@@ -114,14 +113,13 @@ pub fn after_a_silence_one_chunk_is_tried_at_a_time() {
     bench.raft.tick(HEARTBEAT);
     let probe = chunks(&mut bench);
     assert_eq!(probe.iter().map(|(_, chunk)| *chunk).collect::<heapless::Vec<_, 8>>(), [1]);
-    // When one comes through, what left before it goes again.
+    // Once one arrives, the chunks sent before it are resent.
     answer(&mut bench, probe[0].0, 2, 0);
     let again = numbers(&mut bench);
     assert_eq!(again[..7], [2, 3, 4, 5, 6, 7, 8]);
 }
 
-/// The same when all that was sent had been acknowledged: a chunk that was never sent is not sent
-/// twice.
+/// Likewise if everything sent was acknowledged: a new chunk is not sent twice.
 pub fn a_chunk_that_was_held_back_is_sent_once() {
     let mut options = tight(8);
     options.snapshot_chunks = 2;
@@ -141,8 +139,7 @@ pub fn a_chunk_that_was_held_back_is_sent_once() {
     assert!(seen > 4, "{seen} chunks were sent");
 }
 
-/// All of Raft: chunks are "paced behind heartbeats": so many leave between two of them, to all
-/// followers together.
+/// Chunks have a quota per heartbeat, shared by all followers.
 pub fn so_many_chunks_leave_between_two_heartbeats() {
     for quota in [1, 3] {
         let mut options = tight(17);
@@ -167,7 +164,7 @@ pub fn so_many_chunks_leave_between_two_heartbeats() {
     }
 }
 
-/// Section 7; "heartbeats never queue behind bulk data" (loss is normal): appends leave first.
+/// Section 7: heartbeats never queue behind bulk data, so appends go first.
 pub fn appends_leave_before_chunks() {
     let mut bench = behind(4);
     let first = chunks(&mut bench)[0].0;
@@ -186,7 +183,7 @@ pub fn appends_leave_before_chunks() {
     assert_eq!((appends, later), (2, 0), "an append and a heartbeat");
 }
 
-/// When the follower has installed it, the log goes on behind it.
+/// Once the follower has installed it, replication continues after it.
 pub fn entries_follow_the_snapshot() {
     let mut bench = behind(17);
     let last = bench.raft.kept_snapshot().expect("it keeps one").last;
@@ -226,7 +223,7 @@ pub fn the_last_chunk_is_repeated_until_it_is_answered() {
     assert_eq!(numbers(&mut bench), [all - 1]);
 }
 
-/// Who has lost what it had gathered begins anew (PITFALLS 16, "a crash half-way").
+/// A follower that has lost its staged chunks starts over (PITFALLS 16, "a crash half-way").
 pub fn who_has_lost_its_chunks_begins_anew() {
     let mut bench = behind(4);
     let first = chunks(&mut bench)[0].0;
@@ -238,7 +235,7 @@ pub fn who_has_lost_its_chunks_begins_anew() {
     assert_eq!(numbers(&mut bench)[0], 0);
 }
 
-/// PITFALLS 5 and 23: answers that are late, doubled or of another snapshot change nothing.
+/// PITFALLS 5 and 23: answers that are late, duplicated or of another snapshot change nothing.
 pub fn late_answers_to_chunks_change_nothing() {
     let mut bench = behind(4);
     let last = bench.raft.kept_snapshot().expect("it keeps one").last.index.0;

@@ -1,4 +1,4 @@
-//! A whole member and its clients (thesis 6.3 and 6.4; PITFALLS 20 and 21).
+//! A complete member and its clients (thesis 6.3 and 6.4; PITFALLS 20 and 21).
 
 use coracle::message::{Message, Refusal, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
@@ -25,7 +25,7 @@ pub fn a_retried_command_takes_effect_once() {
     assert!(matches!(cluster.commands(7, session, 2, 5), Some(Told::Applied(_, 10))));
 }
 
-/// The same for copies that come before the first has taken effect: one entry, one answer.
+/// Copies that arrive before the first takes effect share its entry and its reply.
 pub fn a_command_that_is_sent_again_while_it_waits_is_one_entry() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -41,8 +41,8 @@ pub fn a_command_that_is_sent_again_while_it_waits_is_one_entry() {
     assert_eq!(cluster.told(), None);
 }
 
-/// And for copies that are two entries of the log, as when two leaders took it: the second has no
-/// effect, on any node.
+/// If the copies become two entries, as when two leaders accept them, the second has no effect on
+/// any node.
 pub fn a_command_that_is_in_the_log_twice_takes_effect_once() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -51,7 +51,7 @@ pub fn a_command_that_is_in_the_log_twice_takes_effect_once() {
     cluster.ask(0, 7, command(session, 1, &[10]));
     cluster.run();
     let first = cluster.nodes[0].raft().last();
-    // The client seems to have turned to something else, so its command is a new one to the node.
+    // The client appears to have moved on, so the node treats its command as new.
     cluster.ask(0, 7, Want::Status);
     cluster.run();
     cluster.mail.clear();
@@ -91,7 +91,7 @@ pub fn a_command_in_a_closed_session_is_not_run() {
     assert_eq!(cluster.nodes[0].raft().counters().sessions_evicted, 1);
 }
 
-/// PITFALLS 20, 21: the table is full, so the session that was silent longest goes.
+/// PITFALLS 20, 21: a full table evicts the least recently used session.
 pub fn the_session_that_was_silent_longest_is_closed() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -122,7 +122,7 @@ pub fn a_command_in_an_unknown_session_is_not_run() {
     assert_eq!(cluster.sum(0), 0);
 }
 
-/// Formation: epochs are worlds of their own: a session of another one is none here.
+/// A session of another epoch does not exist in this one.
 pub fn a_command_of_another_epoch_is_not_run() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -132,8 +132,8 @@ pub fn a_command_of_another_epoch_is_not_run() {
     assert_eq!(cluster.sum(0), 0);
 }
 
-/// Of two epochs only one commits anything, and a node of the other one, which late datagrams may
-/// have brought about, ends nobody's session.
+/// Only one of two epochs commits anything. A node of the other, which late datagrams may have
+/// formed, ends no session.
 pub fn a_node_of_an_epoch_that_has_committed_nothing_ends_no_session() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -188,7 +188,7 @@ pub fn a_retry_at_the_next_leader_takes_no_effect_again() {
     assert!(matches!(cluster.commands(7, session, 2, 5), Some(Told::Applied(_, 10))));
 }
 
-/// Thesis 6.3: sessions are in the snapshot: who starts from it answers a retry, too.
+/// Thesis 6.3: snapshots include the sessions, so a node restored from one answers retries too.
 pub fn a_snapshot_has_the_sessions() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -203,13 +203,13 @@ pub fn a_snapshot_has_the_sessions() {
     assert_eq!(other.sum(0), 5);
     let mut again: heapless::Vec<u8, 256> = heapless::Vec::new();
     other.nodes[0].snapshot(&mut again).expect("a small state");
-    // What is before the sessions says how far the log is, and that is another log.
+    // The header before the sessions differs, because the logs do.
     let head = bytes.len()
         - again.iter().rev().zip(bytes.iter().rev()).take_while(|(a, b)| a == b).count();
     assert!(head < 33, "sessions and state are the same bytes");
 }
 
-/// What is no snapshot is refused, and leaves no sessions behind.
+/// A malformed snapshot is refused, and leaves no sessions.
 pub fn a_damaged_snapshot_is_refused() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -223,8 +223,8 @@ pub fn a_damaged_snapshot_is_refused() {
     }
 }
 
-/// PITFALLS 20: the table of waiting requests is full: "busy", and nothing happened; it works again
-/// when there is room.
+/// PITFALLS 20: a full pending table answers `Busy` without any effect, and works again once there
+/// is space.
 pub fn a_full_table_of_requests_says_busy() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -246,7 +246,7 @@ pub fn a_full_table_of_requests_says_busy() {
     assert!(cluster.open(3) > two);
 }
 
-/// A limit below the room that there is counts as that room would.
+/// A limit below the capacity acts like that capacity.
 pub fn a_node_may_use_less_of_its_table_of_requests() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -260,7 +260,7 @@ pub fn a_node_may_use_less_of_its_table_of_requests() {
         cluster.ask(0, 2, command(two, 1, &[10]));
         assert_eq!(cluster.told(), Some(Told::Busy));
     }
-    // More than there is room for is all of it.
+    // A limit above the capacity is clamped.
     cluster.nodes[0].limit(TableLimits { sessions: SESSIONS, pending: 99 });
     cluster.ask(0, 2, command(two, 1, &[10]));
     assert_eq!(cluster.told(), None);
@@ -272,8 +272,8 @@ pub fn a_node_may_use_less_of_its_table_of_requests() {
     assert!(matches!(cluster.told(), Some(Told::Applied(..))));
 }
 
-/// Thesis 6.3: sessions must be "deterministic across all servers": how many there are is in the log,
-/// from whoever led when one was opened, whatever the others were told.
+/// Thesis 6.3: sessions must be "deterministic across all servers". Their limit is in the log, set
+/// by the leader that opened each, whatever the other nodes' options.
 pub fn the_leader_of_an_opening_decides_how_many_sessions_there_are() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -300,8 +300,8 @@ pub fn the_leader_of_an_opening_decides_how_many_sessions_there_are() {
     assert!(cluster.nodes.iter().all(|node| node.session_count() == 2));
 }
 
-/// A node that has room for fewer sessions than the log says would end one that goes on elsewhere: it
-/// dies, and says what it needs.
+/// A node with a lower session capacity than the log requires would evict a session that others
+/// keep. It stops instead, and reports what it needs.
 pub fn a_node_with_too_little_room_for_sessions_dies_before_it_differs() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -327,8 +327,8 @@ pub fn a_node_with_too_little_room_for_sessions_dies_before_it_differs() {
     assert_eq!(cluster.nodes[place].poll(&mut buffer), Err(NodeError::Dead));
 }
 
-/// PITFALLS 20: a request whose entry was replaced is answered, and gives its place in the table
-/// back, also when the log of the next leader is shorter.
+/// PITFALLS 20: a request whose entry was replaced is answered and frees its slot, even if the next
+/// leader's log is shorter.
 pub fn the_requests_of_a_deposed_leader_are_answered() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -357,14 +357,14 @@ pub fn the_requests_of_a_deposed_leader_are_answered() {
     assert!(matches!(told, Some(Told::Answered(_, 0))), "{told:?} after {answered} answers");
 }
 
-/// Section 8: an answer is for the entry that was proposed, not for whatever stands there now.
+/// Section 8: a reply refers to the proposed entry, not to whatever is at its index now.
 pub fn a_request_whose_entry_was_replaced_is_not_told_as_applied() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
     let (one, two) = (cluster.open(1), cluster.open(2));
     cluster.pass(HEARTBEAT);
     let old = cluster.leader().expect("it is formed");
-    // The next leader's first entry stands where the first of these is, its command at the second.
+    // The next leader's first entry replaces the first of these, and its command the second.
     cluster.is_cut[old] = true;
     cluster.ask(old, 3, Want::Open);
     cluster.ask(old, 1, command(one, 1, &[10]));
@@ -375,7 +375,7 @@ pub fn a_request_whose_entry_was_replaced_is_not_told_as_applied() {
     cluster.mail.clear();
     assert!(matches!(cluster.commands(2, two, 1, 7), Some(Told::Applied(entry, 7))
         if entry.index == lost.index && entry.term > lost.term));
-    // It was paused and still believes to lead when it hears of all that at once.
+    // It was paused, and still believes that it leads when all of that arrives at once.
     (cluster.is_cut[old], cluster.is_down[old]) = (false, false);
     for _tick in 0..3 * HEARTBEAT.0 {
         (0..3).filter(|place| *place != old).for_each(|place| cluster.nodes[place].tick(Ticks(1)));
@@ -386,7 +386,7 @@ pub fn a_request_whose_entry_was_replaced_is_not_told_as_applied() {
     assert_eq!(cluster.sum(old), 7);
 }
 
-/// Clients: a node that does not lead says who does, and nothing happened.
+/// A non-leader names the leader, and nothing happens.
 pub fn a_follower_names_the_leader_to_a_client() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -411,7 +411,7 @@ pub fn a_query_is_answered_on_every_node() {
     }
 }
 
-/// What is no command of the state machine is refused for good and leaves no entry.
+/// An undecodable command is refused permanently, and leaves no entry.
 pub fn a_malformed_command_is_refused() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -426,7 +426,7 @@ pub fn a_malformed_command_is_refused() {
     assert_eq!((cluster.nodes[0].raft().last(), cluster.sum(0)), (last, 0));
 }
 
-/// PITFALLS 24: no answer is longer than its question; who wants a long one pads.
+/// PITFALLS 24: no reply is longer than its request. A client pads to get a long one.
 pub fn no_answer_is_longer_than_its_question() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -446,7 +446,7 @@ pub fn no_answer_is_longer_than_its_question() {
     }
 }
 
-/// PITFALLS 24, from the other side: who is refused for that learns how much to pad, and gets it.
+/// PITFALLS 24: a client refused for that reason learns how much to pad, and then gets its answer.
 pub fn a_padded_request_gets_the_long_answer() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -462,8 +462,8 @@ pub fn a_padded_request_gets_the_long_answer() {
     assert_eq!((status.role, status.members), (RoleName::Leader, 1));
 }
 
-/// PITFALLS 24: the list of the others comes in pages, each no longer than its question, and from
-/// all of them together everybody is known, each once.
+/// PITFALLS 24: peers are listed in pages, each no longer than its request. Together the pages list
+/// each peer once.
 pub fn the_others_are_told_in_pages_that_fit_the_question() {
     let mut cluster = Cluster::<5>::new();
     cluster.form();
@@ -496,7 +496,7 @@ pub fn the_others_are_told_in_pages_that_fit_the_question() {
     }
 }
 
-/// PITFALLS 24, at its border: who leaves no room for one of the others learns how much it takes.
+/// PITFALLS 24, at the boundary: a request too short for one peer learns the length that it needs.
 pub fn a_page_without_room_for_one_says_how_much_that_takes() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -527,8 +527,8 @@ pub fn a_client_of_another_cluster_is_not_answered() {
     assert_eq!(cluster.told(), None);
 }
 
-/// A node's own command, outside any session, is applied once and told with the entry that was
-/// promised.
+/// A node's own command, outside any session, is applied once and reported with the entry that
+/// `propose` returned.
 pub fn a_nodes_own_command_is_applied_and_told() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -583,7 +583,7 @@ pub fn a_small_buffer_is_an_error_and_no_end() {
     assert_eq!(cluster.sum(0), 5);
 }
 
-/// Encoding: the log makes room for itself, so that a small one serves for ever.
+/// The log compacts itself, so a small one works indefinitely.
 pub fn a_small_log_serves_clients_for_ever() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();

@@ -1,6 +1,5 @@
-//! What the members have room for: a cluster uses of each voter's log as much as the smallest one has, and
-//! what is committed is known again after a restart. Without either a full log might stay full for ever
-//! where one of the voters is gone.
+//! Members' capacities. Each voter uses only as much log as the smallest has, and the commit index
+//! survives a restart. Without either, a full log could stay full forever while one voter is gone.
 
 use coracle::message::{AppendOutcome, AppendReply, Message, Want};
 use coracle::{
@@ -14,12 +13,12 @@ use crate::harness::{
     THREE, TWO, append, at, configuration, member, options, others, pre_vote, sizes, vote, voters,
 };
 
-/// The log of the smallest.
+/// The smallest member's log.
 const SMALL: (usize, usize) = (640, 32);
-/// That of the others.
+/// The other members' logs.
 const LARGE: (usize, usize) = (4096, 256);
 
-/// A full log of the smallest member can take what any other one holds: a leader stops where it would.
+/// The smallest log can hold whatever any other holds: a leader stops where that one would be full.
 pub fn a_leader_uses_no_more_of_its_log_than_the_smallest_voter_has() {
     let mut alike = with_logs([SMALL, SMALL, SMALL], Part::Voter, Small::fresh());
     let mut larger = with_logs([LARGE, LARGE, SMALL], Part::Voter, Large::fresh());
@@ -47,7 +46,7 @@ pub fn a_follower_uses_no_more_of_its_log_than_the_smallest_voter_has() {
     assert_eq!(taken(with([LARGE, LARGE, SMALL])), 24, "all but a quarter of 32");
 }
 
-/// Who does not vote is not needed for a commit.
+/// A non-voter is not needed for a commit, so it sets no limit.
 pub fn a_learner_with_a_small_log_limits_nobody() {
     let bench = with_logs([LARGE, LARGE, SMALL], Part::Learner, Large::fresh());
     assert_eq!(bench.raft.status().log_capacity, 4096);
@@ -55,7 +54,7 @@ pub fn a_learner_with_a_small_log_limits_nobody() {
     assert_eq!(bench.raft.status().log_capacity, 640, "it is to vote soon");
 }
 
-/// What is in the log must fit that of whoever is to vote, or else nothing changes.
+/// The existing entries must fit a new voter's log, or the change is refused.
 pub fn a_voter_whose_log_is_too_small_for_what_is_there_is_not_taken_in() {
     let mut bench = with_logs([LARGE, LARGE, LARGE], Part::Voter, Large::fresh());
     bench.lead();
@@ -73,7 +72,7 @@ pub fn a_voter_whose_log_is_too_small_for_what_is_there_is_not_taken_in() {
     assert_eq!(bench.raft.status().log_capacity, 640);
 }
 
-/// The limit is that of the members that there are.
+/// The limit follows the current members.
 pub fn the_log_is_larger_again_when_the_smallest_voter_has_gone() {
     let mut bench = with_logs([LARGE, LARGE, SMALL], Part::Voter, Large::fresh());
     let gone = Member { part: Part::Outgoing, ..bench.voters[2] };
@@ -88,7 +87,7 @@ pub fn the_log_is_larger_again_when_the_smallest_voter_has_gone() {
     assert_eq!(bench.raft.status().log_capacity, 4096);
 }
 
-/// Commands leave a quarter of the entries, and changes of the members half of that.
+/// Commands leave a quarter of the slots free, and membership changes half of that.
 pub fn changes_of_the_members_leave_room_for_new_leaders() {
     let memory = Small::limited(640, 16);
     let mut bench = Bench::stored(memory, voters(2), 1, None, &[1; 12]);
@@ -107,7 +106,7 @@ pub fn changes_of_the_members_leave_room_for_new_leaders() {
     assert_eq!(bench.raft.last(), at(2, 14));
 }
 
-/// A node that comes back with less room than it had said is none on which others can count.
+/// A node cannot restart with a smaller log than it announced, because the others rely on it.
 pub fn a_log_smaller_than_the_others_count_on_is_refused() {
     let bench = with_logs([LARGE, LARGE, LARGE], Part::Voter, Large::fresh());
     let saved = bench.disk.saved();
@@ -135,8 +134,7 @@ pub fn a_log_smaller_than_the_others_count_on_is_refused() {
     assert_eq!(again(&snapshot).err(), Some(SetupError::LogShrunk));
 }
 
-/// Nor is one that takes smaller datagrams: an entry that fills those of before would never leave
-/// it.
+/// Nor with smaller datagrams: it could never send an entry that filled the earlier ones.
 pub fn datagrams_smaller_than_the_others_count_on_are_refused() {
     let bench = with_logs([LARGE, LARGE, LARGE], Part::Voter, Large::fresh());
     let mut members = bench.voters.clone();
@@ -154,7 +152,8 @@ pub fn datagrams_smaller_than_the_others_count_on_are_refused() {
     assert_eq!(recover(299), Err(RecoverError::Shrunk(SetupError::DatagramShrunk)));
 }
 
-/// A follower that knows more than its leader says so, until that has said that it knows.
+/// A follower with a higher commit index than its leader reports it, until the leader has caught
+/// up.
 pub fn a_leader_hears_from_a_follower_what_is_committed() {
     let mut bench = Bench::follower(&[1, 1, 1]);
     bench.answers(ONE, append(1, at(1, 3), 3, &[]));
@@ -170,8 +169,8 @@ pub fn a_leader_hears_from_a_follower_what_is_committed() {
     assert_eq!(outcome(&sent), Some(AppendOutcome::Matched(Index(4))));
 }
 
-/// A leader whose log has no room for a first entry of its own, and of whose voters one is gone, goes on
-/// when another one knows what is committed.
+/// A leader with no space for its first entry, and with one voter gone, continues once another
+/// voter reports the commit index.
 pub fn a_full_log_moves_on_when_a_follower_knows_what_is_committed() {
     let memory = Small::limited(640, 16);
     let mut bench = Bench::stored(memory, voters(3), 1, None, &[1; 12]);
@@ -202,7 +201,7 @@ pub fn a_full_log_moves_on_when_a_follower_knows_what_is_committed() {
     assert_eq!(bench.raft.commit(), Index(17), "its own first entry");
 }
 
-/// What a follower says of entries that the leader has not got is counted and changes nothing.
+/// A follower's report about entries that the leader lacks is counted and ignored.
 pub fn a_follower_cannot_have_more_committed_than_the_leader_has() {
     let mut bench = Bench::leader(&[1]);
     let (last, commit) = (bench.raft.last().index, bench.raft.commit());
@@ -232,7 +231,7 @@ pub fn what_is_committed_is_known_after_a_restart() {
     assert_eq!(bench.raft.applied(), Index(3));
 }
 
-/// What a crash may take back is not stored as committed.
+/// Entries that a crash may lose are not stored as committed.
 pub fn what_is_not_on_the_medium_is_not_known_as_committed_there() {
     let mut bench = Bench::follower(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -244,8 +243,8 @@ pub fn what_is_not_on_the_medium_is_not_known_as_committed_there() {
     assert_eq!(bench.raft.hard_state().commit, Index(1));
 }
 
-/// A leader that waits with its first entry until a quorum has its log, for want of room, begins
-/// its term though it knows already that all of that is committed.
+/// A leader that delays its first entry for lack of space starts its term once a quorum has its
+/// log, even if it already knows that log to be committed.
 pub fn a_leader_of_a_full_log_that_is_all_committed_begins_its_term() {
     for commit in [0, 14] {
         let memory = Small::limited(640, 16);
@@ -265,7 +264,8 @@ pub fn a_leader_of_a_full_log_that_is_all_committed_begins_its_term() {
     }
 }
 
-/// So queries are answered whoever leads, though no log can be dropped while one member is away.
+/// So queries are answered under any leader, although no log can be compacted while a member is
+/// away.
 pub fn a_full_log_answers_queries_while_a_member_is_away() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -289,7 +289,7 @@ pub fn a_full_log_answers_queries_while_a_member_is_away() {
     }
 }
 
-/// Whatever was in the log when a voter with a smaller one was taken in finds room there too.
+/// The entries in the log when a voter with a smaller log is added fit that log too.
 pub fn a_voter_that_is_taken_in_has_room_for_all_that_is_there() {
     let mut taken_in = 0;
     for count in 0..30 {
@@ -325,7 +325,7 @@ fn with_logs<M: coracle::Memory>(logs: [(usize, usize); 3], part: Part, memory: 
     bench
 }
 
-/// Proposes commands of this length until the log is full; how many were taken.
+/// Proposes commands of this length until the log is full, and returns the number accepted.
 fn fill<M: coracle::Memory>(bench: &mut Bench<M>, length: usize) -> usize {
     let command = [7; 64];
     for taken in 0..1000 {
@@ -340,7 +340,7 @@ fn fill<M: coracle::Memory>(bench: &mut Bench<M>, length: usize) -> usize {
     panic!("the log is never full");
 }
 
-/// Takes in a fourth one with the small log.
+/// Adds a fourth member with the small log.
 fn add(is_voter: bool) -> Change {
     let (bytes, slots) = SMALL;
     let sizes = Sizes { datagram: DATAGRAM_BYTES, log: LogSize::new(bytes, slots) };

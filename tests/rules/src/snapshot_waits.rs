@@ -1,5 +1,5 @@
-//! Where commands fill the log faster than a snapshot is sent, the log waits for the transfer, within
-//! stated limits (PITFALLS 16 and 20).
+//! If commands fill the log faster than a snapshot is sent, the log waits for the transfer, within
+//! limits (PITFALLS 16 and 20).
 
 use coracle::message::Message;
 use coracle::{Checksum, Index, Options, ProposeError, SnapshotName, Ticks, wire};
@@ -10,8 +10,8 @@ use crate::harness::{
     entries, matched,
 };
 
-/// A transfer that the leader's next snapshot has cut short is not cut short again: commands find the
-/// log full instead, until the follower has the snapshot and what the log has behind it.
+/// A transfer that the leader's next snapshot has cut short is not cut short again. Commands find
+/// the log full instead, until the follower has the snapshot and the entries after it.
 pub fn a_transfer_that_was_cut_short_is_waited_for() {
     let mut race = Race::new(Habit::Takes);
     let mut ended = None;
@@ -26,7 +26,7 @@ pub fn a_transfer_that_was_cut_short_is_waited_for() {
     assert_eq!(counters.snapshots_sent, 2, "it begins anew once");
     let (tick, refused) = ended.expect("the transfer ends");
     assert!(refused > 0 && tick < 300, "the log was full {refused} times until tick {tick}");
-    // All is as before: the follower is in step, and no command is turned away.
+    // Back to normal: the follower keeps up, and no command is refused.
     assert!(race.matched >= race.installed && !race.bench.raft.is_sending_snapshot());
     let before = (race.refused, race.bench.raft.commit());
     (0..300).for_each(|_| race.tick());
@@ -34,8 +34,8 @@ pub fn a_transfer_that_was_cut_short_is_waited_for() {
     assert!(race.bench.raft.commit().0 > before.1.0 + 300, "commands go on");
 }
 
-/// "Commits need nothing from the slow member": one that falls silent is waited for no longer than
-/// the shortest election timeout.
+/// Commits do not need the slow member, so the wait for a silent one lasts at most the shortest
+/// election timeout.
 pub fn a_follower_that_falls_silent_is_not_waited_for() {
     let mut race = Race::new(Habit::Takes);
     race.until_it_waits();
@@ -48,7 +48,7 @@ pub fn a_follower_that_falls_silent_is_not_waited_for() {
     assert_eq!(race.bench.raft.counters().transfers_awaited, 1, "what is never taken");
 }
 
-/// Nor is one that answers heartbeats, but has no room for the snapshot.
+/// Nor is one that answers heartbeats, but has no space for the snapshot.
 pub fn a_follower_without_room_is_not_waited_for() {
     let mut race = Race::new(Habit::Takes);
     race.until_it_waits();
@@ -59,8 +59,8 @@ pub fn a_follower_without_room_is_not_waited_for() {
     assert_eq!(race.refused, before);
 }
 
-/// And one that takes something, but too slowly, is waited for so long and no longer, and then not for
-/// eight times as long.
+/// The wait for a follower that is too slow has a deadline, and is followed by a pause eight times
+/// as long.
 pub fn a_follower_that_is_too_slow_is_waited_for_so_long_and_no_longer() {
     let mut race = Race::new(Habit::Crawls);
     race.until_it_waits();
@@ -88,11 +88,11 @@ pub fn a_follower_that_is_too_slow_is_waited_for_so_long_and_no_longer() {
     assert!(counters.transfers_cut_short > counters.transfers_awaited);
 }
 
-/// One that has all chunks installs them, and commands find the log full meanwhile. That may take as long as
-/// the chunks do, and some election timeouts more. One whose medium hangs is not waited for any longer.
+/// Commands find the log full while a follower installs its chunks. That may take as long as the
+/// transfer, plus a few election timeouts. The wait for a hung storage ends then.
 pub fn a_follower_that_installs_is_waited_for_unless_its_medium_hangs() {
     let mut options = options();
-    // With so little on its way, all that is behind the snapshot would take long.
+    // With such a small window, the entries after the snapshot would take long.
     options.window_bytes = 16;
     let race = |pause| {
         let mut race = Race::with(&options, Habit::Takes);
@@ -110,13 +110,13 @@ pub fn a_follower_that_installs_is_waited_for_unless_its_medium_hangs() {
     assert!(slow.installed > Index::ZERO && slow.matched >= slow.installed);
     let (hung, longest) = race(u64::MAX);
     let chunks = (u64::from(count(&hung.bench)) * HEARTBEAT.0).div_ceil(u64::from(CHUNKS));
-    // They come, and then as much time goes by again.
+    // The chunks arrive, and then as much time passes again.
     let most = 2 * chunks + 4 * ELECTION_MAX.0 + HEARTBEAT.0;
     assert!(longest <= most, "the log was full for {longest} ticks, where {most} are the most");
     assert_eq!(hung.bench.raft.counters().transfers_awaited, 1, "what is never taken");
 }
 
-/// What is on its way of a snapshot is seen, and keeps to the window.
+/// The status shows the chunks in flight, which stay within the window.
 pub fn chunks_on_their_way_are_seen() {
     let mut bench = behind_with(&tight(4));
     let first = crate::harness::behind::chunks(&mut bench)[0].0;
@@ -139,7 +139,7 @@ pub fn chunks_on_their_way_are_seen() {
     assert_eq!(in_flight(&bench), (0, 0));
 }
 
-/// What the leader says that is on its way to node 3.
+/// What the leader reports as in flight to node 3.
 fn in_flight(bench: &Bench<Large>) -> (u32, u32) {
     let peer = bench.raft.peers().find(|peer| peer.member.id == THREE);
     let progress = peer.and_then(|peer| peer.progress).expect("a leader knows");
@@ -150,18 +150,18 @@ fn in_flight(bench: &Bench<Large>) -> (u32, u32) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Habit {
     Takes,
-    /// One, when it was silent for nearly an election timeout.
+    /// Accepts one chunk after nearly an election timeout of silence.
     Crawls,
     Refuses,
     Silent,
 }
 
-/// A leader that gets commands all the time, of which node 1 acknowledges each at once, and node 3,
-/// which is being sent a snapshot.
+/// A leader under constant load. Node 1 acknowledges each command at once, and node 3 is being sent
+/// a snapshot.
 struct Race {
     bench: Bench<Large>,
     habit: Habit,
-    /// Of which snapshot node 3 has so many chunks.
+    /// The snapshot that node 3 is receiving, and its number of chunks so far.
     gathering: SnapshotName,
     upto: u32,
     crawled_at: u64,
@@ -171,7 +171,7 @@ struct Race {
     /// The snapshot that it has installed, and how far its log goes.
     installed: Index,
     matched: Index,
-    /// How many commands found no room, and for how many ticks on end there was none.
+    /// The number of refused commands, and the consecutive ticks for which the log was full.
     refused: u32,
     waiting: u64,
     now: u64,
@@ -214,7 +214,7 @@ impl Race {
         }
         self.refused += u32::from(is_full);
         self.waiting = if is_full { self.waiting + 1 } else { 0 };
-        // What an answer sets free leaves at once, and so on.
+        // Each reply may release more datagrams, which are sent at once.
         for _exchange in 0..4 {
             self.exchange();
         }
@@ -248,7 +248,7 @@ impl Race {
     }
 
     fn take(&mut self, number: u64, name: SnapshotName, chunk: u32) {
-        // While a snapshot is being installed no other one is gathered.
+        // While a snapshot is being installed no other one is staged.
         if self.gathering != name && self.whole_at.is_none() {
             (self.gathering, self.upto) = (name, 0);
         }
@@ -278,7 +278,7 @@ impl Race {
         }
     }
 
-    /// Until a command finds no room.
+    /// Runs until a command finds the log full.
     fn until_it_waits(&mut self) {
         for _tick in 0..1000 {
             self.tick();

@@ -1,4 +1,4 @@
-//! What a follower does with a leader's snapshot (section 7; PITFALLS 6 and 16).
+//! How a follower handles a leader's snapshot (section 7; PITFALLS 6 and 16).
 
 use coracle::message::{AppendOutcome, ChunkOutcome, Message};
 use coracle::{
@@ -11,7 +11,7 @@ use crate::harness::{
     THREE, TWO, append, at, configuration, heartbeat, member, sizes, timeout_now, vote, voters,
 };
 
-/// The size of a chunk here, unless a rule says another.
+/// The default chunk size.
 const CHUNK: u16 = 50;
 
 /// Figure 13 of the dissertation, receiver 8: "reset state machine using snapshot contents (and load
@@ -25,14 +25,14 @@ pub fn a_snapshot_takes_the_place_of_log_and_state() {
     assert_eq!((bench.raft.commit(), bench.raft.applied()), (Index(9), Index(9)));
     assert_eq!((bench.applied_count, bench.applied_digest), (7, 77));
     assert_eq!(matched_to(&sent), Some(Index(9)));
-    // And the log goes on behind it.
+    // Replication continues after it.
     let run = bench.run(10, &[2]);
     let sent = bench.answers(ONE, append(2, at(2, 9), 10, run.bytes()));
     assert_eq!(matched_to(&sent), Some(Index(10)));
     assert!(bench.has_applied(at(2, 10)));
 }
 
-/// Each chunk is acknowledged with what is there and what is missing.
+/// Each chunk's reply says which chunks have arrived.
 pub fn an_answer_says_which_chunks_are_there() {
     let mut bench = Bench::follower(&[1]);
     let snapshot = snapshot(&bench, 2, 9);
@@ -42,7 +42,7 @@ pub fn an_answer_says_which_chunks_are_there() {
     }
 }
 
-/// PITFALLS 23: datagrams overtake, and come twice.
+/// PITFALLS 23: datagrams are reordered and duplicated.
 pub fn chunks_may_come_late_doubled_and_in_any_order() {
     let mut bench = Bench::follower(&[1]);
     let snapshot = snapshot(&bench, 2, 9);
@@ -55,7 +55,7 @@ pub fn chunks_may_come_late_doubled_and_in_any_order() {
     }
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
     assert_eq!(bench.raft.counters().chunks_taken, count, "each was kept once");
-    // What comes later still is answered like any other acknowledgement.
+    // A chunk that arrives even later gets an ordinary acknowledgement.
     let sent = bench.answers(ONE, snapshot.chunk(2, CHUNK, 1));
     assert_eq!(matched_to(&sent), Some(Index(9)));
     assert_eq!(bench.raft.counters().snapshots_installed, 1);
@@ -92,7 +92,7 @@ pub fn chunks_of_two_transfers_never_mix() {
     }
 }
 
-/// PITFALLS 16: "a new leader half-way": what was gathered belonged to another transfer.
+/// PITFALLS 16: "a new leader half-way": what was staged belonged to another transfer.
 pub fn a_new_leader_begins_a_transfer_anew() {
     let mut bench = Bench::follower(&[1]);
     let snapshot = snapshot(&bench, 2, 9);
@@ -102,7 +102,7 @@ pub fn a_new_leader_begins_a_transfer_anew() {
     let sent = bench.answers(THREE, snapshot.chunk(3, CHUNK, 0));
     let reply = sent.chunk_reply_to(THREE).expect("an answer");
     assert_eq!(reply.outcome, ChunkOutcome::Taken { upto: 1, taken: 0 });
-    // The old one is told that it is over.
+    // The old leader is told that its term is over.
     let sent = bench.answers(ONE, snapshot.chunk(2, CHUNK, snapshot.count(CHUNK) - 1));
     let reply = sent.append_reply_to(ONE).expect("an answer");
     assert_eq!((reply.term, reply.outcome), (Term(3), AppendOutcome::Stale));
@@ -113,7 +113,7 @@ pub fn a_new_leader_begins_a_transfer_anew() {
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
 }
 
-/// PITFALLS 16: "a crash half-way": nothing of what was gathered counts, and nothing else is lost.
+/// PITFALLS 16: "a crash half-way": nothing of what was staged counts, and nothing else is lost.
 pub fn a_restart_half_way_begins_the_transfer_anew() {
     let mut bench = Bench::follower(&[1, 1]);
     let snapshot = snapshot(&bench, 2, 9);
@@ -128,7 +128,7 @@ pub fn a_restart_half_way_begins_the_transfer_anew() {
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
 }
 
-/// PITFALLS 16: the contents are checked against their name: what is damaged is gathered anew.
+/// PITFALLS 16: the contents are checked against their name: what is damaged is staged again.
 pub fn damaged_contents_are_gathered_anew() {
     let mut bench = Bench::follower(&[1, 1]);
     let good = snapshot(&bench, 2, 9);
@@ -179,8 +179,8 @@ pub fn a_stale_snapshot_changes_nothing() {
     assert_eq!(bench.raft.counters().chunks_taken, 0);
 }
 
-/// A snapshot that was gathered while the log caught up is of no use any more: what is applied never
-/// falls (invariant 7).
+/// If the log catches up while a snapshot is staged, the snapshot is useless: `applied` never falls
+/// (invariant 7).
 pub fn a_snapshot_that_the_log_has_overtaken_is_not_installed() {
     for commit in [3, 5, 6] {
         let mut bench = Bench::follower(&[1, 1]);
@@ -217,7 +217,7 @@ pub fn a_candidate_installs_nothing() {
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
 }
 
-/// The same of a leader, which nobody else leads in its term.
+/// Likewise for a leader, whose term has no other leader.
 pub fn a_leader_takes_no_chunk() {
     let mut bench = Bench::leader(&[1]);
     let before = bench.state();
@@ -229,7 +229,7 @@ pub fn a_leader_takes_no_chunk() {
     assert_eq!(bench.raft.counters().chunks_taken, 0);
 }
 
-/// What was gathered in a term that is over is not installed in the next.
+/// What was staged in a term that is over is not installed in the next.
 pub fn a_snapshot_of_a_term_that_is_over_is_not_installed() {
     let mut bench = Bench::follower(&[1, 1]);
     let snapshot = snapshot(&bench, 1, 9);
@@ -243,7 +243,7 @@ pub fn a_snapshot_of_a_term_that_is_over_is_not_installed() {
     assert_eq!(bench.snapshots.installed, None);
 }
 
-/// A snapshot for which there is no room is a counted failure of this member only.
+/// A snapshot that does not fit is a counted failure of this member only.
 pub fn a_snapshot_without_room_is_refused_counted_and_taken_later() {
     let mut bench = Bench::follower(&[1, 1]);
     let before = bench.state();
@@ -261,9 +261,9 @@ pub fn a_snapshot_without_room_is_refused_counted_and_taken_later() {
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
 }
 
-/// A snapshot that names more members than there is room for is refused when its front is there, and
-/// no more of it is gathered. That is a counted failure of this member only: it follows on, and takes
-/// the next one that it can.
+/// A snapshot with more members than the capacity is refused as soon as its header arrives, and no
+/// more of it is staged. Only this member fails: it counts that, keeps following, and accepts the
+/// next usable snapshot.
 pub fn a_snapshot_with_too_many_members_is_refused_before_the_rest_comes() {
     let mut bench = Bench::follower(&[1, 1]);
     let before = bench.state();
@@ -297,7 +297,7 @@ pub fn a_snapshot_with_too_many_members_is_refused_before_the_rest_comes() {
     assert_eq!(bench.snapshots.installed, Some(next.name));
 }
 
-/// The same of a whole member, which reads the front from its medium.
+/// Likewise for a complete member, which reads the header from its storage.
 pub fn a_member_refuses_a_snapshot_with_too_many_members_and_serves_on() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -318,7 +318,7 @@ pub fn a_member_refuses_a_snapshot_with_too_many_members_and_serves_on() {
     assert_eq!((cluster.leader(), cluster.sum(place)), (Some(leader), 5));
 }
 
-/// A snapshot may be larger than the log: it goes to the medium, never through the node's memory.
+/// A snapshot may be larger than the log: it goes to the storage, never through the node's memory.
 pub fn a_snapshot_larger_than_the_log_is_taken() {
     let mut bench = Bench::stored(Small::limited(356, 16), voters(3), 1, None, &[1]);
     let (last, named_at) = (at(1, 200), Index(1));
@@ -331,7 +331,7 @@ pub fn a_snapshot_larger_than_the_log_is_taken() {
     assert_eq!(bench.snapshots.installed, Some(snapshot.name));
 }
 
-/// The border of what an answer can speak of: 64 chunks from the first that is missing.
+/// A reply covers exactly 64 chunks, from the first missing one.
 pub fn a_chunk_too_far_ahead_is_not_kept() {
     let mut bench = Bench::follower(&[1]);
     let snapshot = snapshot(&bench, 2, 9);
@@ -352,7 +352,7 @@ pub fn a_chunk_too_far_ahead_is_not_kept() {
     assert_eq!(reply.outcome, ChunkOutcome::Taken { upto: 64, taken: 0 });
 }
 
-/// The borders of a chunk's size: one byte, all but one byte, all, and one byte more.
+/// Boundary chunk sizes: one byte, all but one byte, all, and one byte more.
 pub fn a_snapshot_may_come_in_chunks_of_any_size() {
     let length = snapshot(&Bench::follower(&[1]), 2, 9).bytes.len();
     let length = u16::try_from(length).expect("a small snapshot");
@@ -364,7 +364,7 @@ pub fn a_snapshot_may_come_in_chunks_of_any_size() {
     }
 }
 
-/// A newer snapshot takes the place of the one that is being gathered, and not the other way round.
+/// A newer snapshot replaces the one being staged, but not vice versa.
 pub fn a_newer_snapshot_takes_the_place_of_an_older() {
     let mut bench = Bench::follower(&[1]);
     let (older, newer) = (snapshot(&bench, 2, 9), snapshot(&bench, 2, 12));
@@ -394,8 +394,7 @@ pub fn the_members_of_a_snapshot_count_and_survive_a_restart() {
     }
 }
 
-/// PITFALLS 7: behind a snapshot, too, a configuration that is truncated counts no more: the one of
-/// the snapshot counts again.
+/// PITFALLS 7: if a configuration after a snapshot is truncated, the snapshot's is current again.
 pub fn the_members_of_a_snapshot_count_again_after_a_truncation() {
     let mut bench = Bench::follower(&[1]);
     let snapshot = snapshot(&bench, 2, 9);
@@ -411,13 +410,13 @@ pub fn the_members_of_a_snapshot_count_again_after_a_truncation() {
     assert_eq!(bench.raft.configuration().members.len(), 3);
 }
 
-/// A snapshot of another epoch is none of ours, whatever its sum.
+/// A snapshot of another epoch is refused, whatever its checksum.
 pub fn a_snapshot_of_another_epoch_is_not_installed() {
     let mut bench = Bench::follower(&[1]);
     let own: &[Member] = &bench.voters.clone();
     let foreign = Forged::new(Epoch(77), at(2, 9), Index(1), own, [7, 77], 100);
     bench_takes(&mut bench, &foreign, 2, CHUNK);
-    // Nor is one that ends elsewhere than its name says.
+    // So is one whose last entry differs from its name's.
     let mut renamed = snapshot(&bench, 2, 9);
     renamed.name.last = at(2, 11);
     bench_takes(&mut bench, &renamed, 2, CHUNK);
@@ -436,7 +435,7 @@ pub fn a_blank_node_takes_no_chunk() {
     assert_eq!(bench.raft.counters().misdirected, 1);
 }
 
-/// PITFALLS 17 and 23: names and numbers at their limits harm nobody.
+/// PITFALLS 17 and 23: extreme names and numbers do no harm.
 pub fn impossible_chunks_harm_nobody() {
     let mut bench = Bench::follower(&[1, 1]);
     let name = |index, length| SnapshotName { last: at(1, index), length, checksum: 1 };
@@ -459,7 +458,7 @@ pub fn impossible_chunks_harm_nobody() {
     assert_eq!(sent.verdict_to(THREE), Some(true));
 }
 
-/// A snapshot that names one member more than there is room for.
+/// A snapshot with one member more than the capacity.
 fn crowded(epoch: Epoch, last: EntryId) -> Forged {
     let mut all: heapless::Vec<Member, { MEMBERS + 1 }> = voters(5).into_iter().collect();
     all.push(Member::voter(member(NodeId(6)), sizes(256))).expect("one more");
@@ -471,7 +470,7 @@ fn snapshot(bench: &Bench, term: u64, index: u64) -> Forged {
     Forged::new(bench.epoch, at(term, index), Index(1), &bench.voters, [7, 77], 130)
 }
 
-/// The node gets all chunks in order; gives what it sends at the last one.
+/// Delivers all chunks in order, and returns the response to the last.
 fn bench_takes(bench: &mut Bench, snapshot: &Forged, term: u64, size: u16) -> Sent {
     let mut sent = Sent::new();
     for chunk in 0..snapshot.count(size) {
@@ -480,7 +479,7 @@ fn bench_takes(bench: &mut Bench, snapshot: &Forged, term: u64, size: u16) -> Se
     sent
 }
 
-/// Up to where node 1 is told that the logs agree.
+/// The match index reported to node 1.
 fn matched_to(sent: &Sent) -> Option<Index> {
     match sent.append_reply_to(ONE)?.outcome {
         AppendOutcome::Matched(index) | AppendOutcome::Committed { matched: index, .. } => {
@@ -490,9 +489,8 @@ fn matched_to(sent: &Sent) -> Option<Index> {
     }
 }
 
-/// Thesis 4: with an entry that was never committed goes what it said of the members, also where a
-/// snapshot takes its place. Who was to be added by it, and is added by a later leader, was not
-/// removed.
+/// Thesis 4: an uncommitted configuration is forgotten when a snapshot replaces it. A node that it
+/// listed, and that a later leader adds, was never removed.
 pub fn a_snapshot_takes_back_a_configuration_that_was_never_committed() {
     // Node 2 is new: entry 1 names others, and entry 2, of a leader that is lost, names it too.
     let mut bench = Bench::blank(4);
@@ -516,7 +514,7 @@ pub fn a_snapshot_takes_back_a_configuration_that_was_never_committed() {
 }
 
 impl Bench {
-    /// The leader of term 2 sends a chunk, and is told this of what is there.
+    /// The leader of term 2 sends a chunk, and gets this progress report.
     fn answers_chunk(&mut self, snapshot: &Forged, chunk: u32, (upto, taken): (u32, u64)) {
         let sent = self.answers(ONE, snapshot.chunk(2, CHUNK, chunk));
         let reply = sent.chunk_reply_to(ONE).expect("an answer");

@@ -1,4 +1,4 @@
-//! What a follower that lags behind costs the others: nothing (PITFALLS 16 and 20).
+//! A lagging follower costs the others nothing (PITFALLS 16 and 20).
 
 use coracle::message::Message;
 use coracle::{Checksum, Index, RoleName, Ticks, wire};
@@ -58,7 +58,7 @@ pub fn a_new_snapshot_begins_a_new_transfer() {
     assert_eq!(bench.raft.counters().stale, stale + 1);
 }
 
-/// A follower without room is counted, and asked again; it harms nobody else.
+/// A follower without space is counted and retried, and harms no other member.
 pub fn a_follower_without_room_is_counted_and_asked_again() {
     let mut bench = behind(4);
     let last = bench.raft.kept_snapshot().expect("it keeps one").last.index.0;
@@ -77,10 +77,10 @@ pub fn a_follower_without_room_is_counted_and_asked_again() {
     assert_eq!(numbers(&mut bench).len(), 4, "there is room now");
 }
 
-/// What a full medium costs all others is bounded: it is left alone for eight times as long as what
-/// it has refused took.
+/// The cost of a full storage is bounded: the leader pauses for eight times as long as the refused
+/// chunks took.
 pub fn who_has_no_room_is_asked_again_the_later_the_more_it_was_sent_in_vain() {
-    // One chunk leaves between two heartbeats.
+    // One chunk is sent per heartbeat.
     let mut options = tight(4);
     options.snapshot_chunks = 1;
     let mut bench = behind_with(&options);
@@ -180,8 +180,8 @@ pub fn a_deposed_leader_sends_no_chunk() {
     assert_eq!(numbers(&mut bench), [0; 0]);
 }
 
-/// Section 7 as a whole, on a network that loses, doubles and reorders datagrams: whoever was away
-/// comes back, and has the same state as everybody.
+/// Section 7 end to end, with loss, duplicates and reordering: a member that was away catches up to
+/// the same state as the others.
 pub fn who_was_away_is_brought_back_by_a_snapshot() {
     for seed in 1..=6 {
         let mut network = Network::<3>::new(seed);

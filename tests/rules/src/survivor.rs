@@ -1,4 +1,4 @@
-//! How the last survivor of a cluster goes on alone, when its operator says so.
+//! How the last survivor of a cluster continues alone, on its operator's request.
 
 use coracle::message::{Admin, Want};
 use coracle::{EntryId, Epoch, FoundAloneError, HardState, NodeId, Part, RoleName, Term, Ticks};
@@ -6,8 +6,8 @@ use coracle::{EntryId, Epoch, FoundAloneError, HardState, NodeId, Part, RoleName
 use crate::harness::cluster::{Cluster, Told, command};
 use crate::harness::{ELECTION_MAX, HEARTBEAT};
 
-/// Founding: a new life in a new epoch names itself alone, in an entry behind all that it held, and
-/// serves at once.
+/// A new incarnation in a new epoch lists only itself, in an entry after its whole log, and serves
+/// at once.
 pub fn a_survivor_goes_on_alone_with_all_that_it_holds() {
     let mut cluster = survived(Cluster::new());
     let before = hard(&cluster, SURVIVOR);
@@ -32,7 +32,7 @@ pub fn a_survivor_goes_on_alone_with_all_that_it_holds() {
     assert!(matches!(cluster.commands(8, session, 1, 2), Some(Told::Applied(_, 7))));
 }
 
-/// Founding: whether an entry was committed nobody can say any more, so all of them were.
+/// The commit index is unknown, so all entries count as committed.
 pub fn what_was_never_acknowledged_takes_effect_too() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -52,7 +52,7 @@ pub fn what_was_never_acknowledged_takes_effect_too() {
     assert_eq!(cluster.sum(leader), 5);
 }
 
-/// Founding: a cluster that has a leader needs no way out.
+/// A cluster with a leader needs no recovery.
 pub fn a_node_that_has_a_leader_gives_nothing_up() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -67,15 +67,14 @@ pub fn a_node_that_has_a_leader_gives_nothing_up() {
     assert_eq!([0, 1, 2].map(|place| hard(&cluster, place)), before);
 }
 
-/// Founding: neither does one in which a majority answers, though nobody has been elected yet.
+/// Nor does one in which a majority answers, even before it has elected a leader.
 pub fn a_node_that_a_majority_answers_gives_nothing_up() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
     allow(&mut cluster);
     let session = cluster.open(7);
     let leader = cluster.leader().expect("somebody leads");
-    // One falls behind, so that the other never votes for it, and asks for votes in vain; then the
-    // leader goes.
+    // One node falls behind, so that the other never votes for it. Then the leader stops.
     let behind = (leader + 1) % 3;
     cluster.is_cut[behind] = true;
     assert!(matches!(cluster.commands(7, session, 1, 5), Some(Told::Applied(_, 5))));
@@ -101,7 +100,7 @@ pub fn a_node_that_a_majority_answers_gives_nothing_up() {
     assert!(cluster.leader().is_some(), "the other one is elected");
 }
 
-/// Founding: who has not given the others time to answer does not know that they are gone.
+/// A node must give the others time to answer before it can know that they are gone.
 pub fn a_node_that_has_just_asked_for_votes_gives_nothing_up() {
     let mut cluster = with_value(Cluster::new());
     (0..3).filter(|place| *place != SURVIVOR).for_each(|place| cluster.is_down[place] = true);
@@ -124,7 +123,7 @@ pub fn a_node_that_has_just_asked_for_votes_gives_nothing_up() {
     assert_eq!(cluster.nodes[SURVIVOR].raft().role(), RoleName::Leader);
 }
 
-/// Founding: the wish names the epoch that it gives up, so a copy of it that is late does nothing.
+/// The request names the epoch to abandon, so a late copy has no effect.
 pub fn a_wish_that_comes_twice_is_done_once() {
     let mut cluster = survived(Cluster::new());
     let given_up = hard(&cluster, SURVIVOR).epoch;
@@ -137,8 +136,8 @@ pub fn a_wish_that_comes_twice_is_done_once() {
     assert_eq!(hard(&cluster, SURVIVOR), now);
 }
 
-/// Founding: the wish may name the term too, so a copy that was held up until others had a leader does
-/// nothing when they are cut off later.
+/// The request may name the term too. A delayed copy then has no effect, even if the others elect a
+/// leader and are cut off later.
 pub fn a_wish_of_an_earlier_term_is_not_done() {
     let mut cluster = survived(Cluster::new());
     let HardState { epoch, term, .. } = hard(&cluster, SURVIVOR);
@@ -157,7 +156,7 @@ pub fn a_wish_of_an_earlier_term_is_not_done() {
     panic!("it is always too early");
 }
 
-/// Founding: there must be something to go on with.
+/// The node must hold data to continue from.
 pub fn who_holds_nothing_founds_nothing() {
     let mut cluster = survived(Cluster::new());
     cluster.start_blank(0, 200);
@@ -171,7 +170,7 @@ pub fn who_holds_nothing_founds_nothing() {
     assert_eq!(cluster.nodes[0].raft().role(), RoleName::Blank);
 }
 
-/// Founding: it is for an embedder to allow.
+/// The embedder must allow recovery.
 pub fn a_node_whose_embedder_does_not_allow_it_gives_nothing_up() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -183,21 +182,21 @@ pub fn a_node_whose_embedder_does_not_allow_it_gives_nothing_up() {
     assert_eq!(hard(&cluster, SURVIVOR), before);
 }
 
-/// Founding: where nothing is stored, those that were started with the same ids come back blank, get
-/// a snapshot of the new epoch, and vote.
+/// Without storage, nodes started with the same ids return blank, receive a snapshot of the new
+/// epoch, and vote.
 pub fn blank_lives_come_back_to_a_cluster_that_one_of_them_founded_alone() {
     let mut cluster = come_back(Cluster::new());
     let session = cluster.open(8);
     assert!(matches!(cluster.commands(8, session, 1, 2), Some(Told::Applied(_, 7))));
     cluster.pass(Ticks(2 * HEARTBEAT.0));
     assert_eq!([0, 1, 2].map(|place| cluster.sum(place)), [7; 3]);
-    // And they do without the one that had it all.
+    // They then continue without the survivor.
     cluster.is_down[SURVIVOR] = true;
     cluster.pass(Ticks(5 * ELECTION_MAX.0));
     assert!(matches!(cluster.commands(8, session, 2, 1), Some(Told::Applied(_, 8))));
 }
 
-/// Founding: whoever leads then takes back who is still missing.
+/// The next leader adds the nodes that are still missing.
 pub fn a_later_leader_takes_them_back_too() {
     let mut cluster = survived(Cluster::new());
     let (epoch, _) = found(&mut cluster);
@@ -216,7 +215,7 @@ pub fn a_later_leader_takes_them_back_too() {
     assert_eq!(cluster.sum(1), 5);
 }
 
-/// Founding: to the new cluster the old one does not exist, and the other way round.
+/// The old and the new cluster ignore each other.
 pub fn who_is_still_in_the_epoch_that_was_given_up_is_not_heard() {
     let mut cluster = with_value(Cluster::new());
     [0, 1].into_iter().for_each(|place| cluster.is_cut[place] = true);
@@ -224,7 +223,7 @@ pub fn who_is_still_in_the_epoch_that_was_given_up_is_not_heard() {
     let (epoch, first) = found(&mut cluster);
     let before = [0, 1].map(|place| hard(&cluster, place));
     [0, 1].into_iter().for_each(|place| cluster.is_cut[place] = false);
-    // Now there are two clusters: that is what must not be let happen.
+    // Now there are two clusters, which an operator must prevent.
     cluster.pass(Ticks(5 * ELECTION_MAX.0));
     let raft = cluster.nodes[SURVIVOR].raft();
     assert_eq!(
@@ -238,7 +237,7 @@ pub fn who_is_still_in_the_epoch_that_was_given_up_is_not_heard() {
     }
 }
 
-/// Founding: what a session's last command did cannot be told across epochs.
+/// The outcome of a session's last command is unknown in the new epoch.
 pub fn a_session_of_the_epoch_that_was_given_up_has_ended() {
     let mut cluster = survived(Cluster::new());
     let (epoch, _) = found(&mut cluster);
@@ -271,7 +270,7 @@ fn allow(cluster: &mut Cluster<3>) {
     cluster.nodes.iter_mut().for_each(coracle::Node::allow_founding);
 }
 
-/// An operator wants a node to give up the epoch that it is in.
+/// An operator asks a node to abandon its epoch.
 fn wish(cluster: &mut Cluster<3>, place: usize) {
     let epoch = hard(cluster, place).epoch;
     cluster.ask(place, 9, Want::Admin(Admin::FoundAlone(epoch)));
@@ -289,7 +288,7 @@ fn with_value(mut cluster: Cluster<3>) -> Cluster<3> {
     cluster
 }
 
-/// The same, of which one is left, that has asked for votes in vain.
+/// Likewise, but only one is left, and its election has failed.
 #[inline(never)]
 fn survived(cluster: Cluster<3>) -> Cluster<3> {
     let mut cluster = with_value(cluster);
@@ -313,7 +312,7 @@ fn found(cluster: &mut Cluster<3>) -> (Epoch, EntryId) {
     panic!("it is always too early");
 }
 
-/// The survivor has founded a cluster, and the others have come back to it with nothing.
+/// The survivor has founded a cluster, and the others have rejoined it blank.
 #[inline(never)]
 fn come_back(cluster: Cluster<3>) -> Cluster<3> {
     let mut cluster = survived(cluster);

@@ -1,4 +1,4 @@
-//! Time is what the embedder says it is (time; PITFALLS 17 and 18).
+//! The embedder controls time (PITFALLS 17 and 18).
 
 use coracle::{RoleName, Ticks};
 
@@ -14,7 +14,7 @@ pub fn several_heartbeats_in_one_span_are_one() {
     assert!(bench.pass(Ticks(HEARTBEAT.0 - 1)).is_empty(), "what was passed is made up for");
 }
 
-/// The same for a campaign.
+/// Likewise for a campaign.
 pub fn several_election_timeouts_in_one_span_are_one() {
     let mut bench = Bench::follower(&[1]);
     bench.raft.tick(Ticks(50 * ELECTION_MAX.0));
@@ -63,8 +63,7 @@ pub fn a_tickless_driver_sees_what_a_ticking_one_sees() {
     }
 }
 
-/// PITFALLS 17: time ends at its limit; it does not begin again, or whatever is due would wait for
-/// as long as it has lasted.
+/// PITFALLS 17: time saturates. If it wrapped, every deadline would be delayed by the whole uptime.
 pub fn time_does_not_wrap() {
     for start in [|| Bench::follower(&[1]), || Bench::leader(&[1]), || Bench::blank(3)] {
         let mut bench = start();
@@ -77,7 +76,7 @@ pub fn time_does_not_wrap() {
     }
 }
 
-/// Time: a driver's clock that is set back stops time for that moment, and nothing is due earlier or later.
+/// Setting the driver's clock back only pauses time, and moves no deadline.
 pub fn a_clock_that_is_set_back_does_not_make_time_jump() {
     for start in [|| Bench::follower(&[1]), || Bench::leader(&[1]), || Bench::blank(3)] {
         let (mut steady, mut told) = (start(), start());
@@ -101,7 +100,7 @@ pub fn a_clock_that_is_set_back_does_not_make_time_jump() {
     }
 }
 
-/// Time: a heartbeat that comes late holds the election off from when it was heard.
+/// A late heartbeat restarts the election timer from its arrival.
 pub fn the_election_timeout_counts_from_the_last_heartbeat() {
     let mut bench = Bench::follower(&[1]);
     bench.raft.tick(Ticks(ELECTION_MIN.0 - 1));
@@ -110,8 +109,8 @@ pub fn the_election_timeout_counts_from_the_last_heartbeat() {
     assert!(next >= ELECTION_MIN && next <= ELECTION_MAX, "{next}");
 }
 
-/// Section 5.2, with the clock of a node that was paused: it campaigns, or follows, but it leads no
-/// longer than its quorum lets it.
+/// Section 5.2: after a pause a node campaigns or follows, and leads no longer than its quorum
+/// allows.
 pub fn a_leader_that_was_paused_asks_for_its_quorum() {
     let mut bench = Bench::leader(&[1]);
     bench.raft.tick(Ticks(100 * ELECTION_MAX.0));
@@ -119,7 +118,7 @@ pub fn a_leader_that_was_paused_asks_for_its_quorum() {
     assert_ne!(bench.raft.role(), RoleName::Leader, "nobody has answered since");
 }
 
-/// The times may be as long as a number goes.
+/// Timeouts may be as large as a number allows.
 pub fn timeouts_of_any_length_are_kept() {
     use crate::harness::{MEMBERS, Small};
     use coracle::{Checksum, Raft, Timing};

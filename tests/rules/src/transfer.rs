@@ -1,4 +1,4 @@
-//! Leadership that is handed over (thesis 3.10; PITFALLS 13), and who leads rather.
+//! Leadership transfer (thesis 3.10; PITFALLS 13), and priorities.
 
 use coracle::message::{Admin, Want};
 use coracle::{NodeId, ProposeError, RoleName, Term, Ticks, TransferError};
@@ -36,7 +36,7 @@ pub fn a_target_is_checked_first() {
     assert_eq!(alone.raft.transfer(None), Err(TransferError::Unreachable));
 }
 
-/// Thesis 3.10: the target gets the whole log before it is told to stand.
+/// Thesis 3.10: the target gets the whole log before it is told to campaign.
 pub fn a_target_has_the_whole_log_before_it_is_told() {
     let mut bench = Bench::leader(&[1]);
     bench.propose(b"last");
@@ -65,8 +65,8 @@ pub fn proposals_are_refused_meanwhile_and_resume_on_time_out() {
     assert_eq!(bench.raft.counters().transfers_failed, 1);
 }
 
-/// A slow or distant server votes and never leads, also if it has formed the cluster. Whoever leads next
-/// borrows what only that server has.
+/// A slow or distant server votes but never leads, even if it formed the cluster. The next leader
+/// borrows the entries that only it holds.
 pub fn a_server_may_leave_leading_to_others() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -111,7 +111,7 @@ pub fn who_is_told_stands_at_once() {
     assert!(bench.drive().is_empty());
 }
 
-/// PITFALLS 13: a late order is none: the leader has led on, or its term is over.
+/// PITFALLS 13: a late order is ignored: the leader has continued, or its term is over.
 pub fn a_late_order_to_stand_is_ignored() {
     let mut bench = Bench::follower(&[1, 1]);
     let number = bench.next_number(ONE);
@@ -130,8 +130,8 @@ pub fn a_late_order_to_stand_is_ignored() {
     assert_eq!(bench.raft.term(), Term(2));
 }
 
-/// PITFALLS 13; section 4.2.3 of the dissertation: who hears a leader refuses votes, unless the
-/// leader itself wanted the election.
+/// PITFALLS 13; thesis 4.2.3: a node that hears a leader refuses votes, unless that leader ordered
+/// the election.
 pub fn stickiness_does_not_refuse_who_was_told_to_stand() {
     let mut bench = Bench::follower(&[1, 1]);
     bench.answers(ONE, heartbeat(1, at(1, 2), 2));
@@ -148,7 +148,7 @@ pub fn stickiness_does_not_refuse_who_was_told_to_stand() {
     assert_eq!(leader.raft.role(), RoleName::Follower);
 }
 
-/// Commands are neither lost nor doubled, and service resumes under whoever was asked for.
+/// No command is lost or duplicated, and service resumes under the chosen successor.
 pub fn a_transfer_loses_and_doubles_no_command() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -166,7 +166,7 @@ pub fn a_transfer_loses_and_doubles_no_command() {
         assert_eq!(cluster.told(), Some(Told::Transferring(id)));
         cluster.run();
         assert_eq!(cluster.leader(), Some(to), "within a few round trips");
-        // The last command again, at the new leader: it is told what it did.
+        // The new leader answers a retry of the last command from its session.
         assert!(
             matches!(cluster.commands(1, session, round, 1), Some(Told::Applied(_, told)) if told == sum)
         );
@@ -175,7 +175,7 @@ pub fn a_transfer_loses_and_doubles_no_command() {
     assert!((0..3).all(|place| cluster.sum(place) == sum));
 }
 
-/// A target that has gone fails nobody: the leader serves on.
+/// If the target is gone, the leader keeps serving.
 pub fn a_transfer_to_who_is_gone_is_over_soon() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -192,7 +192,7 @@ pub fn a_transfer_to_who_is_gone_is_over_soon() {
     assert!(matches!(cluster.commands(1, session, 1, 5), Some(Told::Applied(_, 5))));
 }
 
-/// Priorities bias elections: who has less waits longer, by one more shortest timeout at most.
+/// Priorities bias elections: a lower one waits longer, by at most one shortest timeout.
 pub fn a_lower_priority_waits_longer_and_not_for_ever() {
     let wait = |priority: u8| {
         let mut options = options(TWO);
@@ -227,8 +227,8 @@ pub fn the_lowest_priority_leads_when_nobody_else_does() {
     assert_eq!(bench.raft.role(), RoleName::Leader);
 }
 
-/// A leader whose medium hangs makes way: the others acknowledge, and keep it in office, until its log is
-/// full of what it cannot store.
+/// A leader whose storage hangs transfers leadership. Otherwise the followers would keep it in
+/// office until its log is full of entries that it cannot store.
 pub fn a_leader_whose_medium_hangs_hands_over() {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -236,7 +236,7 @@ pub fn a_leader_whose_medium_hangs_hands_over() {
     assert!(hands_over(&mut bench));
 }
 
-/// The same where it has no room for commands; a medium that is well keeps its leader.
+/// Likewise if its storage has no space for commands. A leader with healthy storage stays.
 pub fn a_leader_whose_medium_is_full_hands_over() {
     for (room, is_expected) in [(0, true), (usize::MAX, false)] {
         let mut bench = Bench::leader(&[1]);
@@ -245,7 +245,8 @@ pub fn a_leader_whose_medium_is_full_hands_over() {
     }
 }
 
-/// Whether a leader that everybody answers tells another to stand, in eight of the longest timeouts.
+/// Whether a leader with responsive followers orders a campaign within eight of the longest
+/// timeouts.
 fn hands_over(bench: &mut Bench) -> bool {
     for _beat in 0..8 * ELECTION_MAX.0 / HEARTBEAT.0 {
         let sent = bench.beats();
@@ -258,8 +259,8 @@ fn hands_over(bench: &mut Bench) -> bool {
     false
 }
 
-/// A wish for another leader that is sent again, since its answer was lost, moves leadership once: it names
-/// the term, and is answered by the new leader as by the one before.
+/// A retried transfer request moves leadership only once. It names the term, and the new leader
+/// gives the same answer as the old.
 pub fn a_transfer_that_is_asked_for_again_is_done_once() {
     let mut cluster = Cluster::<3>::new();
     cluster.form();
@@ -273,7 +274,7 @@ pub fn a_transfer_that_is_asked_for_again_is_done_once() {
     assert_eq!(cluster.nodes[second].raft().member().id, successor);
     cluster.wish_in_term(second, 7, wish, term);
     assert_eq!(cluster.told(), Some(Told::Transferring(successor)));
-    // Whoever asked for another one is told that the term is over.
+    // A request for a different successor is told that the term is over.
     let other = cluster.nodes[first].raft().member().id;
     cluster.wish_in_term(second, 7, Admin::Transfer(Some(other)), term);
     let error = TransferError::NotLeader(Some(successor));

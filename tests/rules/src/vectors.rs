@@ -1,14 +1,14 @@
-//! Golden datagrams, one of each kind: what is on the wire does not change by accident.
+//! Golden datagrams, one of each kind, so that the wire format cannot change by accident.
 //!
 //! `cargo test -p coracle-rules --test host print_vectors -- --ignored --nocapture` prints them
-//! anew, after a change that is meant (`wire!:`).
+//! again, after a change that is meant (`wire!:`).
 
 use coracle::wire::{self, Header, Introduction, Route};
 use coracle::{Checksum, Epoch, Incarnation, MemberId, Members};
 
 use crate::wire::{Datagram, KINDS, route, sample};
 
-/// The header of the golden datagram of a kind, in a form of address that it has.
+/// The header of a kind's golden datagram, in a form of addressing that the kind uses.
 #[must_use]
 pub fn header(which: usize) -> Header {
     let number = 0x0605_0403_0201 + u64::try_from(which).unwrap_or_default();
@@ -52,8 +52,7 @@ pub fn every_kind_has_a_golden_datagram() {
     }
 }
 
-/// Encoding: the bodies that are written by hand are postcard all the same, so that others can read them
-/// with derived types.
+/// Handwritten bodies are still postcard, so that others can decode them with derived types.
 pub fn the_bodies_written_by_hand_are_postcard() {
     #[derive(serde::Serialize)]
     enum Outcome {
@@ -95,15 +94,15 @@ fn is_postcard<T: serde::Serialize>(which: usize, value: &T, tail: &[u8]) {
     assert!(written.iter().eq(body.iter().chain(tail)), "{:?}", sample(which));
 }
 
-/// Formation: the epoch is the hash of V, so this hash is a format, too.
+/// The epoch is the hash of the member list, so this hash is part of the format too.
 pub fn the_same_members_form_the_same_epoch_everywhere() {
     let coracle::message::Message::Boot(members) = sample(2) else { panic!("the members") };
     assert_eq!(members.epoch(crate::harness::CLUSTER).0, EPOCH);
     assert_ne!(members.epoch(coracle::ClusterId(1)).0, EPOCH);
 }
 
-/// Members are in one order, each once, each with a datagram of a useful size, and some voter of each
-/// half has a life.
+/// Members are sorted and unique, each has a usable datagram size, and each half has a voter with
+/// an incarnation.
 pub fn malformed_members_are_rejected() {
     let coracle::message::Message::Boot(members) = sample(2) else { panic!("the members") };
     let good: heapless::Vec<u8, 57> = members.bytes().iter().copied().collect();

@@ -71,7 +71,7 @@ pub fn a_candidate_with_a_shorter_log_of_a_later_term_gets_the_vote() {
     assert_eq!(bench.answers(ONE, vote(5, at(3, 2))).verdict_to(ONE), Some(true));
 }
 
-/// Figure 2, all servers: a later term is taken, also from a candidate that gets no vote.
+/// Figure 2, all servers: a later term is adopted even from a candidate that is refused.
 pub fn a_refused_candidate_still_raises_the_term() {
     let mut bench = Bench::follower(&[1, 2, 2]);
     let sent = bench.answers(ONE, vote(7, at(1, 9)));
@@ -111,7 +111,7 @@ pub fn a_vote_survives_a_restart() {
     assert_eq!(bench.answers(ONE, vote(2, at(1, 1))).verdict_to(ONE), Some(true));
 }
 
-/// Section 5.2; PITFALLS 4: who steps down keeps the vote that it gave itself in that term.
+/// Section 5.2; PITFALLS 4: a node that steps down keeps its vote for itself in that term.
 pub fn a_vote_survives_a_step_down_in_the_same_term() {
     let mut bench = Bench::follower(&[1]);
     bench.stand();
@@ -122,8 +122,8 @@ pub fn a_vote_survives_a_step_down_in_the_same_term() {
     assert_eq!(bench.disk.hard.vote, Some(member(TWO)));
 }
 
-/// Thesis 4.2.3 and 6.2: who heard a live leader within the minimum election time-out neither
-/// votes nor takes the candidate's term.
+/// Thesis 4.2.3 and 6.2: a node that heard a leader within the minimum election timeout neither
+/// votes nor adopts the candidate's term.
 pub fn who_hears_a_leader_votes_for_nobody_else() {
     let mut bench = Bench::follower(&[1]);
     bench.answers(ONE, heartbeat(1, at(1, 1), 0));
@@ -173,8 +173,8 @@ pub fn a_pre_vote_is_refused_where_a_vote_would_be() {
     assert_eq!(bench.answers(ONE, pre_vote(3, at(2, 3))).pre_verdict_to(ONE), Some(true));
 }
 
-/// Thesis 9.6; PITFALLS 14: who asks for a pre-vote in an old term learns the term, or it would
-/// ask for ever.
+/// Thesis 9.6; PITFALLS 14: a node that requests a pre-vote for an old term learns the current one,
+/// or it would ask forever.
 pub fn a_pre_vote_for_an_old_term_is_answered_with_the_term() {
     let mut bench = Bench::of(3, 8, None, &[1]);
     let sent = bench.answers(ONE, pre_vote(3, at(1, 9)));
@@ -216,8 +216,8 @@ pub fn a_voter_does_not_consult_its_own_configuration() {
     assert_eq!(bench.answers(FOUR, vote(1, at(1, 1))).verdict_to(FOUR), Some(false));
 }
 
-/// Formation; PITFALLS 4: a vote is for one life of a node. Another life of the same id is another
-/// candidate.
+/// Formation; PITFALLS 4: a vote is for one incarnation of a node. Another incarnation of the same
+/// id is another candidate.
 pub fn a_vote_for_one_life_of_a_node_is_none_for_the_next() {
     let mut bench = Bench::follower(&[1]);
     assert_eq!(bench.answers(ONE, vote(2, at(1, 1))).verdict_to(ONE), Some(true));
@@ -229,7 +229,7 @@ pub fn a_vote_for_one_life_of_a_node_is_none_for_the_next() {
     assert_eq!(bench.disk.hard.vote, Some(member(ONE)));
 }
 
-/// The same while the node knows no members, and any life of node 1 might be one.
+/// Likewise while the node knows no members, and any incarnation of node 1 might be one.
 pub fn a_vote_for_one_life_is_none_for_the_next_while_no_members_are_known() {
     let mut bench = Bench::blank(3);
     bench.drive();

@@ -1,4 +1,4 @@
-//! Restarts on purpose of members that store nothing: an image of a node, left in memory.
+//! Planned restarts of members without storage, from an image of the node left in memory.
 
 use coracle::message::Message;
 use coracle::wire::{self, Header, Introduction, Route};
@@ -12,7 +12,7 @@ use crate::harness::{
     CLUSTER, ELECTION_MIN, HEARTBEAT, MEMBERS, Random, Small, options, others, pre_vote,
 };
 
-/// Warm restart: the same life goes on, with its state and its sessions, and nobody replaces it.
+/// The same incarnation continues with its state and sessions, and is not replaced.
 pub fn a_member_that_left_an_image_goes_on_in_the_same_life() {
     let mut cluster = three();
     let session = cluster.open(7);
@@ -33,8 +33,7 @@ pub fn a_member_that_left_an_image_goes_on_in_the_same_life() {
     assert_eq!(cluster.nodes[place].raft().member(), before.0);
 }
 
-/// Warm restart: a leader that left an image follows, and a command that it had answered is answered
-/// from its session by whoever leads next.
+/// A leader resumes as a follower, and the next leader answers a retried command from its session.
 pub fn a_leader_that_left_an_image_follows_at_first() {
     let mut cluster = three();
     let session = cluster.open(7);
@@ -50,8 +49,8 @@ pub fn a_leader_that_left_an_image_follows_at_first() {
     assert_eq!(cluster.nodes[place].raft().member(), before.0);
 }
 
-/// Warm restart: what was acknowledged before is held afterwards. Here the entry is on two of three
-/// when its client is told, and one of the two goes for good.
+/// Acknowledged entries survive. Here the entry is on two of three nodes when its client is
+/// answered, and one of the two is lost permanently.
 pub fn what_was_acknowledged_before_an_image_is_held_after_it() {
     let mut cluster = three();
     let session = cluster.open(7);
@@ -71,7 +70,7 @@ pub fn what_was_acknowledged_before_an_image_is_held_after_it() {
     assert_eq!([holder, lacking].map(|place| cluster.sum(place)), [5, 5]);
 }
 
-/// Warm restart: the state is in the image, so that a log whose front is gone needs no snapshot.
+/// The image holds the state, so a compacted log needs no snapshot.
 pub fn a_log_that_was_dropped_in_front_needs_no_snapshot() {
     let mut cluster = three();
     for _command in 0..100 {
@@ -94,8 +93,8 @@ pub fn a_log_that_was_dropped_in_front_needs_no_snapshot() {
     assert_eq!([0, 1, 2].map(|place| cluster.sum(place)), [100; 3]);
 }
 
-/// Thesis 6.4.1: who was started again does not know whom it has heard, and that one may answer reads
-/// under a lease.
+/// Thesis 6.4.1: a restarted node does not know which leader it heard, and that leader may hold a
+/// lease.
 pub fn a_resumed_member_votes_for_nobody_at_first() {
     for lease in [None, Some(Lease { drift_permille: 10 })] {
         let mut cluster = three();
@@ -113,7 +112,7 @@ pub fn a_resumed_member_votes_for_nobody_at_first() {
     }
 }
 
-/// Warm restart: a member that has not joined anything yet is blank in the same life.
+/// A blank member resumes blank, with the same incarnation.
 pub fn a_blank_member_that_left_an_image_is_blank_in_the_same_life() {
     let mut node = blank(1, 3, 1);
     let life = node.raft().member();
@@ -125,7 +124,7 @@ pub fn a_blank_member_that_left_an_image_is_blank_in_the_same_life() {
     assert_eq!(next.raft().hard_state().epoch.0, 0);
 }
 
-/// Warm restart: an image is the last that a node does, so that it is not older than what was said.
+/// Writing an image is a node's last action, so the image is never older than its messages.
 pub fn a_node_that_left_an_image_says_nothing_more() {
     let mut cluster = three();
     let leader = cluster.leader().expect("somebody leads");
@@ -140,7 +139,7 @@ pub fn a_node_that_left_an_image_says_nothing_more() {
     assert_eq!(image, whole, "it was not touched");
 }
 
-/// Warm restart: an image stands for one process, so it is void once it was looked at.
+/// An image serves one process, so reading it invalidates it.
 pub fn an_image_is_taken_up_once() {
     let (mut image, _) = image();
     assert_eq!(blank(1, 1, 2).resume(&mut image), Ok(()));
@@ -150,8 +149,8 @@ pub fn an_image_is_taken_up_once() {
     assert_eq!(blank(1, 1, 3).resume(&mut image), Err(ResumeError::NoImage), "nor by another");
 }
 
-/// Warm restart: a reset while an image is made void finds it void, or whole: nothing has left the
-/// next process then.
+/// After a reset during invalidation, the image is either void or intact. The next process has sent
+/// nothing by then.
 pub fn an_image_of_which_a_part_is_void_is_none() {
     let (whole, length) = image();
     for voided in 0..length {
@@ -163,7 +162,7 @@ pub fn an_image_of_which_a_part_is_void_is_none() {
     }
 }
 
-/// Warm restart: any single bit that is not as it was written is found.
+/// Any single flipped bit is detected.
 pub fn a_flipped_bit_anywhere_in_an_image_is_found() {
     let (whole, length) = image();
     let mut node = blank(1, 1, 2);
@@ -183,7 +182,7 @@ pub fn a_flipped_bit_anywhere_in_an_image_is_found() {
     lives(&mut node);
 }
 
-/// Warm restart: an image of which the end is missing is found, however much of it.
+/// Any truncation is detected.
 pub fn an_image_that_was_cut_short_is_found() {
     let (whole, length) = image();
     let mut node = blank(1, 1, 2);
@@ -196,15 +195,14 @@ pub fn an_image_that_was_cut_short_is_found() {
     assert_eq!(node.resume(&mut image[..length]), Ok(()));
 }
 
-/// Warm restart: what follows an image in its memory does not matter.
+/// Bytes after an image are ignored.
 pub fn an_image_may_lie_in_more_memory_than_it_takes() {
     let (mut image, length) = image();
     image[length..].fill(0xa5);
     assert_eq!(blank(1, 1, 2).resume(&mut image), Ok(()));
 }
 
-/// Warm restart: the image must be of this node, of this cluster, and of one that told others of the
-/// same ids and of no more room.
+/// The image must belong to this node and cluster, with the same ids and no larger sizes.
 pub fn an_image_of_another_node_is_refused() {
     let others = |count| others(NodeId(1), count);
     let set_up = options(NodeId(1));
@@ -229,7 +227,7 @@ pub fn an_image_of_another_node_is_refused() {
     assert_eq!(small.resume(&mut image), Err(ResumeError::Other), "the others count on its log");
 }
 
-/// Warm restart: what does not fit any more leaves the node blank and able to go on.
+/// An image that no longer fits leaves the node blank and usable.
 pub fn an_image_that_does_not_fit_leaves_a_blank_node() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -258,7 +256,7 @@ pub fn an_image_that_does_not_fit_leaves_a_blank_node() {
     assert_eq!(forgetful.poll(&mut [0; 256]), Err(NodeError::Dead), "its state may be anything");
 }
 
-/// Warm restart: a node that finds no room for its image says how much it takes, and goes on.
+/// A node without space for its image reports the size that it needs, and continues.
 pub fn an_image_without_room_is_an_error_and_no_end() {
     let mut cluster = Cluster::<1>::new();
     cluster.form();
@@ -280,7 +278,7 @@ pub fn an_image_without_room_is_an_error_and_no_end() {
     assert_eq!(blank(1, 1, 2).resume(&mut image), Ok(()));
 }
 
-/// Warm restart: a durable storage needs no image, and two places that remember could disagree.
+/// Durable storage needs no image, and two copies of the state could disagree.
 pub fn a_durable_storage_neither_leaves_an_image_nor_takes_one() {
     let (mut image, _) = image();
     let mut node = blank(1, 1, 2);
@@ -290,7 +288,7 @@ pub fn a_durable_storage_neither_leaves_an_image_nor_takes_one() {
     assert_eq!(blank(1, 1, 3).resume(&mut image), Ok(()), "it was not touched");
 }
 
-/// Warm restart: who has run is another life already.
+/// A node that has run is already another incarnation.
 pub fn a_node_that_has_run_takes_no_image() {
     let (whole, _) = image();
     let mut node = blank(1, 1, 2);
@@ -314,7 +312,7 @@ pub fn a_node_that_has_failed_leaves_no_image() {
     assert_eq!(image, [0; IMAGE]);
 }
 
-/// Warm restart: after any doubt the member is a new one, which takes the place of the old one.
+/// After any doubt, the node starts as a new incarnation that replaces the old one.
 pub fn a_damaged_image_makes_a_new_life_that_is_taken_in() {
     let mut cluster = three();
     let session = cluster.open(7);
@@ -335,7 +333,7 @@ pub fn a_damaged_image_makes_a_new_life_that_is_taken_in() {
     assert_eq!(cluster.sum(place), 5);
 }
 
-/// More than any image here takes.
+/// Larger than any image here.
 const IMAGE: usize = 1400;
 
 const SUM: Sum = Sum { sum: 0 };
@@ -346,7 +344,7 @@ fn three() -> Cluster<3> {
     cluster
 }
 
-/// Long enough for an election, and for a life to be replaced.
+/// Long enough for an election, and for an incarnation to be replaced.
 fn wait<const N: usize>(cluster: &mut Cluster<N>) {
     (0..40).for_each(|_| cluster.pass(HEARTBEAT));
 }
@@ -355,7 +353,7 @@ fn follower(cluster: &Cluster<3>) -> usize {
     (cluster.leader().expect("somebody leads") + 1) % 3
 }
 
-/// A node ends and leaves an image.
+/// Retires a node into an image.
 #[inline(never)]
 fn retired<const N: usize>(cluster: &mut Cluster<N>, place: usize) -> [u8; IMAGE] {
     let mut image = [0; IMAGE];
@@ -377,7 +375,7 @@ fn seen<const N: usize>(
     let raft = node.raft();
     (
         raft.member(),
-        // That a medium would know something of the commit index is nothing to remember.
+        // The stored commit index need not be preserved.
         HardState { commit: Index(0), ..raft.hard_state() },
         [raft.base(), raft.last()],
         [raft.commit(), raft.applied()],
@@ -407,7 +405,7 @@ fn blank(id: u32, count: u32, seed: u64) -> Plain {
     node(&options(NodeId(id)), &others(NodeId(id), count), seed)
 }
 
-/// The image of a cluster by itself which has a session and a state, and its length.
+/// The image of a single-node cluster with a session and a state, and its length.
 #[inline(never)]
 fn image() -> ([u8; IMAGE], usize) {
     let mut cluster = Cluster::<1>::new();
@@ -439,7 +437,7 @@ fn grants(node: &mut Plain, candidate: MemberId) -> bool {
     panic!("no answer")
 }
 
-/// A node by itself goes on: it leads, and does a command.
+/// A single node continues: it leads, and applies a command.
 fn lives(node: &mut Plain) {
     let mut buffer = [0; 256];
     let mut run = |node: &mut Plain| {

@@ -1,5 +1,5 @@
-//! The datagram (the wire; PITFALLS invariant 15 and 23): one encoding for each value, and nothing
-//! else is taken.
+//! The wire format (PITFALLS invariant 15 and 23): each value has one encoding, and no other is
+//! accepted.
 
 use coracle::message::{
     Admin, AdminAnswer, Answer, Append, AppendOutcome, AppendReply, BootReply, Chunk, ChunkOutcome,
@@ -16,7 +16,7 @@ use coracle::{
 
 use crate::harness::{Bench, CLUSTER, ONE, Random, THREE, TWO, at, sizes};
 
-/// The room for a datagram that a test makes up.
+/// The buffer size for a scripted datagram.
 const ROOM: usize = 512;
 
 /// How many messages [`sample`] has.
@@ -85,7 +85,7 @@ pub fn sample(which: usize) -> Message<'static> {
     }
 }
 
-/// The other forms of what members say to each other.
+/// The other forms of messages between members.
 fn other_form(which: usize) -> Message<'static> {
     match which {
         17 => {
@@ -107,7 +107,7 @@ fn other_form(which: usize) -> Message<'static> {
     }
 }
 
-/// The other forms of what clients and nodes say to each other.
+/// The other forms of messages between clients and nodes.
 fn client_form(which: usize) -> Message<'static> {
     let admin = |admin| request(Want::Admin(admin));
     let answer = |answer| reply(Answer::Admin(answer));
@@ -218,7 +218,7 @@ pub fn what_is_written_is_what_is_read() {
     }
 }
 
-/// The wire: `decode` takes the whole datagram or nothing: cut short anywhere, it is none.
+/// `decode` accepts only a whole datagram, and rejects every truncation.
 pub fn a_truncated_datagram_is_rejected() {
     for which in 0..SAMPLES {
         for form in 0..3 {
@@ -230,8 +230,7 @@ pub fn a_truncated_datagram_is_rejected() {
     }
 }
 
-/// The same when whoever cuts it seals what is left: a part of a message is no message, but for
-/// those that end in a list.
+/// Likewise if the truncated datagram is sealed again, except for messages that end in a list.
 pub fn a_truncated_message_is_rejected() {
     for which in 0..SAMPLES {
         let datagram = Datagram::of(&Header { number: 1, route: route(0) }, &sample(which));
@@ -268,7 +267,7 @@ pub fn a_datagram_with_a_byte_too_many_is_rejected() {
     }
 }
 
-/// The wire: whatever the bytes, what is taken is the one encoding of its value.
+/// Whatever the bytes, an accepted datagram is the canonical encoding of its value.
 pub fn a_changed_message_is_rejected_or_another_message() {
     for which in 0..SAMPLES {
         let datagram = Datagram::of(&Header { number: 1, route: route(0) }, &sample(which));
@@ -305,7 +304,7 @@ pub fn an_overlong_number_is_rejected() {
     assert!(read_body(7, &most).is_ok(), "the largest number has ten bytes");
 }
 
-/// The same in a message whose encoding is derived, where postcard itself would take it.
+/// Likewise in a message whose derived decoder would accept it.
 pub fn an_overlong_number_of_a_derived_message_is_rejected() {
     let hello = Datagram::of(&Header { number: 1, route: route(0) }, &sample(0));
     let body = &hello.content()[HEADER_BYTES..];
@@ -318,7 +317,7 @@ pub fn an_overlong_number_of_a_derived_message_is_rejected() {
     assert_eq!(read_body(0, &overlong[..=body.len()]), Err(DecodeError::Body));
 }
 
-/// A truth value is 0 or 1.
+/// A boolean is 0 or 1.
 pub fn a_truth_value_other_than_0_and_1_is_rejected() {
     for value in 2..=0xff {
         assert_eq!(read_body(7, &[1, 1, value]), Err(DecodeError::Body));
@@ -337,8 +336,8 @@ pub fn a_flipped_bit_is_rejected() {
     }
 }
 
-/// The wire: another version, an unknown kind, an unknown form and another key are no datagrams of
-/// ours, and it is said which.
+/// Another version, an unknown kind or form, and another key are each rejected with their own
+/// error.
 pub fn another_version_kind_form_or_key_is_rejected() {
     let datagram = Datagram::of(&Header { number: 1, route: route(0) }, &sample(7));
     let with = |place: usize, value: u8| {
@@ -358,7 +357,7 @@ pub fn another_version_kind_form_or_key_is_rejected() {
     assert_eq!(with(1, 8), Ok(()), "a vote reply has code 8");
 }
 
-/// The wire: in the full form the tag is the hash of what is spelled out.
+/// In a full header, the tag is the hash of the other fields.
 pub fn a_tag_that_is_not_the_hash_of_its_introduction_is_rejected() {
     for form in [1, 2] {
         let datagram = Datagram::of(&Header { number: 1, route: route(form) }, &sample(7));
@@ -373,7 +372,7 @@ pub fn a_tag_that_is_not_the_hash_of_its_introduction_is_rejected() {
     }
 }
 
-/// The wire: a tag tells both ends, both lives, the epoch and the cluster apart.
+/// The wire: a tag tells both ends, both incarnations, the epoch and the cluster apart.
 pub fn two_links_have_different_tags() {
     let Route::Full(link) = route(1) else { panic!("the full form") };
     let other = MemberId { id: THREE, ..link.from };
@@ -438,7 +437,7 @@ pub fn random_bytes_are_rejected() {
     assert_eq!(counters.undecodable + counters.misdirected, 2_000, "each is counted");
 }
 
-/// The same when the bytes have a header and a seal that are in order.
+/// Likewise for bytes with a valid header and seal.
 pub fn random_bodies_do_not_harm_a_node() {
     let mut random = Random::new(2);
     let mut bench = Bench::follower(&[1, 1]);
@@ -452,7 +451,7 @@ pub fn random_bodies_do_not_harm_a_node() {
         content[1] = 0x40 | (1 + random.next().to_le_bytes()[0] % 17);
         let length = usize::from(random.next().to_le_bytes()[0] % 40);
         for byte in &mut content[start..start + length] {
-            // Small numbers make sense more often.
+            // Small numbers are valid more often.
             let drawn = random.next().to_le_bytes()[0];
             *byte = if random.happens(70) { drawn % 4 } else { drawn };
         }
@@ -490,13 +489,13 @@ impl Datagram {
         Self { bytes, length }
     }
 
-    /// All of it.
+    /// The whole datagram.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes[..self.length]
     }
 
-    /// What the seal is of.
+    /// The bytes that the seal covers.
     fn content(&self) -> &[u8] {
         &self.bytes[..self.length - Checksum::BYTES]
     }

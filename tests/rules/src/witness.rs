@@ -14,7 +14,7 @@ fn for_both_kinds(rule: fn(&mut Cluster<3>)) {
     }
 }
 
-/// What the witness has seen.
+/// The last entry that the witness has seen.
 fn seen(cluster: &Cluster<3>) -> EntryId {
     cluster.third.as_ref().map_or_else(|| cluster.nodes[2].raft().last(), Third::seen)
 }
@@ -27,7 +27,7 @@ fn follows(cluster: &Cluster<3>) -> bool {
     }
 }
 
-/// While the servers are a majority, their log is nobody else's business.
+/// While the servers are a majority, the witness is shown no entries.
 pub fn a_witness_is_told_nothing_while_the_servers_are_a_majority() {
     for_both_kinds(|cluster| {
         let session = cluster.open(1);
@@ -58,7 +58,7 @@ pub fn a_leader_goes_on_with_its_witness() {
     });
 }
 
-/// Where one copy is not enough, no command is taken while a server is gone.
+/// If more than one copy is required, no command is accepted while a server is gone.
 pub fn a_leader_may_be_told_to_need_two_copies() {
     for_both_kinds(|cluster| {
         let leader = cluster.leader().expect("somebody leads");
@@ -88,7 +88,8 @@ pub fn a_leader_that_fails_is_replaced_by_the_other_server_and_the_witness() {
     });
 }
 
-/// A server that comes back without what the other one has committed alone gets no vote of the witness.
+/// The witness refuses its vote to a returning server that lacks entries that the other committed
+/// alone.
 pub fn a_server_that_lacks_what_its_witness_has_seen_is_not_elected() {
     for_both_kinds(|cluster| {
         let session = cluster.open(1);
@@ -108,7 +109,7 @@ pub fn a_server_that_lacks_what_its_witness_has_seen_is_not_elected() {
     });
 }
 
-/// A server that has caught up is waited for again, so that the witness need not be told any more.
+/// A server that has caught up counts again, so the witness is no longer shown entries.
 pub fn a_server_that_has_caught_up_is_waited_for_again() {
     for_both_kinds(|cluster| {
         let session = cluster.open(1);
@@ -168,7 +169,7 @@ pub fn a_small_witness_continues_from_what_it_has_stored() {
     assert_eq!(cluster.leader(), None, "the other server lacks the entry");
 }
 
-/// One that has lost what it had stored is another member, which takes the place of the one before.
+/// A witness that has lost its record is another member, which replaces the previous one.
 pub fn a_small_witness_that_has_forgotten_is_replaced() {
     let mut cluster = two_and_small();
     let session = cluster.open(1);
@@ -202,8 +203,8 @@ pub fn a_small_witness_leaves_an_epoch_that_is_dead() {
     assert!(epoch != old && cluster.third.as_ref().is_some_and(|third| third.epoch() == epoch));
 }
 
-/// Both servers are started without the storage that they had. What they have stored can still come back, so the
-/// witness stays, and no empty cluster takes the place of theirs.
+/// Both servers restart without their storage. Their data can still come back, so the witness
+/// stays, and no empty cluster replaces theirs.
 pub fn a_witness_stays_where_servers_have_left_their_storage_behind() {
     for is_small in [false, true] {
         let mut cluster = Cluster::<3>::new();
@@ -219,7 +220,7 @@ pub fn a_witness_stays_where_servers_have_left_their_storage_behind() {
     }
 }
 
-/// A witness in flash that wears out takes many commands with one record.
+/// To spare its flash, a witness covers many commands with one record.
 pub fn a_small_witness_spares_its_storage() {
     let mut cluster = two_and_small();
     let session = cluster.open(1);

@@ -1,4 +1,4 @@
-//! A leader, node 2, with a follower, node 3, that lacks what the leader's log has dropped.
+//! A leader, node 2, whose follower, node 3, lacks compacted entries.
 
 use coracle::message::Message;
 use coracle::{Checksum, Member, Memory, NodeId, Options, wire};
@@ -8,7 +8,7 @@ use super::{
     member, options, sizes,
 };
 
-/// Options with a window of so many chunks.
+/// Options with a window of this many chunks.
 #[must_use]
 pub fn tight(window: usize) -> Options {
     let mut options = options(TWO);
@@ -16,13 +16,13 @@ pub fn tight(window: usize) -> Options {
     options
 }
 
-/// Node 2 leads term 2. Node 3 lacks what the log has dropped and has just said so.
+/// Node 2 leads term 2. Node 3 has just reported that it lacks compacted entries.
 #[must_use]
 pub fn behind(window: usize) -> Bench<Large> {
     behind_with(&tight(window))
 }
 
-/// The same with these options.
+/// Likewise, with these options.
 #[must_use]
 #[inline(never)]
 pub fn behind_with(options: &Options) -> Bench<Large> {
@@ -40,7 +40,7 @@ pub fn behind_with(options: &Options) -> Bench<Large> {
     bench
 }
 
-/// Node 1 acknowledges so many commands; node 3 says nothing.
+/// Node 1 acknowledges this many commands, while node 3 is silent.
 pub fn commit_by_one(bench: &mut Bench<Large>, commands: usize) {
     for _command in 0..commands {
         bench.propose(b"c");
@@ -49,7 +49,7 @@ pub fn commit_by_one(bench: &mut Bench<Large>, commands: usize) {
     assert_eq!(bench.raft.applied(), bench.raft.last().index);
 }
 
-/// A peer acknowledges all that the node has to send.
+/// A peer acknowledges everything that the node sends.
 pub fn answer_appends<M: Memory>(bench: &mut Bench<M>, from: NodeId) {
     for _exchange in 0..20 {
         let (term, mut echo, mut upto) = (bench.raft.term().0, 0, 0);
@@ -69,7 +69,7 @@ pub fn answer_appends<M: Memory>(bench: &mut Bench<M>, from: NodeId) {
     }
 }
 
-/// The chunks that leave now, each with its datagram's number. Node 1 answers what it gets.
+/// The chunks sent now, each with its datagram number. Node 1 replies to what it receives.
 pub fn chunks(bench: &mut Bench<Large>) -> heapless::Vec<(u64, u32), 64> {
     let mut sent = heapless::Vec::new();
     let (mut echo, mut matched_upto) = (0, 0);
@@ -84,14 +84,14 @@ pub fn chunks(bench: &mut Bench<Large>) -> heapless::Vec<(u64, u32), 64> {
         }
         _ => {}
     });
-    // Node 1 keeps the leader in office.
+    // Node 1 replies, so that the leader keeps its quorum.
     if echo > 0 {
         bench.hears(ONE, matched(2, echo, matched_upto));
     }
     sent
 }
 
-/// Their places in the snapshot.
+/// The chunks' numbers.
 pub fn numbers(bench: &mut Bench<Large>) -> heapless::Vec<u32, 64> {
     chunks(bench).iter().map(|(_, chunk)| *chunk).collect()
 }
@@ -113,14 +113,14 @@ pub fn newest(bench: &mut Bench<Large>) -> u64 {
     newest
 }
 
-/// How many chunks there are.
+/// The number of chunks.
 #[must_use]
 pub fn count(bench: &Bench<Large>) -> u32 {
     let length = u32::try_from(bench.snapshots.kept.len()).expect("a small snapshot");
     length.div_ceil(u32::from(CHUNK_BYTES))
 }
 
-/// Where a chunk's bytes are.
+/// The byte range of a chunk.
 #[must_use]
 pub fn bytes_of(bench: &Bench<Large>, chunk: u32) -> core::ops::Range<usize> {
     let size = usize::from(CHUNK_BYTES);
@@ -128,5 +128,5 @@ pub fn bytes_of(bench: &Bench<Large>, chunk: u32) -> core::ops::Range<usize> {
     start..bench.snapshots.kept.len().min(start + size)
 }
 
-/// What a datagram of 128 bytes has room for.
+/// The chunk size for datagrams of 128 bytes.
 pub const CHUNK_BYTES: u16 = 15;

@@ -1,5 +1,5 @@
-//! One node, [`TWO`], among peers that the test makes up. It says what they say, datagram by
-//! datagram, and reads what the node sends to them.
+//! One node, [`TWO`], among scripted peers. The test writes their datagrams, and reads what the
+//! node sends them.
 
 use core::ops::{Deref, DerefMut};
 
@@ -30,7 +30,7 @@ pub struct Bench<M = Small> {
     pub epoch: Epoch,
     /// How many datagrams each peer has sent, by id.
     numbers: [u64; 8],
-    /// How many those have sent that a test names by their lives.
+    /// The number of datagrams sent by peers that a test names by incarnation.
     strangers: u64,
 }
 
@@ -72,7 +72,7 @@ impl Bench {
         Self::stored(Small::fresh(), voters(count), term, vote, terms)
     }
 
-    /// One of three in term 1 whose log may take only so many bytes and slots.
+    /// One of three in term 1, with a log limited to these bytes and slots.
     #[must_use]
     #[inline(never)]
     pub fn limited(bytes: usize, slots: usize) -> Self {
@@ -88,14 +88,14 @@ impl Bench {
         Self::stored(Small::fresh(), voters, terms.last().copied().unwrap_or(0), None, terms)
     }
 
-    /// One of `count` that holds nothing.
+    /// A blank node, one of `count`.
     #[must_use]
     #[inline(never)]
     pub fn blank(count: u32) -> Self {
         Self::blank_sized(count, TWO, 1)
     }
 
-    /// One of `count` that holds nothing and has the id that coordinates.
+    /// A blank node with the coordinating id, one of `count`.
     #[must_use]
     #[inline(never)]
     pub fn blank_coordinator(count: u32) -> Self {
@@ -111,7 +111,7 @@ impl Bench {
         bench
     }
 
-    /// The same of five.
+    /// Likewise, of five.
     #[must_use]
     #[inline(never)]
     pub fn leader_of_five(terms: &[u64]) -> Self {
@@ -120,7 +120,7 @@ impl Bench {
         bench
     }
 
-    /// A leader of three of which nobody has acknowledged anything, and its first appends.
+    /// A leader of three without any acknowledgement yet, and its first appends.
     #[must_use]
     #[inline(never)]
     pub fn new_leader(terms: &[u64]) -> (Self, Sent) {
@@ -129,15 +129,14 @@ impl Bench {
         (bench, sent)
     }
 
-    /// One of `count` with this id that holds nothing, drawn with this seed.
+    /// A blank node with this id and seed, one of `count`.
     #[must_use]
     #[inline(never)]
     pub fn blank_sized(count: u32, id: NodeId, seed: u64) -> Self {
         Self::blank_tuned(count, &options(id), seed)
     }
 
-    /// One of `count` with this id that holds nothing, and whose operator says that this is the first
-    /// start.
+    /// A blank node with this id that declares a first start, one of `count`.
     #[must_use]
     #[inline(never)]
     pub fn first_start(count: u32, id: NodeId) -> Self {
@@ -158,7 +157,7 @@ impl Bench {
         Self { driver, voters, epoch, numbers: [0; 8], strangers: 0 }
     }
 
-    /// The process ends and another one starts from what the medium holds.
+    /// Restarts the node from its storage.
     #[inline(never)]
     pub fn restart(&mut self) {
         let disk = self.disk.clone();
@@ -171,7 +170,7 @@ impl Bench {
 }
 
 impl<M: Memory> Bench<M> {
-    /// One of these members, with this memory, as all of them have.
+    /// One of these members, all of which have this memory.
     #[must_use]
     #[inline(never)]
     pub fn stored(
@@ -184,7 +183,7 @@ impl<M: Memory> Bench<M> {
         Self::tuned(&options(TWO), memory, voters, (term, vote), terms)
     }
 
-    /// The same with options of its own.
+    /// Likewise, with these options.
     #[must_use]
     #[inline(never)]
     pub fn tuned(
@@ -199,7 +198,7 @@ impl<M: Memory> Bench<M> {
         Self::exact(options, memory, voters, (term, vote), terms)
     }
 
-    /// The same where members may have other logs.
+    /// Likewise, but the members' logs may differ.
     #[must_use]
     #[inline(never)]
     pub fn exact(
@@ -220,7 +219,7 @@ impl<M: Memory> Bench<M> {
         Self { driver, voters, epoch, numbers: [0; 8], strangers: 0 }
     }
 
-    /// The life of a node, as the configuration names it.
+    /// A node's incarnation, as the configuration lists it.
     #[must_use]
     pub fn member(&self, id: NodeId) -> MemberId {
         let voter = self.voters.iter().find(|voter| voter.member.id == id);
@@ -240,7 +239,7 @@ impl<M: Memory> Bench<M> {
         Introduction { cluster: CLUSTER, epoch: self.epoch, from, to }
     }
 
-    /// The node gets a message from a member of its epoch and takes it for one. Gives its number.
+    /// Delivers a message from a member of the epoch, which must be accepted. Returns its number.
     pub fn hears(&mut self, from: NodeId, message: Message<'_>) -> u64 {
         let number = self.next_number(from);
         let heard = self.hears_number(from, number, message);
@@ -248,27 +247,27 @@ impl<M: Memory> Bench<M> {
         number
     }
 
-    /// The node gets a message that need not mean anything to it. Gives its number.
+    /// Delivers a message that may be dropped. Returns its number.
     pub fn may_hear(&mut self, from: NodeId, message: Message<'_>) -> u64 {
         let number = self.next_number(from);
         self.hears_number(from, number, message);
         number
     }
 
-    /// The node gets a message from this life of a node, in this epoch; whether it is taken.
+    /// Delivers a message from this incarnation, in this epoch. Returns whether it is accepted.
     pub fn hears_from(&mut self, from: MemberId, epoch: Epoch, message: Message<'_>) -> bool {
         self.strangers += 1;
         let route = Route::Full(Introduction { from, epoch, ..self.introduction(ONE) });
         self.hears_route(Header { number: self.strangers, route }, message)
     }
 
-    /// The node gets a message with this number; whether it is taken.
+    /// Delivers a message with this number. Returns whether it is accepted.
     pub fn hears_number(&mut self, from: NodeId, number: u64, message: Message<'_>) -> bool {
         let route = Route::Full(self.introduction(from));
         self.hears_route(Header { number, route }, message)
     }
 
-    /// The node gets a message from whomever the header says; whether it is taken.
+    /// Delivers a message with this header. Returns whether it is accepted.
     #[inline(never)]
     pub fn hears_route(&mut self, header: Header, message: Message<'_>) -> bool {
         let mut buffer = [0; 2 * DATAGRAM];
@@ -276,13 +275,13 @@ impl<M: Memory> Bench<M> {
         self.hears_bytes(&buffer[..length.expect("a forged datagram fits")])
     }
 
-    /// The node gets a message that belongs to no epoch, from this life of a node.
+    /// Delivers a message outside any epoch, from this incarnation.
     pub fn hears_outside(&mut self, from: MemberId, message: Message<'_>) -> bool {
         let number = self.next_number(from.id);
         self.hears_outside_number(from, number, message)
     }
 
-    /// The same under this number of the sender's.
+    /// Likewise, with this datagram number.
     pub fn hears_outside_number(
         &mut self,
         from: MemberId,
@@ -294,14 +293,14 @@ impl<M: Memory> Bench<M> {
         self.hears_route(Header { number, route: Route::Full(introduction) }, message)
     }
 
-    /// The same; gives what the node sends then.
+    /// Likewise, and returns what the node sends in response.
     #[inline(never)]
     pub fn answers_outside(&mut self, from: MemberId, message: Message<'_>) -> Sent {
         assert!(self.hears_outside(from, message), "{message:?} is dropped");
         self.drive()
     }
 
-    /// The node gets a datagram of a kind that is no `Message`; whether it is taken.
+    /// Delivers a datagram of a kind that is not a `Message`. Returns whether it is accepted.
     pub fn hears_kind(&mut self, from: NodeId, kind: u8, body: &[u8]) -> bool {
         let (number, tag) = (self.next_number(from), self.introduction(from).tag());
         let (header, mut buffer) = (Header { number, route: Route::Tagged(tag) }, [0; DATAGRAM]);
@@ -314,7 +313,7 @@ impl<M: Memory> Bench<M> {
         self.hears_bytes(&buffer[..end + 4])
     }
 
-    /// A peer grants every promise for a lease that is asked for in `sent`.
+    /// A peer grants every promise requested in `sent`.
     pub fn promises(&mut self, sent: &Sent, from: NodeId) {
         for request in sent.promises_to(from) {
             let mut grant = heapless::Vec::<u8, 32>::from_slice(request).expect("it is short");
@@ -323,7 +322,7 @@ impl<M: Memory> Bench<M> {
         }
     }
 
-    /// The node gets these bytes; whether they are taken.
+    /// Delivers these bytes. Returns whether they are accepted.
     pub fn hears_bytes(&mut self, datagram: &[u8]) -> bool {
         self.driver.receive(datagram).is_ok()
     }
@@ -335,21 +334,21 @@ impl<M: Memory> Bench<M> {
         self.numbers[id]
     }
 
-    /// The node gets a message and does what is to do; gives what it sends.
+    /// Delivers a message, polls the node, and returns what it sends.
     #[inline(never)]
     pub fn answers(&mut self, from: NodeId, message: Message<'_>) -> Sent {
         self.hears(from, message);
         self.drive()
     }
 
-    /// The same with a message that need not mean anything to it.
+    /// Likewise, for a message that may be dropped.
     #[inline(never)]
     pub fn reacts(&mut self, from: NodeId, message: Message<'_>) -> Sent {
         self.may_hear(from, message);
         self.drive()
     }
 
-    /// A peer answers every append in `sent` as a follower does that has all before it.
+    /// A peer acknowledges every append in `sent`.
     pub fn accepts(&mut self, sent: &Sent, from: NodeId) {
         for (number, append) in sent.appends_to(from) {
             let count = super::entries(append.run).count();
@@ -358,7 +357,7 @@ impl<M: Memory> Bench<M> {
         }
     }
 
-    /// The same, when the node may no longer lead.
+    /// Likewise, but the node may have stopped leading.
     pub fn may_accept(&mut self, sent: &Sent, from: NodeId) {
         for (number, append) in sent.appends_to(from) {
             let count = super::entries(append.run).count();
@@ -367,7 +366,7 @@ impl<M: Memory> Bench<M> {
         }
     }
 
-    /// Lets time pass until the node asks for pre-votes, and gives the requests.
+    /// Runs until the node requests pre-votes, and returns the requests.
     #[inline(never)]
     pub fn campaign(&mut self) -> Sent {
         for _tick in 0..=ELECTION_MAX.0 {
@@ -379,13 +378,13 @@ impl<M: Memory> Bench<M> {
         panic!("no campaign after the longest election timeout");
     }
 
-    /// Everybody would vote for the node, which asks for votes: gives the requests.
+    /// All peers grant their pre-votes. Returns the node's vote requests.
     #[inline(never)]
     pub fn win_pre_vote(&mut self) -> Sent {
         let term = self.raft.term().0;
         let mut sent = Sent::new();
         for round in 1..=2 {
-            // It asks a second time where the first answers took long.
+            // It runs a second round if the first replies were slow.
             let is_asking = round == 1 || self.raft.role() == RoleName::PreCandidate;
             for from in self.peers().into_iter().filter(|_| is_asking) {
                 self.may_hear(from, pre_granted_in(term, round));
@@ -395,14 +394,14 @@ impl<M: Memory> Bench<M> {
         sent
     }
 
-    /// The node becomes a candidate, from whatever it is: gives its requests for votes.
+    /// Makes the node a candidate from any role, and returns its vote requests.
     #[inline(never)]
     pub fn stand(&mut self) -> Sent {
         self.campaign();
         self.win_pre_vote()
     }
 
-    /// The node is elected by everybody; gives its first appends.
+    /// Elects the node unanimously, and returns its first appends.
     #[inline(never)]
     pub fn get_elected(&mut self) -> Sent {
         self.stand();
@@ -429,7 +428,7 @@ impl<M: Memory> Bench<M> {
         self.drive();
     }
 
-    /// Lets a heartbeat interval pass and gives what the node sends in it.
+    /// Runs for a heartbeat interval, and returns what the node sends.
     #[inline(never)]
     pub fn beats(&mut self) -> Sent {
         self.pass(super::HEARTBEAT)
@@ -440,7 +439,7 @@ impl<M: Memory> Bench<M> {
         self.driver.raft.propose(command).expect("a leader takes proposals")
     }
 
-    /// A command that every peer acknowledges; gives what is sent last.
+    /// Proposes a command that every peer acknowledges, and returns the last datagrams sent.
     pub fn commit(&mut self, command: &[u8]) -> EntryId {
         let entry = self.propose(command);
         let sent = self.drive();
@@ -458,8 +457,7 @@ impl<M: Memory> Bench<M> {
         self.voters.iter().map(|voter| voter.member.id).filter(|id| *id != own).collect()
     }
 
-    /// What another node could learn of the node by any means: nothing of it may change when a
-    /// datagram is dropped.
+    /// The node's observable state, which a dropped datagram must not change.
     #[must_use]
     pub fn state(&self) -> (HardState, EntryId, Index, u32) {
         (self.disk.hard, self.raft.last(), self.raft.commit(), self.disk.writes)
@@ -472,14 +470,14 @@ fn epoch(voters: &[Member]) -> Epoch {
     Members::parse(&bytes).expect("the members are well-formed").epoch(CLUSTER)
 }
 
-/// A node that starts from what a medium holds.
+/// Recovers a node from its storage.
 #[inline(never)]
 fn recovered<M: Memory>(memory: M, options: &Options, voters: &[Member], disk: &Disk) -> Node<M> {
     let saved = disk.saved();
     let ids = voters.iter().map(|voter| voter.member.id).filter(|other| *other != options.id);
     let mut others = heapless::Vec::<NodeId, MEMBERS>::new();
     for id in ids {
-        // Two lives of one id are one node to its operator.
+        // Two incarnations of an id are one node to the operator.
         if !others.contains(&id) {
             others.push(id).expect("a few members");
         }

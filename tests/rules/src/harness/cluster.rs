@@ -1,4 +1,4 @@
-//! Whole members and their clients: what a client asks and what it is told.
+//! Complete members and their clients.
 
 use coracle::message::{Admin, AdminAnswer, Answer, Message, Refusal, Reply, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Introduction, Route};
@@ -12,57 +12,57 @@ use coracle::{
 pub use super::medium::{Broken, Medium, Mode};
 use super::{CLUSTER, DATAGRAM, HEARTBEAT, MEMBERS, Random, Small, options, others};
 
-/// Whole members on a network that loses nothing, and their clients.
+/// Complete members on a lossless network, and their clients.
 pub struct Cluster<const N: usize> {
     /// The nodes, by id.
     pub nodes: heapless::Vec<Member, N>,
     queue: heapless::Deque<Mail, 12>,
-    /// The last member, if it is a witness of the small kind. Its node never runs then.
+    /// The last member, if it is a small `Witness`. Its node then never runs.
     pub third: Option<Third>,
-    /// What it has stored.
+    /// The witness's stored record.
     pub record: Option<[u8; WITNESS_RECORD]>,
-    /// How often it has stored something.
+    /// The number of its writes.
     pub stores: u32,
     /// The answers to clients.
     pub mail: heapless::Deque<Mail, 4>,
-    /// The last command told as applied by the node that leads.
+    /// The last command that the leader has reported as applied.
     pub applied: Option<(EntryId, i64)>,
-    /// Whether nodes that are started from now on say that they keep what they store.
+    /// Whether nodes started from now on claim durable storage.
     pub is_durable: bool,
-    /// Who does not run.
+    /// The nodes that are not running.
     pub is_down: [bool; N],
-    /// Whom no other node hears, and who hears no other.
+    /// The nodes that are cut off from all others.
     pub is_cut: [bool; N],
     /// The epoch of the clients' sessions.
     pub epoch: Epoch,
     number: u64,
 }
 
-/// A datagram under way.
+/// A datagram in flight.
 pub struct Mail {
-    /// The place of the node that sent it.
+    /// The sender's position.
     from: usize,
     to: usize,
-    /// All of it.
+    /// The whole datagram.
     pub bytes: heapless::Vec<u8, DATAGRAM>,
 }
 
-/// What a client is told.
+/// A reply to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {
     /// The session is open.
     Opened(SessionId),
-    /// The command took effect, from this entry and with this sum.
+    /// The command took effect, with this entry and this sum.
     Applied(EntryId, i64),
-    /// The query is answered from a state in which this entry is applied.
+    /// The query was answered from a state that includes this entry.
     Answered(Index, i64),
-    /// How the node is.
+    /// The node's status.
     Status(Status),
-    /// How it sees the others.
+    /// The status of its peers.
     Peers {
-        /// How many were passed over.
+        /// The number of peers skipped.
         first: u8,
-        /// How many there are.
+        /// The total number of peers.
         total: u8,
         /// The page.
         peers: [Option<PeerStatus>; MEMBERS],
@@ -71,25 +71,25 @@ pub enum Told {
     NotLeader(Option<NodeId>),
     /// A table is full.
     Busy,
-    /// The fate of the command is not known.
+    /// The command's outcome is unknown.
     Unknown,
     /// There is no such session.
     Expired,
-    /// It will never be done.
+    /// The request is permanently refused.
     Refused(Refusal),
-    /// The members are others now, from this entry on.
+    /// The members have changed, as of this entry.
     Changed(Index),
-    /// The members are the same.
+    /// The members are unchanged.
     NotChanged(ChangeError),
     /// This node will lead.
     Transferring(NodeId),
-    /// Nobody else will lead.
+    /// Leadership was not transferred.
     NotTransferred(TransferError),
-    /// The node has founded a cluster of this epoch alone; this entry names it.
+    /// The node has founded this epoch alone, starting at this entry.
     Founded(Epoch, EntryId),
-    /// It has not.
+    /// It has refused to found one.
     NotFounded(FoundAloneError),
-    /// The members: the entry that names them, whether it is committed, and how many there are.
+    /// The configuration's entry, whether it is committed, and the number of members.
     Members(Index, bool, usize),
 }
 
@@ -113,7 +113,7 @@ impl<const N: usize> Cluster<N> {
         }
     }
 
-    /// Starts blank members, which form an epoch and have a leader that takes proposals then.
+    /// Starts blank members, and runs until they have a leader that accepts proposals.
     pub fn form(&mut self) {
         for place in 0..N {
             let node = member(place, N, 60, self.is_durable);
@@ -130,13 +130,13 @@ impl<const N: usize> Cluster<N> {
         self.epoch = self.nodes[leader].raft().hard_state().epoch;
     }
 
-    /// The process of a node ends, and a blank one starts in its place with randomness of its own.
+    /// Replaces a node's process with a blank one that has a new seed.
     #[inline(never)]
     pub fn start_again(&mut self, place: usize, seed: u64) {
         self.nodes[place] = member(place, N, seed, self.is_durable);
     }
 
-    /// The same, but the last member is a witness: a whole one, or of the small kind.
+    /// Likewise, but the last member is a witness: a full node or a small `Witness`.
     pub fn form_with_witness(&mut self, is_small: bool) {
         for place in 0..N {
             let node = match place + 1 == N {
@@ -149,7 +149,7 @@ impl<const N: usize> Cluster<N> {
         self.wait_for_epoch();
     }
 
-    /// Who leads in the highest term, of those that run.
+    /// The running leader with the highest term.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         (0..N)
@@ -164,12 +164,12 @@ impl<const N: usize> Cluster<N> {
         self.nodes[place].machine().sum
     }
 
-    /// Starts the small witness again, with what it has stored or without.
+    /// Restarts the small witness, with or without its record.
     pub fn start_third(&mut self, record: Option<&[u8]>, seed: u64) {
         self.third = Some(third(N, record, seed));
     }
 
-    /// Starts a node again that has forgotten everything: it draws another incarnation.
+    /// Restarts a node without its data, so that it draws a new incarnation.
     pub fn start_blank(&mut self, place: usize, seed: u64) {
         self.nodes[place] = member(place, N, seed, self.is_durable);
         self.is_down[place] = false;
@@ -188,13 +188,13 @@ impl<const N: usize> Cluster<N> {
         }
     }
 
-    /// Does what is to do until nothing is under way.
+    /// Polls and delivers until nothing is in flight.
     pub fn run(&mut self) {
         (0..N).for_each(|place| self.drive(place));
         for _datagram in 0..1000 {
             let Some(mail) = self.queue.pop_front() else { return };
             if !self.is_down[mail.to] && !self.is_cut[mail.from] && !self.is_cut[mail.to] {
-                // What is dropped there is the receiver's affair.
+                // The receiver may drop it.
                 let _dropped = match &mut self.third {
                     Some(third) if mail.to + 1 == N => third.receive(0, &mail.bytes).is_ok(),
                     Some(_) | None => self.nodes[mail.to].receive(0, &mail.bytes).is_ok(),
@@ -268,32 +268,32 @@ impl<const N: usize> Cluster<N> {
         }
     }
 
-    /// The write under way finishes.
+    /// Completes the pending write.
     pub fn finish(&mut self, place: usize) {
         if let Some(receipt) = self.nodes[place].storage_mut().take_receipt() {
             self.nodes[place].durable(receipt);
         }
     }
 
-    /// Whether a node's medium is about to keep a snapshot.
+    /// Whether a node's storage is saving a snapshot.
     pub fn is_saving(&self, place: usize) -> bool {
         self.nodes[place].storage().is_saving()
     }
 
-    /// The snapshot under way is kept, or is not for want of room.
+    /// Completes the pending snapshot, which may not fit.
     pub fn finish_saving(&mut self, place: usize) {
         if let Some(outcome) = self.nodes[place].storage_mut().take_outcome() {
             self.nodes[place].saved(outcome);
         }
     }
 
-    /// A node gets what another one is made to say, and does what is to do.
+    /// Delivers a scripted message from another node, and polls the receiver.
     pub fn hears(&mut self, place: usize, from: usize, message: Message<'_>) {
         self.gives(place, from, message);
         self.drive(place);
     }
 
-    /// A node gets what another one is made to say.
+    /// Delivers a scripted message from another node.
     pub fn gives(&mut self, place: usize, from: usize, message: Message<'_>) {
         self.number += 1;
         let [from, to] = [from, place].map(|place| self.nodes[place].raft().member());
@@ -309,13 +309,13 @@ impl<const N: usize> Cluster<N> {
         self.ask_padded(place, client, want, 60);
     }
 
-    /// The same; gives the request's number.
+    /// Likewise, and returns the request's number.
     pub fn ask_numbered(&mut self, place: usize, client: u64, want: Want<'_>) -> u64 {
         self.ask(place, client, want);
         self.number
     }
 
-    /// The same with this padding; how long the request is.
+    /// Likewise with this padding, and returns the request's length.
     pub fn ask_padded(
         &mut self,
         place: usize,
@@ -326,7 +326,7 @@ impl<const N: usize> Cluster<N> {
         self.ask_with(place, client, want, &[0; DATAGRAM][..padding])
     }
 
-    /// An operator asks a node for something that counts in this term only.
+    /// Sends an operator's request that is valid only in this term.
     pub fn wish_in_term(&mut self, place: usize, client: u64, wish: Admin, term: Term) {
         let mut padding = [0; 60];
         padding[0] = 2;
@@ -351,7 +351,7 @@ impl<const N: usize> Cluster<N> {
         length
     }
 
-    /// The next thing that a client is told.
+    /// A client's next reply.
     pub fn told(&mut self) -> Option<Told> {
         self.run();
         let mail = self.mail.pop_front()?;
@@ -395,7 +395,7 @@ impl<const N: usize> Cluster<N> {
         }
     }
 
-    /// A client sends the leader the command to add something.
+    /// A client sends the leader an addition.
     pub fn commands(
         &mut self,
         client: u64,
@@ -438,10 +438,10 @@ fn blank(place: usize, count: usize, seed: u64) -> Raft<Small, Random, Checksum,
     Raft::new(&options, &others, Small::fresh(), random, Checksum).expect("a sound set-up")
 }
 
-/// A whole member.
+/// A complete member.
 type Member = Node<Board, MEMBERS, SESSIONS, PENDING>;
 
-/// A witness of the small kind as the last of `count`: blank, or as it has stored itself.
+/// A small witness as the last of `count`, blank or recovered from its record.
 #[must_use]
 pub fn third(count: usize, record: Option<&[u8]>, seed: u64) -> Third {
     let count = u32::try_from(count).expect("a few");
@@ -460,7 +460,7 @@ pub const fn command(session: SessionId, sequence: u64, command: &[u8]) -> Want<
     Want::Command { session, sequence, command }
 }
 
-/// A sum: no command may be run twice without being noticed.
+/// A sum, which reveals any command that runs twice.
 #[derive(Clone, Debug, Default)]
 pub struct Sum {
     /// All numbers added.
@@ -494,7 +494,7 @@ impl StateMachine for Sum {
     }
 }
 
-/// What a member here is made of.
+/// The members' platform.
 pub struct Board;
 
 impl Platform for Board {
@@ -506,7 +506,7 @@ impl Platform for Board {
     type Address = u8;
 }
 
-/// How many sessions a node has room for.
+/// The session capacity.
 pub const SESSIONS: usize = 2;
-/// How many requests may wait at a node.
+/// The capacity for pending requests.
 pub const PENDING: usize = 2;

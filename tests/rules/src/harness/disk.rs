@@ -1,21 +1,21 @@
-//! What a node has made durable.
+//! A node's durable state.
 
 use coracle::{EntryId, HardState, Index, Members, Saved, Write};
 
 use super::run::entries;
 
-/// How a node's writes are done.
+/// How a node's writes complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Persisting {
     /// At once: the guard ends in `done`.
     AtOnce,
-    /// Elsewhere: the guard ends in `submit`, and the test says when the write has finished.
+    /// Later: the guard ends in `submit`, and the test completes the write.
     Submitted,
     /// Not at all: the guard is dropped.
     Never,
 }
 
-/// What the medium knows of the snapshot that it keeps.
+/// The metadata of the stored snapshot.
 #[derive(Clone, Debug)]
 pub struct Stored {
     /// The last entry applied in it.
@@ -26,29 +26,29 @@ pub struct Stored {
     pub members: heapless::Vec<u8, 128>,
 }
 
-/// The medium: the hard state, and the encoded entries behind the snapshot, or from index 1 on.
+/// The storage: the hard state, and the encoded entries after the snapshot or from index 1.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     /// The hard state as it was last written.
     pub hard: HardState,
     /// The entries.
     pub log: heapless::Vec<u8, 448>,
-    /// The snapshot, if it keeps one.
+    /// The stored snapshot, if any.
     pub snapshot: Option<Stored>,
-    /// How many writes there were.
+    /// The number of writes.
     pub writes: u32,
-    /// Whether entries are not kept, for rules that write more of them than fit here.
+    /// Whether entries are discarded, for rules that write more than fit here.
     pub is_forgetful: bool,
 }
 
 impl Disk {
-    /// Carries a write out.
+    /// Performs a write.
     pub fn write(&mut self, write: &Write<'_>) {
         let [one, two] = write.runs;
         self.put(write.hard, write.first, one, two);
     }
 
-    /// Carries a write of these parts out.
+    /// Performs a write of these parts.
     pub fn put(&mut self, hard: Option<HardState>, first: Index, one: &[u8], two: &[u8]) {
         self.writes += 1;
         if let Some(hard) = hard {
@@ -62,7 +62,8 @@ impl Disk {
         self.log.extend_from_slice(two).expect("the medium is large enough");
     }
 
-    /// A snapshot takes the place of the one before and of the entries that it covers, or of all.
+    /// Stores a snapshot, which replaces the previous one and either the entries that it covers or
+    /// all.
     pub fn keep(&mut self, snapshot: Stored, replaces_all: bool) {
         if !self.is_forgetful {
             let covered = snapshot.last.index.since(self.base().index);
@@ -74,7 +75,7 @@ impl Disk {
         self.snapshot = Some(snapshot);
     }
 
-    /// What a process that starts is told.
+    /// The state to recover a node from.
     #[must_use]
     pub fn saved(&self) -> Saved<'_> {
         let base = self.base();

@@ -1,4 +1,4 @@
-//! One node with its medium, its applied commands and its reads, driven as an embedder drives it.
+//! One node with its storage, applied commands and reads, driven as an embedder would.
 
 use coracle::{
     BadSnapshot, Checksum, Dropped, EntryId, HardState, Head, Index, Memory, NodeId, Output, Raft,
@@ -17,13 +17,13 @@ pub type Node<M> = Raft<M, Random, Checksum, MEMBERS>;
 pub struct Driver<M = Small> {
     /// The node.
     pub raft: Node<M>,
-    /// Its medium.
+    /// Its storage.
     pub disk: Disk,
-    /// How its writes are done.
+    /// How its writes complete.
     pub persisting: Persisting,
     /// Writes that were submitted and have not finished.
     pub writing: heapless::Vec<Writing, 3>,
-    /// A snapshot of its own that was submitted, and what becomes of it.
+    /// A submitted snapshot of its own, and its outcome.
     pub saving: Option<SavingLater>,
     /// The latest commands applied.
     pub applied: heapless::Deque<EntryId, 16>,
@@ -31,32 +31,32 @@ pub struct Driver<M = Small> {
     pub applied_count: u64,
     /// A digest of all commands applied, in order.
     pub applied_digest: u64,
-    /// How reads ended.
+    /// The outcomes of reads.
     pub reads: heapless::Vec<Reads, 8>,
-    /// What the node said before it fell silent for good.
+    /// The violation that stopped the node.
     pub violation: Option<Violation>,
     /// How many datagrams it has sent.
     pub sent_count: u64,
-    /// Its medium's snapshots.
+    /// Its storage's snapshots.
     pub snapshots: Snapshots,
-    /// Whether it takes snapshots and drops the log's front by itself, when it is time.
+    /// Whether it takes snapshots and compacts automatically.
     pub is_compacting: bool,
 }
 
-/// A write under way.
+/// A pending write.
 #[derive(Clone)]
 pub struct Writing {
-    /// What to hand back when it has finished.
+    /// The receipt to pass back on completion.
     pub receipt: Receipt,
     hard: Option<HardState>,
     /// The first entry that it writes.
     pub first: Index,
     run: heapless::Vec<u8, WRITE_BYTES>,
-    /// The snapshot that it puts in the place of all entries.
+    /// The snapshot that replaces all entries.
     installed: Option<Stored>,
 }
 
-/// A snapshot of the node's own state on its way to the medium.
+/// A local snapshot that is being saved.
 #[derive(Clone)]
 pub struct SavingLater {
     stored: Stored,
@@ -66,7 +66,7 @@ pub struct SavingLater {
 }
 
 impl<M: Memory> Driver<M> {
-    /// A node whose medium holds this.
+    /// A node whose storage holds this.
     #[must_use]
     pub fn new(raft: Node<M>, disk: Disk) -> Self {
         Self {
@@ -86,7 +86,7 @@ impl<M: Memory> Driver<M> {
         }
     }
 
-    /// The node gets a datagram; a piece of a snapshot goes to its medium.
+    /// Delivers a datagram, and stages any snapshot piece.
     ///
     /// # Errors
     /// The node's own.
@@ -100,7 +100,7 @@ impl<M: Memory> Driver<M> {
         Ok(())
     }
 
-    /// The medium keeps a snapshot of what is applied, if it has room; whether it has.
+    /// Saves a snapshot of the applied state. Returns whether it fitted.
     pub fn save(&mut self) -> bool {
         let Some(last) = self.raft.applied_entry() else { return false };
         let raft = &self.raft;
@@ -117,8 +117,8 @@ impl<M: Memory> Driver<M> {
         true
     }
 
-    /// The medium begins to keep a snapshot of what is applied, if the node may take one; whether it
-    /// does. [`finish_saving`](Self::finish_saving) ends that.
+    /// Starts saving a snapshot if the node may take one, and returns whether it did.
+    /// [`finish_saving`](Self::finish_saving) completes it.
     pub fn save_later(&mut self) -> bool {
         let Some(last) = self.raft.applied_entry().filter(|_| self.raft.may_save_snapshot()) else {
             return false;
@@ -138,7 +138,7 @@ impl<M: Memory> Driver<M> {
         true
     }
 
-    /// The medium keeps what it was about to keep, and the log drops what that covers.
+    /// Completes the pending snapshot, and compacts the log.
     pub fn finish_saving(&mut self) {
         let saving = self.saving.take().expect("a snapshot is on its way");
         self.snapshots.kept = saving.bytes;
@@ -148,7 +148,7 @@ impl<M: Memory> Driver<M> {
         self.raft.compact(saving.base);
     }
 
-    /// The medium keeps a snapshot, and the log drops what it covers.
+    /// Saves a snapshot, and compacts the log.
     pub fn compact(&mut self) {
         assert!(self.save(), "there is room for a snapshot");
         let applied = self.raft.applied();
@@ -169,7 +169,7 @@ impl<M: Memory> Driver<M> {
         self.raft.compact(self.raft.compactable());
     }
 
-    /// Polls until nothing is left, and gives what was sent.
+    /// Polls until idle, and returns what was sent.
     #[inline(never)]
     pub fn drive(&mut self) -> Sent {
         let mut sent = Sent::new();
@@ -177,7 +177,7 @@ impl<M: Memory> Driver<M> {
         sent
     }
 
-    /// Polls until nothing is left, or the medium does not take what must be durable.
+    /// Polls until idle, or until the storage refuses a write.
     #[inline(never)]
     pub fn drive_into(&mut self, send: &mut dyn FnMut(NodeId, &[u8])) {
         for _output in 0..MOST_OUTPUTS {
@@ -194,7 +194,7 @@ impl<M: Memory> Driver<M> {
         panic!("poll has always something left");
     }
 
-    /// Polls once; whether there was anything.
+    /// Polls once, and returns whether there was an output.
     fn poll_into(&mut self, send: &mut dyn FnMut(NodeId, &[u8])) -> bool {
         match self.raft.poll() {
             None => return false,
@@ -266,7 +266,7 @@ impl<M: Memory> Driver<M> {
         true
     }
 
-    /// What was gathered takes the place of log and state, on the medium now or later.
+    /// Replaces the log and state with the staged snapshot, which becomes durable now or later.
     fn install(&mut self, head: Head<MEMBERS>, state: [u64; 2]) {
         let Some(Output::Install(install)) = self.raft.poll() else { panic!("it was offered") };
         let name = install.name();
@@ -291,7 +291,7 @@ impl<M: Memory> Driver<M> {
         }
     }
 
-    /// Lets one tick pass at a time, driving after each, and gives all that was sent.
+    /// Ticks and polls repeatedly, and returns everything sent.
     #[inline(never)]
     pub fn pass(&mut self, ticks: Ticks) -> Sent {
         let mut sent = Sent::new();
@@ -302,7 +302,7 @@ impl<M: Memory> Driver<M> {
         sent
     }
 
-    /// Lets time pass without looking at what is sent meanwhile.
+    /// Lets time pass, ignoring what is sent.
     pub fn pass_unseen(&mut self, ticks: Ticks) {
         for _tick in 0..ticks.0 {
             self.raft.tick(Ticks(1));
@@ -310,7 +310,7 @@ impl<M: Memory> Driver<M> {
         }
     }
 
-    /// The write that was submitted at this place of `writing` finishes.
+    /// Completes the submitted write at this position of `writing`.
     pub fn finish(&mut self, place: usize) {
         let writing = self.writing.remove(place);
         match writing.installed {
@@ -341,10 +341,10 @@ fn copy(write: &Write<'_>) -> (Option<HardState>, Index, heapless::Vec<u8, WRITE
     (write.hard, write.first, run)
 }
 
-/// The entries of a write that is done elsewhere.
+/// The entries of a submitted write.
 const WRITE_BYTES: usize = 128;
 
-/// No node has more to do at one time.
+/// A bound on a node's outputs at one time.
 const MOST_OUTPUTS: usize = 300;
 
 /// A state after a command with this data.

@@ -1,4 +1,5 @@
-//! A snapshot as a leader would send it, written here a second time: its bytes are a format.
+//! A snapshot as a leader would send it. It is encoded independently, because its bytes are a
+//! format.
 
 use coracle::message::{Chunk, Message};
 use coracle::{EntryId, Epoch, Index, Member, SnapshotName, Term};
@@ -16,8 +17,8 @@ pub struct Forged {
 }
 
 impl Forged {
-    /// A snapshot of this epoch up to `last`, whose members are named at `named_at`. Its state has
-    /// these two numbers and so many bytes more.
+    /// A snapshot of this epoch up to `last`, with its configuration at `named_at`. Its state has
+    /// these two numbers and this many extra bytes.
     #[must_use]
     #[inline(never)]
     pub fn new(

@@ -1,27 +1,27 @@
-//! The medium of a whole member in these tests.
+//! The storage of a complete member in these tests.
 
 use coracle::{
     Contents, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot, SnapshotName, Staging,
     Storage, VolatileSnapshots, Write,
 };
 
-/// A medium that keeps nothing and can be slow or broken.
+/// A storage that keeps nothing, and can be slow or broken.
 #[derive(Debug)]
 pub struct Medium {
     /// How it writes.
     pub mode: Mode,
     /// Whether there is room for snapshots.
     pub has_room: bool,
-    /// Whether it says that it keeps what it is given.
+    /// Whether it claims to be durable.
     pub is_durable: bool,
     receipt: Option<Receipt>,
-    /// What is to be told of the snapshot under way.
+    /// The outcome of the pending snapshot.
     outcome: Option<SaveOutcome>,
     snapshots: VolatileSnapshots<[u8; SNAPSHOT_BYTES]>,
 }
 
 impl Medium {
-    /// One that writes at once.
+    /// A storage that writes at once.
     #[must_use]
     pub const fn new() -> Self {
         let snapshots = VolatileSnapshots::new([0; SNAPSHOT_BYTES], [0; SNAPSHOT_BYTES]);
@@ -31,7 +31,7 @@ impl Medium {
 }
 
 impl Medium {
-    /// The same, which says whether it keeps what it is given.
+    /// Likewise, with the given claim of durability.
     #[must_use]
     pub const fn that_keeps(is_durable: bool) -> Self {
         let mut medium = Self::new();
@@ -39,18 +39,18 @@ impl Medium {
         medium
     }
 
-    /// The write under way, which finishes now.
+    /// Completes the pending write.
     pub const fn take_receipt(&mut self) -> Option<Receipt> {
         self.receipt.take()
     }
 
-    /// Whether it is about to keep a snapshot.
+    /// Whether it is saving a snapshot.
     #[must_use]
     pub const fn is_saving(&self) -> bool {
         self.outcome.is_some()
     }
 
-    /// What has come of the snapshot under way.
+    /// Takes the outcome of the pending snapshot.
     pub const fn take_outcome(&mut self) -> Option<SaveOutcome> {
         self.outcome.take()
     }
@@ -65,7 +65,7 @@ impl Default for Medium {
 /// Room for one snapshot.
 const SNAPSHOT_BYTES: usize = 400;
 
-/// How a medium writes.
+/// How a storage writes.
 #[derive(Clone, Copy, Debug)]
 pub enum Mode {
     /// Before `persist` returns.
@@ -76,7 +76,7 @@ pub enum Mode {
     Fails,
 }
 
-/// The medium is broken.
+/// The storage is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Broken;
 

@@ -1,4 +1,4 @@
-//! Messages as tests say them.
+//! Constructors for test messages.
 
 use coracle::message::{
     Append, AppendOutcome, AppendReply, ChunkOutcome, ChunkReply, Message, TimeoutNow, VoteReply,
@@ -18,7 +18,7 @@ pub const fn vote(term: u64, last: EntryId) -> Message<'static> {
     Message::Vote(VoteRequest { term: Term(term), last, is_handover: false })
 }
 
-/// A pre-vote of somebody whose log ends with `last` and who would campaign in `term`.
+/// A pre-vote request for `term`, from a node whose log ends with `last`.
 #[must_use]
 pub const fn pre_vote(term: u64, last: EntryId) -> Message<'static> {
     Message::PreVote(VoteRequest { term: Term(term), last, is_handover: false })
@@ -44,7 +44,7 @@ pub const fn pre_granted(term: u64) -> Message<'static> {
     pre_granted_in(term, 1)
 }
 
-/// The same in the first or a later round: each asks for the term behind that of the one before.
+/// Likewise for any round. Each round requests the term after the previous round's.
 #[must_use]
 pub const fn pre_granted_in(term: u64, round: u64) -> Message<'static> {
     let asked = Term(term + round);
@@ -64,22 +64,22 @@ pub const fn heartbeat(term: u64, prev: EntryId, commit: u64) -> Message<'static
     append(term, prev, commit, &[])
 }
 
-/// The log up to `index` is the leader's, says the answer to the append with the number `echo`.
+/// A reply to append `echo`: the logs match up to `index`.
 #[must_use]
 pub const fn matched(term: u64, echo: u64, index: u64) -> Message<'static> {
     let outcome = AppendOutcome::Matched(Index(index));
     Message::AppendReply(AppendReply { term: Term(term), echo, outcome })
 }
 
-/// The entry before is missing or another, says the answer to the append with the number `echo`.
+/// A reply to append `echo`: the preceding entry is missing or differs.
 #[must_use]
 pub const fn mismatch(term: u64, echo: u64, hint: EntryId) -> Message<'static> {
     let outcome = AppendOutcome::Mismatch(hint);
     Message::AppendReply(AppendReply { term: Term(term), echo, outcome })
 }
 
-/// The chunks before `upto` and those of `taken` are there, says the answer to the chunk with the
-/// number `echo`, of a snapshot that ends at `last`.
+/// A reply to chunk `echo` of the snapshot that ends at `last`: the chunks before `upto` and those
+/// in `taken` have arrived.
 #[must_use]
 pub const fn chunk_taken(
     term: u64,
@@ -93,20 +93,20 @@ pub const fn chunk_taken(
     Message::ChunkReply(ChunkReply { term, echo, last, outcome })
 }
 
-/// There is no room for the snapshot that ends at `last`.
+/// There is no space for the snapshot that ends at `last`.
 #[must_use]
 pub const fn chunk_refused(term: u64, echo: u64, last: u64) -> Message<'static> {
     let (term, last) = (Term(term), Index(last));
     Message::ChunkReply(ChunkReply { term, echo, last, outcome: ChunkOutcome::TooLarge })
 }
 
-/// A leader's order to stand.
+/// A leader's order to campaign.
 #[must_use]
 pub const fn timeout_now(term: u64) -> Message<'static> {
     Message::TimeoutNow(TimeoutNow { term: Term(term) })
 }
 
-/// `RequestVote` of a candidate that the leader told to stand.
+/// `RequestVote` from a candidate that the leader told to campaign.
 #[must_use]
 pub const fn handover_vote(term: u64, last: EntryId) -> Message<'static> {
     Message::Vote(VoteRequest { term: Term(term), last, is_handover: true })

@@ -1,5 +1,5 @@
-//! A few nodes and what is between them: a queue of datagrams, some of which get lost, late or
-//! doubled, and links that can be cut.
+//! A few nodes and their network: a queue that can lose, delay or duplicate datagrams, and links
+//! that can be cut.
 
 use coracle::Checksum;
 use coracle::message::Message;
@@ -14,30 +14,30 @@ use super::{
     others, voters,
 };
 
-/// The datagrams under way at most; what comes on top is lost, as in a full receive buffer.
+/// The most datagrams in flight. Any more are lost, as with a full receive buffer.
 const QUEUE: usize = 14;
 
-/// `N` nodes, whose ids are 1 to `N`, on one network that can keep so many datagrams for a replay.
+/// `N` nodes with ids 1 to `N`, on a network that can record some datagrams for a replay.
 pub struct Network<const N: usize, const KEPT: usize = 0> {
     /// The nodes, by id.
     pub nodes: heapless::Vec<Driver, N>,
     queue: heapless::Deque<Packet, QUEUE>,
-    /// Whether nothing gets from one to the other.
+    /// Whether the link from one node to another is cut.
     cut: [[bool; N]; N],
     /// Which nodes run.
     runs: [bool; N],
     seed: u64,
     random: Random,
-    /// How many datagrams in a hundred are lost.
+    /// The percentage of datagrams that are lost.
     pub loss_percent: u64,
-    /// How many in a hundred arrive twice.
+    /// The percentage that arrive twice.
     pub double_percent: u64,
-    /// How many in a hundred are overtaken by the next.
+    /// The percentage that are overtaken by the next.
     pub late_percent: u64,
     /// How many datagrams were sent.
     pub sent_count: u64,
     kept: heapless::Vec<Packet, KEPT>,
-    /// Whether the datagrams that arrive are kept, as long as there is room.
+    /// Whether delivered datagrams are recorded, while there is space.
     pub is_keeping: bool,
 }
 
@@ -73,7 +73,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.start_timed(ELECTION_MIN, ELECTION_MAX);
     }
 
-    /// Starts blank nodes whose operators say that this is the first start.
+    /// Starts blank nodes that declare a first start.
     pub fn start_first(&mut self) {
         for place in 0..N {
             let options = Options { is_first_start: true, ..options(id(place)) };
@@ -107,7 +107,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.settle();
     }
 
-    /// Runs until one node leads, all that run follow it and have its log applied.
+    /// Runs until one node leads, and all running nodes follow it and have applied its log.
     ///
     /// Panics after ten of the longest election timeouts.
     #[inline(never)]
@@ -117,7 +117,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.settle_among(&running);
     }
 
-    /// Runs until one node leads, these follow it and have its log applied.
+    /// Runs until one node leads, and these nodes follow it and have applied its log.
     ///
     /// Panics after ten of the longest election timeouts.
     pub fn settle_among(&mut self, places: &[usize]) {
@@ -130,7 +130,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         panic!("no agreement after ten election timeouts");
     }
 
-    /// Whether one node leads, and all that run follow it and have applied its log.
+    /// Whether one node leads, and all running nodes follow it and have applied its log.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         (0..N).filter(|place| self.runs[*place]).all(|place| self.has_settled(place))
@@ -154,7 +154,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         }
     }
 
-    /// Lets time pass on one node only, and puts what it sends on its way.
+    /// Advances time on one node only, and queues what it sends.
     pub fn pass_on(&mut self, place: usize, ticks: Ticks) {
         if self.runs[place] {
             self.nodes[place].raft.tick(ticks);
@@ -167,7 +167,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         for place in 0..N {
             self.drive(place);
         }
-        // Every answer ends somewhere, and the queue is short.
+        // Terminates: every exchange ends, and the queue is short.
         for _datagram in 0..2000 {
             let late = self.queue.len() > 1 && self.random.happens(self.late_percent);
             let Some(packet) = self.queue.pop_front() else { return };
@@ -183,7 +183,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         panic!("the datagrams never end");
     }
 
-    /// Puts what a node has to send on its way.
+    /// Queues a node's pending datagrams.
     pub fn drive(&mut self, place: usize) {
         if !self.runs[place] {
             return;
@@ -203,23 +203,23 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
 
     fn hand_over(&mut self, packet: &Packet) {
         if self.is_keeping {
-            // What comes after the first ones is not kept.
+            // Only the first datagrams are recorded.
             let _too_late = self.kept.push(packet.clone());
         }
         if self.runs[packet.to] && !self.cut[packet.from][packet.to] {
-            // What is dropped there is the receiver's affair.
+            // The receiver may drop it.
             let _dropped = self.nodes[packet.to].receive(&packet.bytes);
             self.drive(packet.to);
         }
     }
 
-    /// How many datagrams are kept.
+    /// The number of recorded datagrams.
     #[must_use]
     pub fn kept_count(&self) -> usize {
         self.kept.len()
     }
 
-    /// A datagram that has arrived before arrives again; what comes of it is delivered.
+    /// Replays a recorded datagram, and delivers the responses.
     pub fn replay(&mut self, which: usize) {
         self.is_keeping = false;
         let packet = self.kept[which].clone();
@@ -227,7 +227,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.deliver();
     }
 
-    /// Loses what is under way and for which this holds.
+    /// Drops the datagrams in flight that match.
     pub fn lose(&mut self, mut lost: impl FnMut(usize, usize, &Message<'_>) -> bool) {
         for _datagram in 0..self.queue.len() {
             let Some(packet) = self.queue.pop_front() else { return };
@@ -239,23 +239,23 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         }
     }
 
-    /// Nothing gets from one of the two to the other any more.
+    /// Cuts the link in both directions.
     pub fn cut(&mut self, one: usize, other: usize) {
         self.cut[one][other] = true;
         self.cut[other][one] = true;
     }
 
-    /// Nothing gets from the first to the second any more; the other way is as it was.
+    /// Cuts the link from the first node to the second only.
     pub fn cut_one_way(&mut self, from: usize, to: usize) {
         self.cut[from][to] = true;
     }
 
-    /// Nobody hears this node, and it hears nobody.
+    /// Cuts all links of this node.
     pub fn isolate(&mut self, place: usize) {
         (0..N).for_each(|other| self.cut(place, other));
     }
 
-    /// The two hear each other again.
+    /// Restores the link in both directions.
     pub fn join(&mut self, one: usize, other: usize) {
         self.cut[one][other] = false;
         self.cut[other][one] = false;
@@ -266,12 +266,12 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.cut = [[false; N]; N];
     }
 
-    /// The process of a node ends; what is under way to it is lost.
+    /// Stops a node. Datagrams in flight to it are lost.
     pub fn stop(&mut self, place: usize) {
         self.runs[place] = false;
     }
 
-    /// A node that has not run yet does so now, or one that was stopped goes on as it was.
+    /// Starts a node that has not run yet, or resumes a stopped one.
     pub fn resume(&mut self, place: usize) {
         self.runs[place] = true;
     }
@@ -281,7 +281,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.nodes.iter().zip(self.runs).filter_map(|(node, runs)| runs.then_some(node))
     }
 
-    /// The node that leads in the highest term in which any running node leads.
+    /// The running leader with the highest term.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         (0..N)
@@ -301,7 +301,7 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
         self.nodes.iter().map(|node| node.raft.term()).max().unwrap_or_default()
     }
 
-    /// The leader takes a command; its datagrams are put on their way.
+    /// Proposes a command on the leader, and queues its datagrams.
     pub fn propose(&mut self, command: &[u8]) -> EntryId {
         let leader = self.leader().expect("there is a leader");
         let entry = self.nodes[leader].raft.propose(command).expect("a leader takes proposals");
@@ -310,13 +310,13 @@ impl<const N: usize, const KEPT: usize> Network<N, KEPT> {
     }
 }
 
-/// The id of the node at a place.
+/// The id of the node at this position.
 #[must_use]
 pub fn id(place: usize) -> NodeId {
     NodeId(u32::try_from(place).expect("a few") + 1)
 }
 
-/// A node that holds nothing.
+/// A blank node.
 #[inline(never)]
 fn blank(seed: u64, count: usize, options: &Options) -> Driver {
     let others = others(options.id, u32::try_from(count).expect("a few"));

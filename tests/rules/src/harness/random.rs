@@ -4,12 +4,12 @@ use core::convert::Infallible;
 
 use rand_core::TryRng;
 
-/// splitmix64: eight bytes of state, and good enough to draw time-outs and incarnations.
+/// splitmix64: eight bytes of state, and good enough to draw timeouts and incarnations.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The sequence that this seed names.
+    /// The sequence for this seed.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed)
@@ -24,7 +24,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// Whether something happens that happens so many times in a hundred.
+    /// Returns true with this probability, in percent.
     pub const fn happens(&mut self, percent: u64) -> bool {
         self.next() % 100 < percent
     }

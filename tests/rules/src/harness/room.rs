@@ -1,5 +1,5 @@
-//! A log's memory, of which a rule may use less than there is: so that rules about small logs need
-//! no code of their own on a microcontroller.
+//! Log memory that a rule can limit, so that rules about small logs need no extra code on a
+//! microcontroller.
 
 use coracle::{Memory, Slot};
 
@@ -12,20 +12,20 @@ pub struct Room<const BYTES: usize, const SLOTS: usize> {
     slot_count: usize,
 }
 
-/// What nearly every rule needs.
+/// The default size.
 pub type Small = Room<640, 32>;
 
-/// What a working member needs (encoding). It is lent to the node, since it is large.
+/// The size that a working member needs. It is lent to the node, since it is large.
 pub type Large = Room<4096, 256>;
 
 impl<const BYTES: usize, const SLOTS: usize> Room<BYTES, SLOTS> {
-    /// All that there is, unused.
+    /// The whole memory, zeroed.
     #[must_use]
     pub const fn fresh() -> Self {
         Self { bytes: [0; BYTES], slots: [Slot::ZERO; SLOTS], byte_count: BYTES, slot_count: SLOTS }
     }
 
-    /// Only so many bytes and slots of it.
+    /// Limits it to these bytes and slots.
     #[must_use]
     pub fn limited(byte_count: usize, slot_count: usize) -> Self {
         assert!(byte_count <= BYTES && slot_count <= SLOTS, "there is no such room");
@@ -33,7 +33,7 @@ impl<const BYTES: usize, const SLOTS: usize> Room<BYTES, SLOTS> {
     }
 }
 
-/// What a log keeps there would fill pages.
+/// The contents would fill pages.
 impl<const BYTES: usize, const SLOTS: usize> core::fmt::Debug for Room<BYTES, SLOTS> {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         write!(f, "Room({}, {})", self.byte_count, self.slot_count)

@@ -1,9 +1,9 @@
-//! Entries in their one encoding, written and read here a second time, so that a change of the
-//! encoding in the core cannot go unnoticed.
+//! An independent implementation of the entry encoding, so that any change to the core's is
+//! noticed.
 
 use coracle::{EntryKind, Member, encode_members};
 
-/// The bytes that a run of a test may have.
+/// The maximum size of a test's run.
 const RUN_BYTES: usize = 448;
 
 /// Consecutive encoded entries.
@@ -72,7 +72,7 @@ pub fn configuration(members: &[Member]) -> heapless::Vec<u8, 128> {
     bytes
 }
 
-/// The entries of a run: term, kind, data, and the bytes of all that.
+/// Parses a run into each entry's term, kind, data and encoded bytes.
 pub fn entries(run: &[u8]) -> impl Iterator<Item = (u64, EntryKind, &[u8], &[u8])> {
     let mut rest = run;
     core::iter::from_fn(move || {

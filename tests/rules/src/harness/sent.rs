@@ -1,4 +1,4 @@
-//! What a node has sent: whole datagrams, read back through the one decoder.
+//! The datagrams that a node has sent, decoded with the core's decoder.
 
 use coracle::Checksum;
 use coracle::Members;
@@ -11,29 +11,29 @@ use coracle::wire::{self, Header};
 
 use super::DATAGRAM;
 
-/// The most datagrams that a test looks at in one go, and their bytes.
+/// The capacity, in datagrams and in bytes.
 const MOST: usize = 20;
 const MOST_BYTES: usize = 1792;
 
 /// The kind of a request for a promise, and of its grant.
 pub const PROMISE: u8 = 21;
 
-/// The datagrams that left, in order.
+/// The datagrams sent, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Sent {
-    /// Whom each is for, and where it ends in the bytes.
+    /// Each one's recipient, and its end offset in the bytes.
     datagrams: heapless::Vec<(NodeId, usize), MOST>,
     bytes: heapless::Vec<u8, MOST_BYTES>,
     /// The bodies of requests for promises, and of grants.
     promises: heapless::Vec<(NodeId, heapless::Vec<u8, 12>), 2>,
 }
 
-/// One that left.
+/// A sent datagram.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagram<'a> {
-    /// Where it goes.
+    /// The recipient.
     pub to: NodeId,
-    /// All of it.
+    /// The whole datagram.
     pub bytes: &'a [u8],
 }
 
@@ -51,7 +51,7 @@ macro_rules! accessors {
 }
 
 impl Sent {
-    /// Nothing yet.
+    /// An empty list.
     #[must_use]
     pub const fn new() -> Self {
         Self {
@@ -61,14 +61,14 @@ impl Sent {
         }
     }
 
-    /// One more. It must be a datagram that its receiver can read.
+    /// Adds a datagram, which must be decodable.
     pub fn push(&mut self, to: NodeId, bytes: &[u8]) {
         if let [_, PROMISE, .., _, _, _, _] = bytes {
             let body = heapless::Vec::from_slice(&bytes[wire::HEADER_BYTES..bytes.len() - 4]);
             self.promises.retain(|(other, _)| *other != to);
             self.promises.push((to, body.expect("it is short"))).expect("two voters are asked");
         }
-        // What members tell each other beside messages is seen in whole clusters only.
+        // Kinds that are not a `Message` are checked only in complete clusters.
         if matches!(bytes, [_, 18..=22, ..]) {
             return;
         }
@@ -85,13 +85,13 @@ impl Sent {
         self.promises.iter().filter(move |(other, _)| *other == to).map(|(_, body)| &body[..])
     }
 
-    /// Whether nothing left.
+    /// Whether nothing was sent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.datagrams.is_empty()
     }
 
-    /// How many left.
+    /// The number of datagrams sent.
     #[must_use]
     pub fn count(&self) -> usize {
         self.datagrams.len()
@@ -107,7 +107,7 @@ impl Sent {
         })
     }
 
-    /// Whether anything left for this node.
+    /// Whether anything was sent to this node.
     #[must_use]
     pub fn has_to(&self, to: NodeId) -> bool {
         self.datagrams.iter().any(|(receiver, _)| *receiver == to)

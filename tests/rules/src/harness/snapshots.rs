@@ -1,4 +1,4 @@
-//! The snapshots of a node's medium: the one that it keeps, and the one that it gathers.
+//! The snapshots in a node's storage: the stored one, and the staged one.
 
 use coracle::{
     BadSnapshot, Checksum, Full, Head, Piece, Seal, Sink, SnapshotName, Source, Summary,
@@ -6,21 +6,21 @@ use coracle::{
 
 use super::MEMBERS;
 
-/// The most bytes that a snapshot has here.
+/// The maximum size of a snapshot.
 pub const SNAPSHOT_BYTES: usize = 420;
 
 /// Two areas, one for each snapshot.
 #[derive(Clone, Debug)]
 pub struct Snapshots {
-    /// The bytes of the snapshot that is kept.
+    /// The bytes of the stored snapshot.
     pub kept: heapless::Vec<u8, SNAPSHOT_BYTES>,
-    /// The bytes of the one that is gathered.
+    /// The bytes of the staged snapshot.
     pub staged: [u8; SNAPSHOT_BYTES],
-    /// How many bytes follow what a state here takes.
+    /// The number of padding bytes after the state.
     pub padding: usize,
     /// Whether there is room for either.
     pub has_room: bool,
-    /// The last snapshot that took the place of the node's state.
+    /// The last snapshot installed.
     pub installed: Option<SnapshotName>,
 }
 
@@ -37,7 +37,7 @@ impl Default for Snapshots {
 }
 
 impl Snapshots {
-    /// Keeps a snapshot that begins with what `head` writes, of a state of these two numbers.
+    /// Stores a snapshot with the header that `head` writes, and a state of these two numbers.
     pub fn save(
         &mut self,
         head: impl FnOnce(&mut dyn Sink) -> Result<(), Full>,
@@ -52,7 +52,7 @@ impl Snapshots {
         Some(summary(&self.kept))
     }
 
-    /// Keeps a piece beside it; whether there is room.
+    /// Stages a piece. Returns whether it fitted.
     pub fn stage(&mut self, piece: &Piece<'_>) -> bool {
         let Ok(offset) = usize::try_from(piece.offset) else { return false };
         let place =
@@ -64,7 +64,7 @@ impl Snapshots {
         true
     }
 
-    /// Reads what was gathered, if it has the sum that its name says: whether it can be taken.
+    /// Reads the staged snapshot, and returns whether it is valid and matches its name's checksum.
     pub fn read_staged(
         &self,
         name: SnapshotName,
@@ -74,12 +74,12 @@ impl Snapshots {
         (summary(bytes).checksum == name.checksum).then(|| read(bytes))
     }
 
-    /// Whether what is gathered begins with a head that can be taken.
+    /// Whether the staged snapshot starts with a valid header.
     pub fn has_head(&self) -> bool {
         Head::<MEMBERS>::read(&mut &self.staged[..]).is_ok()
     }
 
-    /// What was gathered takes the place of what is kept.
+    /// Replaces the stored snapshot with the staged one.
     pub fn install(&mut self, name: SnapshotName) {
         let length = usize::try_from(name.length).expect("a small snapshot");
         self.kept.clear();
@@ -88,7 +88,7 @@ impl Snapshots {
     }
 }
 
-/// Writes a state of two numbers and so many bytes more.
+/// Writes a state of two numbers and this many extra bytes.
 pub fn write_state(sink: &mut dyn Sink, state: [u64; 2], padding: usize) -> Result<(), Full> {
     for word in state {
         sink.write(&word.to_le_bytes())?;
@@ -96,10 +96,10 @@ pub fn write_state(sink: &mut dyn Sink, state: [u64; 2], padding: usize) -> Resu
     (0..padding).try_for_each(|place| sink.write(&[place.to_le_bytes()[0]]))
 }
 
-/// Length and sum of a snapshot.
+/// The length and checksum of a snapshot.
 #[must_use]
 pub fn summary(bytes: &[u8]) -> Summary {
-    // The seal of a datagram is the same sum.
+    // A datagram's seal is the same checksum.
     let mut sum = [0; 4];
     Checksum.seal(bytes, &mut sum);
     let length = u64::try_from(bytes.len()).expect("a small snapshot");

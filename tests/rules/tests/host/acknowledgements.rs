@@ -48,7 +48,7 @@ fn only_a_node_whose_epoch_lives_ends_a_session_of_another() {
         cluster.ask(place, 1, command(session, 1, &[10]));
         assert_eq!(cluster.told(), Some(Told::Expired));
 
-        // The others are gone, though it still believes in its leader, or that it leads.
+        // The others are gone, although it still trusts its leader or its own leadership.
         cluster.is_cut[place] = true;
         cluster.ask(place, 1, command(session, 1, &[10]));
         assert_eq!(cluster.told(), None);

@@ -1,4 +1,4 @@
-//! How nodes come into an epoch, who is taken in there, and when it is given up.
+//! How nodes join an epoch, who is added to it, and when it is abandoned.
 
 use coracle::message::{BootReply, HELLO_PADDING, Hello, HelloReply, Message, Standing};
 use coracle::{
@@ -13,7 +13,7 @@ use coracle_rules::harness::{
 
 type Happens = fn(&mut Bench);
 
-/// Another life of a node than the members name.
+/// An incarnation that differs from the one in the configuration.
 fn life(id: NodeId, which: u64) -> MemberId {
     MemberId { id, incarnation: Incarnation(0xabcd_0000 + which) }
 }
@@ -56,7 +56,7 @@ fn lose_the_others(bench: &mut Bench) {
     }
 }
 
-/// One that is silent may hear a leader by now: what was said before that says nothing of it.
+/// A silent node may hear a leader by now, so its earlier answers prove nothing.
 #[test]
 fn an_epoch_is_dead_only_after_two_rounds_in_a_row_that_all_have_answered() {
     let mut bench = Bench::follower(&[1, 1]);
@@ -128,7 +128,7 @@ fn a_node_leaves_a_dead_epoch_only_if_it_holds_nothing_of_it() {
     }
 }
 
-/// One that waits to be added hears from its leader; once it is a member it has to ask like any other.
+/// A joining node waits to hear from its leader. Once it is a member, it asks like any other.
 #[test]
 fn a_node_that_was_started_to_join_looks_for_the_others_once_it_is_a_member() {
     for is_named in [true, false] {
@@ -207,7 +207,7 @@ fn a_life_that_cannot_be_taken_in_is_asked_again_after_an_election_timeout() {
     }
 }
 
-/// Where answers take longer than a round, no round would ever be answered.
+/// If replies take longer than a round, no round would ever complete.
 #[test]
 fn rounds_of_hellos_are_longer_after_late_answers_and_then_shorter_again() {
     let late = [
@@ -256,7 +256,7 @@ fn in_a_long_round_those_that_have_answered_are_asked_again_too() {
     assert_eq!(hellos, 3);
 }
 
-/// The one that was named has gone, and would never accept.
+/// The listed incarnation is gone, and would never accept.
 #[test]
 fn a_proposal_is_given_up_when_another_life_answers_for_a_member() {
     let mut bench = Bench::blank_coordinator(3);
@@ -276,7 +276,7 @@ fn whole(bench: &Bench, is_durable: bool) -> Member {
     Node::new(bench.raft.clone(), Medium::that_keeps(is_durable), Sum::default())
 }
 
-/// Each of its restarts would claim it, and an empty cluster could begin beside the old one.
+/// Every restart would claim a first start, and an empty cluster could form beside the old one.
 #[test]
 fn a_node_that_stores_nothing_is_in_no_first_start() {
     for is_durable in [true, false] {

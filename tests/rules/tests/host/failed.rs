@@ -1,4 +1,4 @@
-//! A node that finds one of its invariants broken: it says so once, and has no part in anything from then on.
+//! A node with a broken invariant reports it once, and then takes no further part.
 
 use coracle::{
     ChangeError, Configuration, Dropped, FoundAloneError, Head, Index, Output, ProposeError,
@@ -6,7 +6,7 @@ use coracle::{
 };
 use coracle_rules::harness::{Bench, DATAGRAM, Forged, ONE, at, heartbeat, vote};
 
-/// Its program says that a snapshot is installed, and means another one than the leader has sent.
+/// The driver reports that it installed a snapshot other than the leader's.
 fn with_another_snapshot() -> Bench {
     let mut bench = Bench::follower(&[1]);
     let snapshot = Forged::new(bench.epoch, at(1, 9), Index(1), &bench.voters, [1, 2], 0);

@@ -1,5 +1,5 @@
-//! A search through all states of a cluster takes two nodes with one fingerprint for the same. So whatever a node
-//! remembers must be in it, but for what is named here.
+//! Model checkers treat nodes with equal fingerprints as one. So the fingerprint must cover all of
+//! a node's state, except the fields listed here.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -13,7 +13,8 @@ use coracle_rules::harness::{
     timeout_now, vote, voters,
 };
 
-/// Reports, randomness, estimates of round trips, times that may be past, and numbers that count in relation to others.
+/// Reports, randomness, round-trip estimates, times that may have passed, and numbers that matter
+/// only relative to others.
 const LEFT_OUT: [&str; 14] = [
     "other_cluster",
     "rolled_back",
@@ -54,7 +55,7 @@ fn leaders_that_have_sent_different_parts_of_a_snapshot_have_different_fingerpri
     walk(behind(4), 300);
 }
 
-/// Else a search would take each moment for another state.
+/// Otherwise a search would treat every instant as a new state.
 #[test]
 fn what_happens_later_makes_no_other_fingerprint() {
     let prints = [0, 1, 7].map(|later| {
@@ -66,7 +67,7 @@ fn what_happens_later_makes_no_other_fingerprint() {
     assert_eq!(prints, [prints[0]; 3]);
 }
 
-/// What is rare in random histories: each of these nodes differs from the other one in a single thing.
+/// Cases that random histories rarely reach: each pair of nodes differs in one detail.
 #[test]
 fn a_single_thing_that_a_node_remembers_makes_another_fingerprint() {
     let life = |id, which| MemberId { id, incarnation: coracle::Incarnation(which) };
@@ -120,7 +121,7 @@ fn a_single_thing_that_a_node_remembers_makes_another_fingerprint() {
     });
 }
 
-/// Two clones to which almost the same happens.
+/// Two clones with almost the same history.
 fn differ(what: &str, bench: &Bench, happens: impl Fn(&mut Bench, u64)) {
     let prints = [0, 1].map(|which| {
         let mut bench = bench.clone();
@@ -131,7 +132,7 @@ fn differ(what: &str, bench: &Bench, happens: impl Fn(&mut Bench, u64)) {
     assert_ne!(prints[0], prints[1], "{what}");
 }
 
-/// Lets random things happen to clones of a node, and to clones of those.
+/// Applies random events to clones of a node, and to their clones.
 fn walk<M: Memory + Clone + Debug>(bench: Bench<M>, steps: usize) {
     let mut dice = Random::new(1);
     let mut states = vec![State { bench, nonce: Nonce(1), now: 0 }];
@@ -142,7 +143,7 @@ fn walk<M: Memory + Clone + Debug>(bench: Bench<M>, steps: usize) {
         state.happen(&mut dice);
         let print = state.bench.raft.fingerprint();
         let text = remembered(&format!("{:?}", state.bench.raft));
-        // What is due at some time may be written down as that time.
+        // A deadline may be stored as an absolute time.
         match known.get(&(state.now, print)) {
             Some(other) if other != &text => {
                 let fields = other.split(", ").zip(text.split(", "));
@@ -159,7 +160,7 @@ fn walk<M: Memory + Clone + Debug>(bench: Bench<M>, steps: usize) {
     assert!(known.len() > steps / 10, "{} states", known.len());
 }
 
-/// What a node says of itself, without the fields that are left out.
+/// The node's debug output, without the excluded fields.
 fn remembered(text: &str) -> String {
     let (mut kept, mut rest) = (String::new(), text);
     while let Some(colon) = rest.find(':') {
@@ -173,7 +174,7 @@ fn remembered(text: &str) -> String {
     kept + rest
 }
 
-/// What follows a value.
+/// The text after a value.
 fn skip(value: &str) -> &str {
     let mut depth = 0;
     let end = value.bytes().position(|byte| {

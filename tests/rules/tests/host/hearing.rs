@@ -1,4 +1,4 @@
-//! What a node makes of single messages: from whom they are, whether they can be, and what it answers.
+//! How a node handles single messages: their sender, their plausibility, and its reply.
 
 use coracle::message::{Append, AppendOutcome, ChunkOutcome, Message, Want};
 use coracle::wire::{self, ClientRoute, Header, Introduction, Route};
@@ -39,7 +39,7 @@ fn a_driver_learns_from_a_datagram_which_member_has_sent_it() {
     assert_eq!(bench.raft.sender(&[1, 2, 3]), None);
 }
 
-/// What is committed is the same at every leader, so this one is none.
+/// All leaders agree on committed entries, so this sender cannot be one.
 #[test]
 fn an_append_that_contradicts_what_is_committed_is_not_answered() {
     let mut bench = Bench::follower(&[1, 1, 1]);
@@ -55,7 +55,7 @@ fn an_append_that_contradicts_what_is_committed_is_not_answered() {
     assert_eq!(bench.raft.counters().impossible, 2);
 }
 
-/// Heartbeats come with chunks, and an answer that waits is replaced by the next one.
+/// Heartbeats accompany chunks, and a newer reply replaces a pending one.
 #[test]
 fn while_a_snapshot_comes_heartbeats_are_answered_with_how_much_is_there() {
     let mut bench = Bench::follower(&[1]);
@@ -71,7 +71,7 @@ fn while_a_snapshot_comes_heartbeats_are_answered_with_how_much_is_there() {
     let one = ChunkOutcome::Taken { upto: 1, taken: 0 };
     assert_eq!(beat(&mut bench, 1), (Some((true, one)), false));
     let mut full = bench.clone();
-    // Its medium has no room for the rest.
+    // Its storage has no space for the rest.
     full.snapshots.has_room = false;
     let refusal = full.answers(ONE, snapshot.chunk(1, 64, 1)).chunk_reply_to(ONE);
     assert_eq!(refusal.map(|reply| reply.outcome), Some(ChunkOutcome::TooLarge));
@@ -104,7 +104,7 @@ fn a_witness_acknowledges_the_last_entry_that_a_leader_of_the_term_has_shown_it(
         (at(1, 9), shows(2, at(2, 4), nothing, &[]), Some(4)),
         (at(1, 9), shows(2, at(0, 0), nothing, &[]), Some(0)),
         (at(1, 3), shows(2, at(1, 9), nothing, &[]), Some(0)),
-        // This is said to a server.
+        // This message is meant for a server.
         (at(0, 0), shows(2, at(2, 5), Index(1), &[]), None),
         (at(0, 0), shows(2, at(0, 0), nothing, run.bytes()), None),
     ] {
@@ -114,7 +114,8 @@ fn a_witness_acknowledges_the_last_entry_that_a_leader_of_the_term_has_shown_it(
     }
 }
 
-/// An entry of an earlier term may lie behind the one that it is shown, and says nothing of that.
+/// An entry of an earlier term may have a higher index than the one shown, and proves nothing about
+/// it.
 #[test]
 fn a_witness_acknowledges_nothing_that_it_has_not_stored() {
     for seen in [at(0, 0), at(1, 3), at(1, 9), at(2, 3)] {
@@ -170,7 +171,7 @@ fn a_candidate_that_a_majority_has_refused_does_not_wait_for_late_votes() {
     assert_eq!([waits(0) - waits(1), waits(0) - waits(2)], [0, 3 * 20]);
 }
 
-/// Three heartbeats, counted by the slowest clock instead of the quickest, and less one tick for each clock.
+/// Three heartbeats on the slowest clock instead of the fastest, less one tick per clock.
 #[test]
 fn a_lease_is_as_long_as_the_drift_of_clocks_allows() {
     for (drift, length) in [(0, 149_998), (1, 149_698), (100, 122_725), (300, 80_767)] {
@@ -224,7 +225,7 @@ fn answers_that_are_late_or_cannot_be_are_counted_and_change_nothing() {
     assert_eq!(bench.raft.fingerprint(), before);
 }
 
-/// Counters are what an operator judges a cluster by.
+/// Operators judge a cluster by its counters.
 #[test]
 fn what_did_not_happen_is_not_counted() {
     let mut bench = Bench::leader(&[1]);
@@ -245,7 +246,8 @@ fn what_did_not_happen_is_not_counted() {
     assert_eq!((writes, bench.raft.counters().late_receipts), (0, 0), "it came in time");
 }
 
-/// The first question may be lost. Where the link is slow, many more would be under way before an answer can come.
+/// The first request may be lost. On a slow link, many more would otherwise be in flight before a
+/// reply can arrive.
 #[test]
 fn a_follower_repeats_its_question_soon_and_then_with_each_heartbeat() {
     let mut bench = Bench::follower(&[1]);

@@ -1,4 +1,4 @@
-//! What a leader knows of others, and what it says of that.
+//! What a leader knows and reports about its followers.
 
 use coracle::message::Message;
 use coracle::wire::{self, Route};
@@ -13,7 +13,7 @@ use coracle_rules::harness::{
 };
 use coracle_rules::limits::based;
 
-/// A follower that was silent may have been restarted: it is addressed in the long form, which leaves less room.
+/// A silent follower may have restarted, so it gets the full header, which leaves less space.
 #[test]
 fn the_largest_command_also_fits_a_datagram_to_a_follower_that_was_silent() {
     let mut bench = based(u64::MAX - 1, u64::MAX - 9_000);
@@ -78,7 +78,7 @@ trait Again {
 }
 
 impl Again for Bench {
-    /// It loses its office, and is elected by node 1, which has its log.
+    /// It steps down, and is elected again by node 1, which has its log.
     fn get_elected_again(&mut self) {
         self.pass_unseen(Ticks(3 * ELECTION_MAX.0));
         let sent = self.get_elected();
@@ -187,7 +187,7 @@ fn a_cluster_is_founded_alone_only_where_terms_and_indices_are_left() {
     let mut blank = Bench::blank(3);
     blank.drive();
     assert_eq!(blank.raft.may_found_alone(blank.epoch), Err(FoundAloneError::Blank));
-    // One that has joined an epoch, and got nothing of it.
+    // A node that has joined an epoch, but holds none of its entries.
     blank.hears(ONE, heartbeat(1, at(1, 5), 0));
     assert_eq!(blank.raft.may_found_alone(blank.epoch), Err(FoundAloneError::Blank));
 }
@@ -284,7 +284,7 @@ fn a_witness_holds_no_log_back() {
     );
 }
 
-/// A short datagram heals the loss of the one before it, which costs bytes that an operator can see.
+/// A short datagram repeats its lost predecessor, which costs bytes that an operator can see.
 #[test]
 fn entries_that_are_sent_again_with_new_ones_are_counted() {
     let mut bench = Bench::leader(&[1]);
@@ -300,7 +300,8 @@ fn entries_that_are_sent_again_with_new_ones_are_counted() {
     }
 }
 
-/// It has heard nothing of the other server in its election, and need not wait for it another election timeout.
+/// It did not hear the other server during its election, so it need not wait another election
+/// timeout.
 #[test]
 fn a_leader_that_was_elected_with_a_witness_alone_goes_on_at_once() {
     for is_small in [false, true] {

@@ -1,5 +1,5 @@
-//! Entries that voters lend to a candidate: what is asked for, who answers, and what a late answer does. These
-//! two messages are no part of the interface, so their bytes are written here as `core/WIRE.md` says.
+//! Lending entries to a candidate: the request, who answers, and late answers. These two messages
+//! are not public, so they are encoded here as `core/WIRE.md` specifies.
 
 use coracle::message::{Append, Message, VoteReply};
 use coracle::wire::{self, Header, Route};
@@ -13,7 +13,7 @@ use coracle_rules::harness::{
 const ASK: u8 = 19;
 const LEND: u8 = 20;
 
-/// The node gets one of the two from a peer.
+/// Delivers one of the two messages from a peer.
 fn hears(bench: &mut Bench, from: NodeId, kind: u8, body: &[u8]) {
     assert!(bench.hears_kind(from, kind, body));
 }
@@ -29,7 +29,7 @@ pub fn sent(bench: &mut Bench, to: NodeId, kind: u8) -> Vec<Vec<u8>> {
     bodies
 }
 
-/// Numbers as a body has them.
+/// Encodes numbers as in a body.
 fn numbers(ids: &[EntryId]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for mut number in ids.iter().flat_map(|id| [id.term.0, id.index.0]) {
@@ -91,7 +91,7 @@ fn a_voter_lends_what_a_candidate_lacks_and_only_then() {
     let mut hearing = bench.clone();
     hearing.answers(THREE, heartbeat(3, at(2, 3), 2));
     assert!(!answers(&hearing, 3, at(1, 1)), "it hears a leader");
-    // What was committed up to where the log begins now must be in the candidate's.
+    // The candidate must already hold the entries that the lender has compacted.
     hearing.compact();
     hearing.pass_unseen(ELECTION_MIN);
     hearing.answers(ONE, pre_vote(1, at(0, 0)));
@@ -218,7 +218,7 @@ fn lent_entries_may_begin_before_those_that_the_candidate_keeps() {
     assert_eq!(bench.raft.last(), at(2, 4));
 }
 
-/// Lent entries may name another life of a node that has voted already.
+/// Lent entries may name another incarnation of a node that has voted already.
 #[test]
 fn a_vote_does_not_count_for_the_life_that_has_taken_the_place_of_its_voter() {
     let (mut bench, term) = refused_by_one(Bench::of(5, 2, None, &[1, 1, 1]));
@@ -272,7 +272,7 @@ fn a_late_loan_changes_nothing() {
 fn a_candidate_asks_further_back_until_the_logs_agree_and_not_again() {
     let (mut bench, term) = candidate();
     let last = at(1, 3);
-    // The other log has (1, 2) last that can be the same, and then nothing behind that.
+    // The last entry that may match in the other log is (1, 2), and nothing follows it.
     for (prev, asked) in
         [(at(1, 2), Some(at(1, 2))), (at(1, 2), None), (at(1, 3), None), (at(1, 1), Some(at(1, 1)))]
     {
@@ -280,7 +280,7 @@ fn a_candidate_asks_further_back_until_the_logs_agree_and_not_again() {
         let asks: Vec<_> = asked.map(|behind| ask(term, last, behind)).into_iter().collect();
         assert_eq!(sent(&mut bench, ONE, ASK), asks, "{prev:?}");
     }
-    // An entry that it lacks is no place to go on from.
+    // It cannot continue from an entry that it lacks.
     let run = bench.run(3, &[2]);
     hears(&mut bench, ONE, LEND, &lend(term, last, at(2, 2), run.bytes()));
     assert_eq!(bench.raft.last(), last);
@@ -288,8 +288,8 @@ fn a_candidate_asks_further_back_until_the_logs_agree_and_not_again() {
     assert_eq!(bench.raft.last(), at(2, 3), "what it had there was neither committed nor can be");
 }
 
-/// A leader counts itself like a follower: with what its medium has. In a log with little room the first entry of a
-/// term waits for a majority.
+/// A leader counts only its durable entries, like a follower's. In a nearly full log, a term's
+/// first entry waits for a majority.
 #[test]
 fn a_leader_that_has_not_stored_lent_entries_does_not_begin_its_term_in_a_full_log() {
     let mut members = voters(3);
@@ -329,14 +329,15 @@ fn a_leader_that_has_not_stored_lent_entries_does_not_begin_its_term_in_a_full_l
     }
 }
 
-/// How many rounds of pre-votes come before node 2 stands, if the answers to the first one take this long.
+/// The number of pre-vote rounds before node 2 campaigns, if the first round's replies take this
+/// long.
 fn rounds(first_takes: Ticks, has_rival: bool) -> u64 {
     let mut bench = Bench::follower(&[1]);
     bench.campaign();
     bench.pass_unseen(first_takes);
     for round in 1..20 {
         if has_rival {
-            // Of two equal logs that of the lower id is to win.
+            // With equal logs, the lower id should win.
             bench.answers(ONE, pre_vote(2, at(1, 1)));
         }
         bench.may_hear(THREE, pre_granted_in(1, round));
@@ -355,7 +356,7 @@ fn a_node_lets_another_one_stand_first_for_three_rounds_at_most() {
     assert_eq!([rounds(Ticks(0), true), rounds(slow, true)], [4, 5]);
 }
 
-/// Else a node could stand with the word of others who gave it before the network was cut.
+/// Otherwise a node could campaign on pre-votes granted before the network was cut.
 #[test]
 fn a_round_of_pre_votes_takes_nothing_over_from_the_one_before() {
     let (mut bench, term) = in_vain(Bench::follower_of_five(&[1]));

@@ -1,4 +1,4 @@
-//! The cluster's time, on a node that is a cluster by itself.
+//! Cluster time, on a single-node cluster.
 
 use coracle::{
     BadSnapshot, Checksum, Era, Event, Full, Moment, Node, Platform, ProposeError, RoleName, Sink,
@@ -18,7 +18,7 @@ impl Platform for Board {
     type Address = u8;
 }
 
-/// All that it knows is time.
+/// A state machine that only records time.
 struct Clock(Era, Vec<Time>);
 
 impl StateMachine for Clock {
@@ -60,7 +60,7 @@ impl StateMachine for Clock {
     }
 }
 
-/// Else a command could be of an earlier time than the one before it.
+/// Otherwise a command could have an earlier time than its predecessor.
 #[test]
 fn a_new_leader_gives_no_command_a_time_before_it_has_applied_those_of_earlier_leaders() {
     let mut raft = Bench::of_one(&[1]).raft.clone();

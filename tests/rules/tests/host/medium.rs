@@ -1,4 +1,4 @@
-//! When a leader whose storage ails leaves leading to another member.
+//! When a leader with unhealthy storage transfers leadership.
 
 use coracle::{Address, Change, Index, ProposeError};
 use coracle_rules::harness::cluster::Cluster;
@@ -7,17 +7,17 @@ use coracle_rules::harness::{
     THREE, matched, member, sizes,
 };
 
-/// How many heartbeats a medium may ail, and how long the next attempt waits if nobody has taken over.
+/// The stall timeout in heartbeats, and the delay after a failed transfer.
 const PATIENCE: u64 = 4 * ELECTION_MAX.0 / HEARTBEAT.0;
 const PAUSE: u64 = 4 * PATIENCE;
-/// After how many heartbeats any other transfer has failed.
+/// The timeout of any other transfer, in heartbeats.
 const TRANSFER: u64 = ELECTION_MIN.0.div_ceil(HEARTBEAT.0) + 1;
 
 fn is_told(sent: &Sent) -> bool {
     sent.timeout_now_to(ONE).is_some() || sent.timeout_now_to(THREE).is_some()
 }
 
-/// In which heartbeats a leader tells another member to stand, while this happens in each.
+/// The heartbeats in which a leader orders a campaign, with this action in each.
 fn orders(bench: &mut Bench, beats: u64, mut each: impl FnMut(&mut Bench)) -> Vec<u64> {
     let mut told = Vec::new();
     for beat in 0..beats {
@@ -32,7 +32,8 @@ fn orders(bench: &mut Bench, beats: u64, mut each: impl FnMut(&mut Bench)) -> Ve
     told
 }
 
-/// How many times its patience a leader waits between two attempts. An order is repeated with each heartbeat of one.
+/// The delay between two attempts, in stall timeouts. Within an attempt, the order is repeated on
+/// every heartbeat.
 fn pauses(told: &[u64]) -> Vec<u64> {
     let again = told.windows(2).filter(|two| two[1] > two[0] + 10).map(|two| two[1]);
     let first: Vec<_> = told.first().copied().into_iter().chain(again).collect();
@@ -50,7 +51,7 @@ fn a_leader_whose_medium_hangs_asks_for_a_successor_and_after_a_pause_again() {
     assert_eq!(pauses(&told), [4, 4, 4], "{told:?}");
 }
 
-/// All media may be full: then leadership would go round for ever.
+/// Every member's storage may be full, and leadership would then circulate forever.
 #[test]
 fn a_leader_whose_medium_is_full_asks_for_a_successor_less_and_less_often() {
     let mut bench = Bench::leader(&[1]);
@@ -58,7 +59,7 @@ fn a_leader_whose_medium_is_full_asks_for_a_successor_less_and_less_often() {
     assert_eq!(pauses(&told), [4, 8, 16, 32, 64, 64], "{told:?}");
 }
 
-/// Then it has nothing to do with the time before.
+/// The earlier delay no longer applies then.
 #[test]
 fn a_leader_whose_medium_was_well_for_long_asks_as_if_for_the_first_time() {
     for (well_until, expected) in [(11, [11, 8]), (13, [13, 4])] {
@@ -73,7 +74,7 @@ fn a_leader_whose_medium_was_well_for_long_asks_as_if_for_the_first_time() {
     }
 }
 
-/// So not all media are full, and leadership does not go round for ever.
+/// So not every storage is full, and leadership does not circulate forever.
 #[test]
 fn a_leader_whose_medium_had_room_meanwhile_pauses_no_longer_than_at_first() {
     let mut bench = Bench::leader(&[1]);
@@ -121,7 +122,7 @@ fn nobody_is_asked_to_succeed_who_has_written_no_more() {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
     bench.propose(b"x");
-    // They answer heartbeats, and their media hang too.
+    // They answer heartbeats, but their storage hangs too.
     for _ in 0..2 * PATIENCE {
         let sent = bench.beats();
         assert!(!is_told(&sent));
@@ -134,7 +135,7 @@ fn nobody_is_asked_to_succeed_who_has_written_no_more() {
     assert_eq!(bench.raft.counters().transfers, 0);
 }
 
-/// The successor gets what it lacks from the leader, whose medium need not have it.
+/// The successor gets what it lacks from the leader, whose storage need not have it.
 #[test]
 fn a_member_that_has_written_more_succeeds_though_it_has_not_written_all() {
     let mut bench = Bench::leader(&[1]);
@@ -144,7 +145,7 @@ fn a_member_that_has_written_more_succeeds_though_it_has_not_written_all() {
     assert_eq!(bench.raft.counters().transfers, 1);
 }
 
-/// A leader that has begun a transfer for its medium, to members that lack its last entry.
+/// A leader with stalled storage that has started a transfer, to members that lack its last entry.
 fn handing_over() -> Bench {
     let mut bench = Bench::leader(&[1]);
     bench.persisting = Persisting::Submitted;
@@ -157,7 +158,7 @@ fn handing_over() -> Bench {
     bench
 }
 
-/// For so many heartbeats the others answer, and have not stored the last entry.
+/// For this many heartbeats the others reply, without storing the last entry.
 fn lag(bench: &mut Bench, beats: u64) {
     for _ in 0..beats {
         let sent = bench.beats();
@@ -213,7 +214,7 @@ fn commit(bench: &mut Bench) -> Result<(), ProposeError> {
     Ok(())
 }
 
-/// The log is full for want of a snapshot: nobody can write until the medium has stored it.
+/// The log is full until the snapshot is stored, so nobody can write.
 #[test]
 fn a_leader_that_a_slow_snapshot_holds_up_leaves_leading_to_another_member() {
     let mut most = 0;
@@ -236,7 +237,7 @@ fn a_leader_that_a_slow_snapshot_holds_up_leaves_leading_to_another_member() {
             (0..if fills { most } else { 2 }).for_each(|_| commit(&mut bench).unwrap());
         }
         if fills && !is_refused {
-            // What is no command still finds room.
+            // Entries other than commands still fit.
             let (member, sizes, address) = (member(FOUR), sizes(DATAGRAM_BYTES), Address::EMPTY);
             let learner = Change::Add { member, sizes, address, is_voter: false };
             bench.raft.change(&[learner]).unwrap();
@@ -252,7 +253,7 @@ fn a_leader_that_a_slow_snapshot_holds_up_leaves_leading_to_another_member() {
     assert!(most > 10);
 }
 
-/// A status says so, for there is something that an operator can do about it.
+/// The status reports it, because an operator can act on it.
 #[test]
 fn a_node_is_full_when_commands_find_no_room_since_its_medium_had_none_for_a_snapshot() {
     for (has_room, others, fills, is_full) in [

@@ -1,4 +1,4 @@
-//! What a node makes of a change of the members: who it is to them, and what it knows of them.
+//! How a node handles a membership change: its own role, and what it knows about the others.
 
 use coracle::message::Message;
 use coracle::wire::{self, Route};
@@ -45,7 +45,7 @@ fn a_member_that_lacks_entries_does_not_take_itself_for_removed() {
     }
 }
 
-/// Thesis 4.3: each half of a joint configuration elects, so that a node in either one stands.
+/// Thesis 4.3: both halves of a joint configuration vote, so a node in either may campaign.
 #[test]
 fn a_node_stands_while_either_half_counts_it() {
     for (part, expected) in [
@@ -105,7 +105,7 @@ fn members_are_named_in_an_entry_that_every_member_takes() {
     assert!(taken > 0 && refused > 0, "{taken} were taken, and {refused} refused");
 }
 
-/// How far the log of this life is known to be the leader's.
+/// How far the log of this incarnation is known to be the leader's.
 fn held_by(bench: &Bench, member: MemberId) -> Option<Index> {
     let mut peers = bench.raft.peers();
     peers.find(|peer| peer.member == member).map(|peer| peer.progress.unwrap().matched)
@@ -136,7 +136,7 @@ fn what_a_leader_knows_of_a_member_stays_when_another_life_of_it_joins() {
     assert!(tagged(ONE) && tagged(THREE));
 }
 
-/// What the life before has acknowledged is not on the medium of this one.
+/// The previous incarnation's acknowledgements say nothing about this one's storage.
 #[test]
 fn nothing_is_known_of_a_life_that_comes_in_the_place_of_a_removed_one() {
     let mut bench = Bench::leader(&[1]);
@@ -169,7 +169,7 @@ fn a_new_member_does_not_take_the_place_of_a_leader_that_is_not_named_yet() {
     assert!(bench.drive().append_reply_to(leader.id).is_some());
 }
 
-/// Late answers prove nothing only if no number comes twice.
+/// Late replies are harmless only if no datagram number is reused.
 #[test]
 fn numbers_go_on_for_a_life_whose_place_was_taken_meanwhile() {
     let mut bench = Bench::follower(&[1]);
@@ -192,7 +192,7 @@ fn numbers_go_on_for_a_life_whose_place_was_taken_meanwhile() {
     assert!(Some(newest(&bench.campaign())) > before);
 }
 
-/// Whenever it is added, and though all that there is was sent to it.
+/// This holds whenever it is added, even after it was sent the whole log.
 #[test]
 fn a_recruit_that_has_never_answered_gets_no_vote() {
     for tick in 0..HEARTBEAT.0 {

@@ -57,7 +57,7 @@ fn every_rule_is_in_the_list() {
     assert_eq!(count, coracle_rules::RULES.len());
 }
 
-/// The page of pitfalls says which rules watch over each; those rules must exist.
+/// The page of pitfalls names the rules that cover each; those rules must exist.
 #[test]
 fn the_page_of_pitfalls_names_rules_that_there_are() {
     let page = include_str!("../../README.md");

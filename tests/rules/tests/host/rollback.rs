@@ -1,4 +1,4 @@
-//! Members that went back in time.
+//! Members whose state was rolled back.
 
 use coracle::{Index, Output, Violation};
 use coracle_rules::harness::{

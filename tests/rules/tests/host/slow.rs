@@ -5,7 +5,7 @@ use coracle_rules::harness::{
     Bench, ELECTION_MAX, HEARTBEAT, ONE, at, granted, heartbeat, matched, timeout_now,
 };
 
-/// Who was told to stand has asked nobody before, so it cannot know how long answers take.
+/// A node that was told to campaign ran no pre-vote, so it cannot know how long replies take.
 #[test]
 fn a_leader_hands_over_where_answers_take_long() {
     let mut bench = Bench::follower(&[1]);

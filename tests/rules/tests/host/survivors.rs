@@ -17,7 +17,7 @@ fn with_value(witness: Option<bool>) -> (Cluster<3>, usize) {
     (cluster, leader)
 }
 
-/// The survivor founds a cluster. The others come back, and nothing of theirs counts in it.
+/// The survivor founds a cluster. The others return, and none of their data counts in it.
 fn recovers(mut cluster: Cluster<3>, survivor: usize) {
     cluster.nodes[survivor].found_alone().unwrap();
     cluster.epoch = cluster.nodes[survivor].raft().hard_state().epoch;

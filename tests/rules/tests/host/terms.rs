@@ -1,4 +1,4 @@
-//! What terms say: of proposals, and of nobody who is in the cluster.
+//! What terms reveal about proposals, and implausible terms.
 
 use coracle::message::{Message, ReadReply, ReadRequest};
 use coracle::wire::{Header, Route};
@@ -51,7 +51,7 @@ fn a_term_that_no_cluster_can_have_come_to_is_not_taken() {
     assert_eq!(blank.raft.term(), Term(farthest + 1));
 }
 
-/// A program that has proposed something learns what became of it, also when the log has dropped it.
+/// A proposer learns its entry's outcome, even after the entry is compacted.
 #[test]
 fn the_fate_of_every_proposal_is_told_as_long_as_few_leaders_follow_one_another() {
     let terms = [1, 1, 2, 2, 4, 4, 4, 5, 5];
@@ -100,7 +100,7 @@ fn the_fate_of_every_proposal_is_told_as_long_as_few_leaders_follow_one_another(
     }
 }
 
-/// Each is an entry that is no command, like the one with which a term begins.
+/// Each is an entry other than a command, like the first entry of a term.
 #[test]
 fn changes_of_the_members_do_not_make_a_node_forget_what_became_of_proposals() {
     let mut bench = Bench::follower(&[1, 1]);

@@ -1,4 +1,4 @@
-//! What a leader makes of its witness, node 3, and of the other server, node 1.
+//! How a leader treats its witness, node 3, and the other server, node 1.
 
 use coracle::{Address, Change, LogSize, Part, Sizes, Ticks};
 use coracle_rules::harness::{
@@ -6,7 +6,7 @@ use coracle_rules::harness::{
     member, mismatch, options, voters,
 };
 
-/// A server whose log has so many slots, and these entries.
+/// A server whose log has this many slots, and these entries.
 fn server(slots: usize, terms: &[u64]) -> Bench {
     let mut members = voters(3);
     members.iter_mut().for_each(|server| server.sizes.log = LogSize::new(640, slots));
@@ -14,7 +14,7 @@ fn server(slots: usize, terms: &[u64]) -> Bench {
     Bench::exact(&options(TWO), Small::limited(640, slots), members, (1, None), terms)
 }
 
-/// In a log with little room the first entry of a term waits until a quorum follows: else it might never commit.
+/// In a nearly full log, a term's first entry waits for a quorum. Otherwise it might never commit.
 #[test]
 fn a_leader_with_little_room_begins_its_term_once_its_witness_has_answered() {
     for (witness_answers, server_answers, begins) in
@@ -93,7 +93,7 @@ fn a_witness_that_must_wait_for_more_servers_does_not_hold_up_their_votes() {
     assert_eq!(parts_after_beats(&mut bench)[1], Some(Part::Voter));
 }
 
-/// Half a window is what it lacks under a steady load. To wait for more would hold up every command.
+/// Under steady load it lacks half a window. Waiting for more would delay every command.
 #[test]
 fn a_server_that_was_gone_counts_again_once_it_lacks_little() {
     let mut bench = server(32, &[1]);
@@ -115,7 +115,8 @@ fn a_server_that_was_gone_counts_again_once_it_lacks_little() {
     }
 }
 
-/// It would be gone again with the next heartbeat, and commands would have fewer copies than is said.
+/// It would be marked as gone again on the next heartbeat, and commands would have fewer copies
+/// than reported.
 #[test]
 fn a_server_that_answers_and_stores_nothing_stays_gone() {
     let mut bench = server(32, &[1]);
@@ -136,7 +137,7 @@ fn a_server_that_answers_and_stores_nothing_stays_gone() {
     assert_eq!(answer(before + 1), Some(2));
 }
 
-/// What it would show then may be held by itself alone, and the others could elect nobody.
+/// It might then show an entry that only it holds, and the others could elect nobody.
 #[test]
 fn a_leader_that_does_not_hear_its_witness_shows_it_nothing_new() {
     for (silent_beats, is_shown) in [(0, true), (1, false)] {
