@@ -1,8 +1,8 @@
 //! The gateway's access to the cluster.
 //!
 //! The store's requests go to the member in this process, if there is one. Blocking sessions serve
-//! everything else: backends without a member, locks, backups and monitoring, and all requests during an
-//! outage, because a session can find out and report the cause.
+//! everything else: backends without a member, locks, backups and monitoring, and all requests
+//! during an outage, because a session can find out and report the cause.
 
 mod member;
 mod sessions;

@@ -1,6 +1,6 @@
 //! `/v1/locks`: the locks of `coracle hold`.
 //!
-//! A gateway stands in line only while a request waits. Once the lock is granted it keeps no state:
+//! A gateway queues for a lock only while a request waits. Once the lock is granted it keeps no state:
 //! the holder renews at any node, so the lock ends with the holder and survives the gateway.
 
 use std::sync::Arc;

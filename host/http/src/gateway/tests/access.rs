@@ -1,4 +1,4 @@
-//! Who is heard.
+//! Access control.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -64,7 +64,7 @@ fn pages_of_other_sites_are_refused() {
     {
         assert_eq!(from(&[("origin", origin)]), 403, "{origin}");
     }
-    // What is put into a page of another site, and what its links lead to.
+    // Resources that another site embeds, and pages that it links to.
     assert_eq!(from(&[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "no-cors")]), 403);
     assert_eq!(from(&[("sec-fetch-site", "same-site")]), 403);
     assert_eq!(from(&[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate")]), 200);

@@ -31,7 +31,7 @@ impl Files {
         Self { certificate, _folder: folder }
     }
 
-    /// Writes new ones, and gives what a client must trust.
+    /// Writes a new certificate and key, and returns the certificate to trust.
     fn renew(&self) -> CertificateDer<'static> {
         let (chain, key, der) = made();
         fs::write(&self.certificate.chain, chain).unwrap();
@@ -52,7 +52,7 @@ fn made() -> (String, String, CertificateDer<'static>) {
     (cert.pem(), KeyPair::serialize_pem(&signing_key), cert.der().clone())
 }
 
-/// What a client gets that trusts this certificate only.
+/// The response to a client that trusts only this certificate.
 fn ask_sealed(at: SocketAddr, trusted: &CertificateDer<'static>) -> std::io::Result<String> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.clone()).unwrap();
