@@ -32,7 +32,9 @@ use crate::shared::Shared;
 use crate::{Change, Client, StoreError};
 
 pub use claim::{Claim, ParseClaimError};
-pub use contender::{Contender, Held, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, Stand, Why};
+pub use contender::{
+    Contender, Held, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, SHORTEST_HOLD, Stand, Why,
+};
 pub use date::agreed_date;
 pub use driver::Driver;
 pub use lines::{Line, Standing};
@@ -96,6 +98,13 @@ impl Wish {
     pub fn long_span(self, span: Duration) -> Self {
         Self { span: span.clamp(MIN_HOLD, LONGEST_HOLD), ..self }
     }
+
+    /// Like [`long_span`](Self::long_span), but from [`SHORTEST_HOLD`] on; see
+    /// [`Contender::with_any_span`].
+    #[must_use]
+    pub fn any_span(self, span: Duration) -> Self {
+        Self { span: span.clamp(SHORTEST_HOLD, LONGEST_HOLD), ..self }
+    }
 }
 
 impl Default for Wish {
@@ -134,7 +143,7 @@ impl Client {
         wish: &Wish,
     ) -> Result<(Driver, Option<Watcher>), StoreError> {
         let contender = Contender::new(name, &wish.who, self.session().random(), wish.span)
-            .map(|contender| contender.with_long_span(wish.span));
+            .map(|contender| contender.with_any_span(wish.span));
         let invalid = "the name of a lock has 1 to 128 bytes, and none of them is zero";
         let contender = contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))?;
         self.need_versions()?;

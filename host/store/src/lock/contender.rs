@@ -35,7 +35,7 @@ pub struct Contender {
     /// Why it has no place yet.
     refused: Option<Refusal>,
     /// Why the ordinary attempt found no room, while it retries in the reserve for locks. That
-    /// needs level 3, which older members lack, so it is never the first attempt.
+    /// needs level 3, which older members lack, so only short spans begin with it.
     overflow: Option<Refusal>,
     is_leaving: bool,
 }
@@ -159,6 +159,14 @@ impl Contender {
         Self { span: span.clamp(MIN_HOLD, LONGEST_HOLD), ..self }
     }
 
+    /// Like [`with_long_span`](Self::with_long_span), but from [`SHORTEST_HOLD`] on.
+    ///
+    /// A span below [`MIN_HOLD`] needs level 3. It gets no place while a member is older.
+    #[must_use]
+    pub fn with_any_span(self, span: Duration) -> Self {
+        Self { span: span.clamp(SHORTEST_HOLD, LONGEST_HOLD), ..self }
+    }
+
     /// Returns the next action. Any outstanding request is abandoned.
     pub fn next(&mut self, now: Duration) -> Next {
         if let Some(step) = self.asked.take() {
@@ -178,9 +186,10 @@ impl Contender {
             _ if !pause.is_zero() => return Next::Wait(pause),
             Phase::Begin => {
                 let span = milliseconds(self.span);
-                let lease = match self.overflow {
-                    Some(_) => Command::LockLease { span },
-                    None => Command::Lease { span },
+                let lease = if self.overflow.is_some() || self.span < MIN_HOLD {
+                    Command::LockLease { span }
+                } else {
+                    Command::Lease { span }
                 };
                 (Step::Begin, command(&lease), self.span / 2)
             }
@@ -349,7 +358,9 @@ impl Contender {
     }
 }
 
-/// The minimum span of a lock.
+/// The minimum span of a lock in a cluster of level 3.
+pub const SHORTEST_HOLD: Duration = Duration::from_secs(1);
+/// The minimum span of a lock that members of every version grant.
 pub const MIN_HOLD: Duration = Duration::from_secs(3);
 /// The usual maximum span of a lock. A new epoch grants no lock for this long.
 pub const MAX_HOLD: Duration = Duration::from_secs(10);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::keys::{LOCKS, MARKER, Marker, line, name_of};
-use crate::{Client, StoreError};
+use crate::{Change, Client, StoreError};
 
 /// The queue of one lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,5 +54,22 @@ impl Client {
             Line { name, is_open, places }
         });
         Ok(sorted.collect())
+    }
+
+    /// Releases the places that a dead contender has left in a lock's queue, before they expire.
+    ///
+    /// The next in line may start at once. So `who` must have been unique to that contender, and
+    /// both it and the protected work must be known to have ended.
+    ///
+    /// # Errors
+    /// If the cluster does not answer. The places then expire.
+    pub fn release_places(&mut self, name: &str, who: &str) -> Result<(), StoreError> {
+        let Some(prefix) = line(name) else { return Ok(()) };
+        for place in self.list(prefix, |_| {})?.items {
+            if place.value.whole() == Some(who.as_bytes()) {
+                self.change(&Change::new().delete(place.key))?;
+            }
+        }
+        Ok(())
     }
 }
