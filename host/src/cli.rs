@@ -31,6 +31,8 @@ use crate::node::NodeArguments;
 use crate::print::complain;
 use crate::recover::RecoverArguments;
 use crate::restore::RestoreArguments;
+#[cfg(target_os = "linux")]
+use crate::service::ServiceArguments;
 use crate::setup::init::InitArguments;
 use crate::setup::join::JoinArguments;
 use crate::status::StatusArguments;
@@ -40,7 +42,7 @@ use crate::status::StatusArguments;
 /// coracle keeps data consistent across a few machines, using Raft over UDP, and keeps serving
 /// while a majority of them is up. Try it with `coracle cluster`. For a real cluster, run
 /// `coracle init` on one machine and `coracle join` on the others. Then store keys with
-/// `coracle client`, or run a service on one machine at a time with `coracle hold`.
+/// `coracle client`, or run a service on one machine at a time with `coracle service`.
 ///
 /// Without a key (see `coracle key`), use trusted networks only.
 #[derive(Parser)]
@@ -192,6 +194,17 @@ pub enum Action {
     ///   6  the history to watch is gone
     #[command(verbatim_doc_comment)]
     Client(ClientArguments),
+    /// Fail over systemd units, commands and virtual addresses between machines
+    ///
+    ///   coracle service add shop --unit shop.service --address 10.0.0.100/24
+    ///   coracle service list
+    ///   coracle service move shop
+    ///
+    /// A service is active on one machine at a time. If that machine dies or is cut off, its
+    /// processes and addresses are gone before another machine starts them.
+    #[cfg(target_os = "linux")]
+    #[command(verbatim_doc_comment)]
+    Service(ServiceArguments),
     /// Run a command on one machine at a time, under a lock
     ///
     ///   coracle hold NAME -- COMMAND ARGUMENTS

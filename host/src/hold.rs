@@ -12,7 +12,7 @@ mod outage;
 #[cfg(target_os = "linux")]
 pub mod program;
 #[cfg(target_os = "linux")]
-mod pulse;
+pub mod pulse;
 #[cfg(target_os = "linux")]
 mod run;
 
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_store::Client;
-use coracle_store::lock::{LONGEST_HOLD, MIN_HOLD};
+use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 
 use crate::key;
@@ -32,7 +32,7 @@ use crate::servers::ServersArguments;
 use crate::timing::Span;
 
 #[cfg(target_os = "linux")]
-pub use claim::{Claim, Doubt, SHARED, check, own_directory, user_directories};
+pub use claim::{Claim, Doubt, SHARED, check, own_directory, prepare, user_directories};
 #[cfg(target_os = "linux")]
 pub use guard::GuardArguments;
 
@@ -57,11 +57,11 @@ pub struct HoldArguments {
     /// Exit with status 5 if the lock is not acquired in this time [default: wait forever]
     #[arg(long, value_name = "TIME", conflicts_with = "list")]
     wait: Option<Span>,
-    /// How long the lock outlives this machine, from 3s to 60s
+    /// How long the lock outlives this machine, from 1s to 60s
     ///
     /// The command is terminated after 59 % of this time without an answer from the cluster. Use
     /// 60s with --profile quiet, or a leader failure ends the command. Above 10s, all machines must
-    /// use the same value for a lock.
+    /// use the same value for a lock. Below 3s, no member may be of release 78343af or older.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_ttl)]
     ttl: Duration,
     /// Shell command to run after acquiring the lock, before COMMAND
@@ -169,8 +169,8 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
         text.to_owned()
     };
     let span = Duration::from(text.parse::<Span>()?);
-    let is_allowed = (MIN_HOLD..=LONGEST_HOLD).contains(&span);
-    if is_allowed { Ok(span) } else { Err("it must be 3s to 60s".to_owned()) }
+    let is_allowed = (SHORTEST_HOLD..=LONGEST_HOLD).contains(&span);
+    if is_allowed { Ok(span) } else { Err("it must be 1s to 60s".to_owned()) }
 }
 
 fn parse_signal(text: &str) -> Result<i32, String> {

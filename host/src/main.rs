@@ -40,6 +40,8 @@ mod prompt;
 mod recover;
 mod restore;
 mod servers;
+#[cfg(target_os = "linux")]
+mod service;
 mod setup;
 mod signals;
 mod sizes;
@@ -128,6 +130,8 @@ fn run(action: Action) -> ExitCode {
         Action::Health(arguments) => health::run(&arguments),
         Action::Hold(arguments) => hold::run(&arguments),
         Action::Holds(arguments) => holds::run(&arguments),
+        #[cfg(target_os = "linux")]
+        Action::Service(arguments) => service::run(&arguments),
         Action::IsLeader(arguments) => is_leader::run(&arguments),
         Action::Key(arguments) => end(key::run(&arguments)),
         Action::Inspect(arguments) => inspect::run(&arguments),
@@ -177,7 +181,7 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Manual(_)
         | Action::Floor(_) => LevelFilter::Warn,
         #[cfg(target_os = "linux")]
-        Action::Guard(_) => LevelFilter::Warn,
+        Action::Guard(_) | Action::Service(_) => LevelFilter::Warn,
     }
 }
 

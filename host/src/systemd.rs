@@ -42,6 +42,12 @@ impl Systemd {
         self.directory.join(name).exists()
     }
 
+    /// Where units are installed.
+    #[cfg(target_os = "linux")]
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// Runs `systemctl`, and returns its output.
     ///
     /// # Errors

@@ -9,10 +9,14 @@
 //!   allows it, the command's is the first of a PID namespace, whose processes all die with it.
 //!
 //! If the caller dies, the guard asks the command to stop at once.
+//!
+//! A guard can also be the main process of a systemd unit, and get its orders through a FIFO.
+//! systemd then takes the reaper's part, for the units that are bound to that one.
 
 mod account;
 mod cgroup;
 mod first;
+mod fuse;
 mod id;
 mod marker;
 mod reach;
@@ -25,7 +29,7 @@ use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -37,11 +41,14 @@ use std::time::Duration;
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::signal::Signal;
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
 use serde::{Deserialize, Serialize};
 
 use cgroup::Cgroup;
 
 pub use account::Account;
+pub use fuse::Fuse;
 pub use marker::{Cleanup, Marker};
 pub use reach::Reach;
 pub use stage::GuardArguments;
@@ -163,6 +170,21 @@ impl Guarded {
             let _told = tell_end.send(Report::Ended(status.filter(|_| is_gone).map(super::code)));
         })?;
         Ok((guarded, told))
+    }
+
+    /// Creates the FIFO that `coracle guard unit` reads, with a first deadline in it. That guard
+    /// ends once this value is dropped.
+    ///
+    /// # Errors
+    /// When the FIFO exists already, or cannot be created.
+    pub fn through_fifo(path: &Path, deadline: Deadline) -> io::Result<Self> {
+        mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?;
+        // With a reader of its own it opens before the guard has started.
+        let mut options = File::options();
+        let fifo = options.read(true).write(true).custom_flags(OFlag::O_NONBLOCK.bits());
+        let guarded = Self { orders: Arc::new(OwnedFd::from(fifo.open(path)?).into()) };
+        guarded.renew(deadline);
+        Ok(guarded)
     }
 
     /// Extends the deadline, unless the task was asked to stop.

@@ -24,14 +24,14 @@ impl Pulse {
         self.missed.store(0, Ordering::Relaxed);
     }
 
-    /// Abandons the place once there was no beat for `limit`.
+    /// Abandons the place once there was no beat for `limit`. The thread ends with the place.
     ///
     /// # Errors
     /// When there is no thread for it.
     pub fn watch(&self, place: Weak<Place>, limit: Duration) -> io::Result<()> {
         let missed = Arc::clone(&self.missed);
         let watch = move || {
-            while missed.fetch_add(1, Ordering::Relaxed) < CHECKS {
+            while missed.fetch_add(1, Ordering::Relaxed) < CHECKS && place.strong_count() > 0 {
                 thread::sleep(limit / CHECKS);
             }
             if let Some(place) = place.upgrade() {

@@ -60,6 +60,8 @@ enum Stage {
         #[command(flatten)]
         task: TaskArguments,
     },
+    /// The guard, as the main process of a systemd unit.
+    Unit { fifo: PathBuf },
     /// The first process.
     First {
         orders: i32,
@@ -140,6 +142,7 @@ impl Stage {
             }
             Self::Clean { marker, task } => reaper::clean(&task.task()?, open(marker).as_ref()),
             Self::Watch { link, task } => watch::run(&task.task()?, link),
+            Self::Unit { fifo } => watch::run_as_unit(fifo),
             Self::First { orders, reports, hook, numbering, task } => {
                 first::run(&task.task()?, *hook, *numbering, *orders, *reports)
             }

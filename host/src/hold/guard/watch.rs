@@ -4,27 +4,29 @@ use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
 use std::mem;
 use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 use std::time::Duration;
 
 use coracle_store::lock::now;
 use nix::errno::Errno;
+use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigEvent, SigevNotify, Signal};
-use nix::sys::time::TimeSpec;
-use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
-use nix::time::ClockId;
+use nix::sys::signal::Signal;
 
 use super::super::code;
 use super::id::Numbering;
 use super::stage::{self, Link};
-use super::{Cgroup, Deadline, FAILED, LATE, ORDER_BYTES, Task, first, inherit, inherited, report};
+use super::{
+    Cgroup, Deadline, FAILED, Fuse, LATE, ORDER_BYTES, Task, first, inherit, inherited, report,
+};
+use crate::notify::Notifier;
 
 /// Runs `--on-gain` and the command under the timer, and returns the status.
 pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
-    let notify = SigevNotify::SigevSignal { signal: Signal::SIGKILL, si_value: 0 };
-    let mut timer = Timer::new(ClockId::CLOCK_BOOTTIME, SigEvent::new(notify))?;
+    let mut timer = Fuse::new()?;
     let deadline = link.deadline();
-    arm(&mut timer, deadline.kill)?;
+    timer.arm(deadline.kill)?;
     // They are for the command: this process ends after it.
     first::passed_on().thread_block()?;
     let orders = Some(inherited(link.orders, false)?);
@@ -54,9 +56,28 @@ pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
     guard.supervise(task, Some(numbering))
 }
 
+/// Lives only as long as the deadlines from this FIFO allow. systemd acts on its end.
+pub fn run_as_unit(fifo: &Path) -> io::Result<u8> {
+    let mut orders =
+        File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(fifo)?;
+    let deadline = match read(&mut orders)? {
+        Some(Order::Renew(deadline)) if now() < deadline.stop => deadline,
+        _ => return Err(io::Error::other("this machine does not hold the lock")),
+    };
+    let mut timer = Fuse::new()?;
+    timer.arm(deadline.kill)?;
+    let (orders, reports) = (Some(orders), File::options().write(true).open("/dev/null")?);
+    let mut guard = Guard { timer, deadline, orders, reports, is_over: false, is_ending: false };
+    Notifier::new().tell("READY=1");
+    while !guard.is_ending {
+        guard.step(None)?;
+    }
+    Ok(0)
+}
+
 /// The timer, and the orders that move it.
 struct Guard {
-    timer: Timer,
+    timer: Fuse,
     deadline: Deadline,
     /// `None` once `hold` has ended.
     orders: Option<File>,
@@ -104,7 +125,7 @@ impl Guard {
         match read(orders)? {
             Some(Order::Renew(_)) if self.is_over => {}
             Some(Order::Renew(later)) => {
-                arm(&mut self.timer, later.kill)?;
+                self.timer.arm(later.kill)?;
                 self.deadline = later;
             }
             Some(Order::PassOn(signal)) => {
@@ -142,11 +163,6 @@ struct Woken {
     has_order: bool,
     /// The first process has ended.
     has_ended: bool,
-}
-
-fn arm(timer: &mut Timer, end: Duration) -> io::Result<()> {
-    let end = Expiration::OneShot(TimeSpec::from_duration(end));
-    Ok(timer.set(end, TimerSetTimeFlags::TFD_TIMER_ABSTIME)?)
 }
 
 /// Waits for an order, for the end of the first process, or for this long.

@@ -93,7 +93,7 @@ impl Hold<'_> {
 
     /// Takes a place in line, once the cluster answers.
     fn stand_in_line(&mut self, client: &mut Client, begun: Instant) -> Result<Place, End> {
-        let wish = Wish::new().long_span(self.arguments.ttl);
+        let wish = Wish::new().any_span(self.arguments.ttl);
         let wish = match &self.arguments.who {
             Some(who) => wish.who(who),
             None => wish,

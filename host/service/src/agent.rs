@@ -1,0 +1,474 @@
+//! One machine's decisions about one service.
+
+mod health;
+mod placement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::mem;
+use std::time::Duration;
+
+use coracle_store::lock::{Held, Stand};
+
+use crate::summary::departure;
+use crate::{Deadlines, Definition, Grant, Health, Report, State, View};
+use health::Monitor;
+use placement::Placement;
+
+/// A state machine that runs a service while its machine holds the lock.
+///
+/// Pass events to [`handle`](Self::handle). After them, and at least every 100 ms, carry out what
+/// [`poll`](Self::poll) returns, and pass the [`deadlines`](Self::deadlines) on to the guard and
+/// the addresses. All times come from the lock's clock.
+#[derive(Debug)]
+pub struct Agent {
+    definition: Definition,
+    placement: Placement,
+    phase: Phase,
+    actions: VecDeque<Action>,
+    is_queued: bool,
+    /// The last renewal, until the lock is lost or released.
+    held: Option<Held>,
+    /// Whether the place in line is gone, and has yet to be released.
+    is_lost: bool,
+    /// Why this machine cannot run the service now.
+    obstacle: Option<String>,
+    is_terminating: bool,
+    /// Whether processes may have survived the last stop.
+    is_in_doubt: bool,
+    /// Local restarts, and turns that ended in failure, since the service was last stable.
+    restarts: u32,
+    failed_turns: u32,
+    /// The end of the backoff.
+    retry_at: Duration,
+    report: Report,
+    /// The last report that was sent, and when.
+    published: Option<(Report, Duration)>,
+}
+
+/// Something that has happened.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The status of the place from the last [`Action::Queue`].
+    Lock(Stand),
+    /// The store was read.
+    View(View),
+    /// The outcome of the last [`Action::Start`] or [`Action::Stop`].
+    Done(Result<(), String>),
+    /// The outcome of an [`Action::Check`].
+    Checked(Result<(), String>),
+    /// Whether all started resources are still active.
+    Inspected(Result<(), String>),
+    /// The guard has ended, and taken the resources with it.
+    Unguarded,
+    /// The end of some processes cannot be confirmed, so the lock must be left to expire.
+    Doubt,
+    /// Whether this machine could run the service.
+    Ready(Result<(), String>),
+    /// The agent is to hand over and exit.
+    Terminate,
+}
+
+/// Something to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Take a place in the lock's queue.
+    Queue,
+    /// Give up the place, or that of an earlier agent on this machine. Everything has stopped.
+    Release,
+    /// Let the place expire.
+    Abandon,
+    /// Start this step, and answer with [`Event::Done`].
+    Start(Step),
+    /// Stop this step, which may not be active, and answer with [`Event::Done`]. Cancel any start,
+    /// check or inspection that is in progress, and drop its outcome.
+    Stop(Step),
+    /// Run the health check, and answer with [`Event::Checked`].
+    Check,
+    /// Try once to write this report to the store.
+    Publish(Report),
+    /// The agent has finished.
+    Exit,
+}
+
+/// A unit of work in a start or stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// What enforces the deadlines. It starts first and stops last, and its stop confirms that
+    /// nothing is active or can start.
+    Guard,
+    /// The resource with this index in the definition.
+    Resource(usize),
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// Everything is confirmed to have stopped.
+    Idle,
+    Starting(Step),
+    Running(Monitor),
+    Stopping(Stop),
+    Exited,
+}
+
+/// The progress of a stop.
+#[derive(Clone, Copy, Debug)]
+struct Stop {
+    step: Step,
+    /// Whether the lock is kept for a local restart.
+    is_restart: bool,
+    failures: u32,
+    /// After a failure, when the stop begins again.
+    retry_at: Option<Duration>,
+}
+
+impl Agent {
+    /// Creates an agent for a [valid](Definition::validate) definition. It first stops whatever an
+    /// earlier one has left behind.
+    #[must_use]
+    pub fn new(machine: &str, definition: Definition) -> Self {
+        let mut agent = Self {
+            placement: Placement::new(machine, &definition),
+            report: Report { digest: definition.digest(), ..Report::default() },
+            definition,
+            phase: Phase::Idle,
+            actions: VecDeque::new(),
+            is_queued: false,
+            held: None,
+            is_lost: false,
+            obstacle: None,
+            is_terminating: false,
+            is_in_doubt: false,
+            restarts: 0,
+            failed_turns: 0,
+            retry_at: Duration::ZERO,
+            published: None,
+        };
+        agent.stop(false, 0);
+        agent
+    }
+
+    /// Handles an event.
+    pub fn handle(&mut self, event: Event, now: Duration) {
+        match event {
+            Event::Lock(_) if !self.is_queued || self.is_lost => {}
+            Event::Lock(Stand::Held(held)) => self.held = Some(held),
+            Event::Lock(Stand::Lost(_) | Stand::Left) => (self.held, self.is_lost) = (None, true),
+            Event::Lock(_) => {}
+            Event::View(view) => self.on_view(view, now),
+            Event::Done(outcome) => self.on_done(outcome, now),
+            Event::Checked(outcome) => {
+                if let Phase::Running(monitor) = &mut self.phase {
+                    monitor.on_check(outcome, now);
+                }
+            }
+            Event::Inspected(outcome) => {
+                if let Phase::Running(monitor) = &mut self.phase {
+                    monitor.on_inspection(outcome);
+                }
+            }
+            Event::Unguarded if matches!(self.phase, Phase::Starting(_) | Phase::Running(_)) => {
+                match self.lapse(now) {
+                    Some(why) => self.leave(why),
+                    None => self.fail("its guard has ended".to_owned(), now),
+                }
+            }
+            Event::Unguarded => {}
+            Event::Doubt => self.is_in_doubt = true,
+            Event::Ready(outcome) => self.obstacle = outcome.err(),
+            Event::Terminate => self.is_terminating = true,
+        }
+    }
+
+    /// Returns the next action. `date` is the time since 1970, which is only displayed.
+    pub fn poll(&mut self, now: Duration, date: Duration) -> Option<Action> {
+        if self.actions.is_empty() {
+            self.decide(now, date);
+            self.publish(now);
+        }
+        self.actions.pop_front()
+    }
+
+    /// The deadlines of the last renewal, while the lock is held.
+    #[must_use]
+    pub fn deadlines(&self) -> Option<Deadlines> {
+        self.held.map(|held| Deadlines::new(&held, self.definition.watchdog.is_some()))
+    }
+
+    /// Whether the watchdog may be fed now: only while the lock is valid, or everything is
+    /// confirmed to have stopped.
+    #[must_use]
+    pub fn feed(&self, now: Duration) -> Option<Grant> {
+        match &self.phase {
+            _ if self.is_in_doubt => None,
+            Phase::Idle | Phase::Exited => {
+                Some(Grant { seconds: IDLE_WATCHDOG_SECONDS, before: Duration::MAX })
+            }
+            // Only a reset frees the service now.
+            Phase::Stopping(stop) if stop.failures >= STOP_ATTEMPTS => None,
+            Phase::Starting(_) | Phase::Running(_) | Phase::Stopping(_) => {
+                self.deadlines()?.feed(now, self.definition.ttl())
+            }
+        }
+    }
+
+    /// The state as of the last [`poll`](Self::poll).
+    #[must_use]
+    pub const fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn decide(&mut self, now: Duration, date: Duration) {
+        match &self.phase {
+            Phase::Idle => self.decide_idle(now, date),
+            Phase::Starting(_) | Phase::Running(_) => match self.reason_to_leave(now) {
+                Some(why) => self.leave(&why),
+                None => self.monitor(now),
+            },
+            Phase::Stopping(stop) if stop.retry_at.is_some_and(|at| at <= now) => {
+                self.stop(stop.is_restart, stop.failures);
+            }
+            Phase::Stopping(_) | Phase::Exited => {}
+        }
+    }
+
+    fn decide_idle(&mut self, now: Duration, date: Duration) {
+        let is_willing = !self.is_terminating
+            && self.obstacle.is_none()
+            && self.retry_at <= now
+            && self.placement.may_queue(now);
+        if !self.is_queued {
+            if self.is_terminating {
+                self.phase = Phase::Exited;
+                self.publish(now);
+                self.actions.push_back(Action::Exit);
+            } else if is_willing {
+                self.is_queued = true;
+                self.actions.push_back(Action::Queue);
+            }
+            return;
+        }
+        let token = self.held.map(|held| held.token);
+        let is_new = token.is_some_and(|token| token != self.report.token);
+        if !is_willing || self.is_lost || is_new && self.placement.must_yield() {
+            return self.release();
+        }
+        let Some(token) = token.filter(|_| self.deadlines().is_some_and(|it| now < it.start))
+        else {
+            return;
+        };
+        if is_new {
+            let own = (self.report.token > 0).then(|| self.report.clone());
+            let cause = own.map(|own| departure(self.placement.machine(), &own));
+            self.report.cause = Some(cause.unwrap_or_else(|| "first start".to_owned()));
+            let earlier = mem::replace(&mut self.report.token, token);
+            (self.report.since, self.report.left, self.report.problem) =
+                (date.as_secs(), None, None);
+            self.restarts = 0;
+            self.placement.begin_turn(earlier);
+        }
+        self.start(Step::Guard);
+    }
+
+    /// Why the lock no longer covers the service, if so.
+    fn lapse(&self, now: Duration) -> Option<&'static str> {
+        let is_valid = self.deadlines().is_some_and(|deadlines| now < deadlines.stop);
+        (!is_valid).then_some("its lock was not renewed in time")
+    }
+
+    fn reason_to_leave(&self, now: Duration) -> Option<String> {
+        if let Some(why) = self.lapse(now).or(self.is_terminating.then_some(SHUT_DOWN)) {
+            return Some(why.to_owned());
+        }
+        if self.placement.is_paused() {
+            return None;
+        }
+        self.obstacle.clone().or_else(|| self.placement.reason_to_move(now).map(str::to_owned))
+    }
+
+    fn monitor(&mut self, now: Duration) {
+        let Phase::Running(monitor) = &mut self.phase else { return };
+        if monitor.is_stable(now) {
+            (self.restarts, self.failed_turns, self.report.problem) = (0, 0, None);
+        }
+        if monitor.begin_check(now) {
+            self.actions.push_back(Action::Check);
+        }
+        if self.placement.is_paused() {
+            // The operator may have restarted it, so it gets its start period again afterwards.
+            monitor.excuse(now);
+        } else if let Some(why) = monitor.failure() {
+            self.fail(why, now);
+        }
+    }
+
+    /// Restarts the service here, or else gives it up and backs off.
+    fn fail(&mut self, why: String, now: Duration) {
+        let why = shorten(&why);
+        if self.restarts < self.definition.restarts() {
+            self.restarts += 1;
+            self.stop(true, 0);
+        } else {
+            let backoff = FIRST_BACKOFF.saturating_mul(1 << self.failed_turns.min(16));
+            self.failed_turns = self.failed_turns.saturating_add(1);
+            self.retry_at = now + backoff.min(LONGEST_BACKOFF);
+            self.leave(&why);
+        }
+        self.report.problem = Some(why);
+    }
+
+    fn leave(&mut self, why: &str) {
+        self.report.left = Some(shorten(why));
+        self.stop(false, 0);
+    }
+
+    fn start(&mut self, step: Step) {
+        self.phase = Phase::Starting(step);
+        self.actions.push_back(Action::Start(step));
+    }
+
+    /// Stops every step, started or not, since a start that failed may have left something.
+    fn stop(&mut self, is_restart: bool, failures: u32) {
+        let step = Step::before(self.definition.resources.len());
+        self.phase = Phase::Stopping(Stop { step, is_restart, failures, retry_at: None });
+        self.actions.retain(|action| !matches!(action, Action::Start(_) | Action::Check));
+        self.actions.push_back(Action::Stop(step));
+    }
+
+    fn release(&mut self) {
+        self.actions.push_back(if self.is_in_doubt { Action::Abandon } else { Action::Release });
+        if self.report.token > 0 && self.report.left.is_none() {
+            self.report.left = self.report.problem.clone();
+        }
+        (self.is_queued, self.held, self.is_lost) = (false, None, false);
+        // With a watchdog, the doubt ends in a reset.
+        self.is_in_doubt &= self.definition.watchdog.is_some();
+        self.placement.end_turn();
+    }
+
+    fn on_done(&mut self, outcome: Result<(), String>, now: Duration) {
+        match (&mut self.phase, outcome) {
+            (Phase::Starting(step), outcome) => match (step.next(), self.lapse(now), outcome) {
+                (_, Some(why), _) => self.leave(why),
+                (_, None, Err(why)) => self.fail(why, now),
+                (next, None, Ok(())) if next < self.definition.resources.len() => {
+                    self.start(Step::Resource(next));
+                }
+                (_, None, Ok(())) => {
+                    self.phase = Phase::Running(Monitor::new(self.definition.check.clone(), now));
+                }
+            },
+            (Phase::Stopping(stop), Err(why)) => {
+                stop.failures = stop.failures.saturating_add(1);
+                stop.retry_at = Some(now + STOP_RETRY);
+                self.report.problem = Some(shorten(&why));
+            }
+            (Phase::Stopping(stop), Ok(())) => match stop.step {
+                Step::Resource(index) => {
+                    stop.step = Step::before(index);
+                    self.actions.push_back(Action::Stop(stop.step));
+                }
+                Step::Guard => {
+                    let keeps_lock = stop.is_restart && !self.is_in_doubt;
+                    self.phase = Phase::Idle;
+                    if !keeps_lock {
+                        self.release();
+                    }
+                }
+            },
+            (Phase::Idle | Phase::Running(_) | Phase::Exited, _) => {}
+        }
+    }
+
+    fn on_view(&mut self, view: View, now: Duration) {
+        // The next holder learns from the latest turn's report why the service moved.
+        if let Some(old) = view.reports.get(self.placement.machine())
+            && self.placement.view().is_none()
+            && old.token > 0
+        {
+            self.report.token = old.token;
+            self.report.left = old.left.clone().or_else(|| Some("its agent restarted".to_owned()));
+        }
+        self.placement.on_view(view, now);
+    }
+
+    /// Updates the report, and sends it if it has changed or the store lacks it.
+    fn publish(&mut self, now: Duration) {
+        self.report.state = self.state(now);
+        self.report.health = Health::Unchecked;
+        if self.report.state == State::Standby {
+            self.report.problem = None;
+        }
+        if let Phase::Running(monitor) = &self.phase {
+            self.report.health = monitor.health();
+            self.report.problem = monitor.problem().map(shorten);
+        } else if self.report.state == State::Unready {
+            self.report.problem = self.obstacle.as_deref().map(shorten);
+        }
+        if let Some(cause) = self.placement.cause(self.report.token) {
+            self.report.cause = Some(shorten(&cause));
+        }
+        let Some(view) = self.placement.view() else { return };
+        let is_stored = view.reports.get(self.placement.machine()) == Some(&self.report);
+        let is_due = self.published.as_ref().is_none_or(|(sent, at)| {
+            *sent != self.report || !is_stored && *at + PUBLISH_AGAIN <= now
+        });
+        if is_due {
+            self.published = Some((self.report.clone(), now));
+            self.actions.push_back(Action::Publish(self.report.clone()));
+        }
+    }
+
+    fn state(&self, now: Duration) -> State {
+        match &self.phase {
+            Phase::Starting(_) => State::Starting,
+            Phase::Running(_) => State::Running,
+            Phase::Stopping(stop) if stop.failures > 0 => State::Stuck,
+            // The first cleanup is no change of state.
+            Phase::Stopping(_) if !self.is_queued => State::Offline,
+            Phase::Stopping(_) => State::Stopping,
+            Phase::Exited => State::Offline,
+            Phase::Idle if self.is_terminating => State::Offline,
+            Phase::Idle if self.placement.is_in_maintenance() => State::Maintenance,
+            Phase::Idle if self.obstacle.is_some() => State::Unready,
+            Phase::Idle if now < self.retry_at => State::Failed,
+            // It waits for a fresh renewal, to restart.
+            Phase::Idle if self.held.is_some_and(|it| it.token == self.report.token) => {
+                State::Starting
+            }
+            Phase::Idle => State::Standby,
+        }
+    }
+}
+
+impl Step {
+    /// The step that is stopped after the resource with this index.
+    fn before(index: usize) -> Self {
+        index.checked_sub(1).map_or(Self::Guard, Self::Resource)
+    }
+
+    /// The index of the resource that is started next.
+    const fn next(self) -> usize {
+        match self {
+            Self::Guard => 0,
+            Self::Resource(index) => index + 1,
+        }
+    }
+}
+
+/// Keeps a report within one datagram.
+fn shorten(text: &str) -> String {
+    let line = text.lines().next().unwrap_or_default();
+    line[..line.floor_char_boundary(200)].to_owned()
+}
+
+const SHUT_DOWN: &str = "shut down";
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const LONGEST_BACKOFF: Duration = Duration::from_secs(60);
+const STOP_RETRY: Duration = Duration::from_secs(1);
+/// After this many failed stops the watchdog is no longer fed.
+const STOP_ATTEMPTS: u32 = 3;
+/// The longest timeout that a Raspberry Pi's watchdog accepts.
+const IDLE_WATCHDOG_SECONDS: u32 = 15;
+const PUBLISH_AGAIN: Duration = Duration::from_secs(3);

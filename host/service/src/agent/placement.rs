@@ -1,0 +1,137 @@
+//! Decides where a service should run.
+//!
+//! The lock's queue is first come, first served, and holds exactly the machines that are ready. To
+//! move the service, each machine ahead of the target gives up its place and queues again.
+
+use std::time::Duration;
+
+use crate::summary::departure;
+use crate::{Definition, View};
+
+/// One machine's knowledge of the others.
+#[derive(Debug)]
+pub(super) struct Placement {
+    machine: String,
+    prefer: Option<String>,
+    failback: Option<Duration>,
+    view: Option<View>,
+    first_view_at: Duration,
+    /// Since when the preferred machine has been in line.
+    preferred_since: Option<Duration>,
+    /// The last order whose target was seen to get the lock.
+    spent_order: Option<u64>,
+    /// During a turn, the token of this machine's turn before it.
+    turn: Option<u64>,
+    /// Whether this turn was ordered, which overrides failback.
+    is_pinned: bool,
+}
+
+impl Placement {
+    pub(super) fn new(machine: &str, definition: &Definition) -> Self {
+        Self {
+            machine: machine.to_owned(),
+            prefer: definition.prefer.clone().filter(|prefer| prefer != machine),
+            failback: definition.failback.map(|delay| delay.0),
+            view: None,
+            first_view_at: Duration::ZERO,
+            preferred_since: None,
+            spent_order: None,
+            turn: None,
+            is_pinned: false,
+        }
+    }
+
+    pub(super) fn machine(&self) -> &str {
+        &self.machine
+    }
+
+    pub(super) const fn view(&self) -> Option<&View> {
+        self.view.as_ref()
+    }
+
+    pub(super) fn on_view(&mut self, view: View, now: Duration) {
+        if self.view.is_none() {
+            self.first_view_at = now;
+        }
+        let is_there = self.prefer.as_ref().is_some_and(|prefer| view.is_in_line(prefer));
+        self.preferred_since = is_there.then(|| self.preferred_since.unwrap_or(now));
+        if let Some(order) = view.order.as_ref().filter(|it| view.holder() == Some(&it.to)) {
+            self.spent_order = Some(order.id);
+        }
+        self.view = Some(view);
+        self.is_pinned |= self.turn.is_some() && self.is_ordered_here();
+    }
+
+    pub(super) fn begin_turn(&mut self, earlier_token: u64) {
+        (self.turn, self.is_pinned) = (Some(earlier_token), self.is_ordered_here());
+    }
+
+    pub(super) fn end_turn(&mut self) {
+        self.turn = None;
+        // Its next place is behind all that the view shows.
+        if let Some(view) = &mut self.view {
+            view.line.retain(|machine| *machine != self.machine);
+        }
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.is_paused)
+    }
+
+    pub(super) fn is_in_maintenance(&self) -> bool {
+        self.view.as_ref().is_some_and(|it| it.is_paused || it.drained.contains(&self.machine))
+    }
+
+    pub(super) fn may_queue(&self, now: Duration) -> bool {
+        // When all machines come up together, the preferred one gets a head start.
+        let is_early = self.prefer.is_some() && now < self.first_view_at + HEAD_START;
+        let Some(view) = &self.view else { return false };
+        !self.is_in_maintenance() && (!is_early || !view.line.is_empty())
+    }
+
+    /// Whether a lock that was just granted should be passed on without a start.
+    pub(super) fn must_yield(&self) -> bool {
+        let target = self.ordered_target().or(self.prefer.as_deref());
+        !self.is_ordered_here() && target.is_some_and(|target| self.behind().any(|it| it == target))
+    }
+
+    /// Why the holder should hand over, if it should and another machine is ready.
+    pub(super) fn reason_to_move(&self, now: Duration) -> Option<&'static str> {
+        let is_ready = |target: &str| self.behind().any(|machine| machine == target);
+        let has_waited = self.preferred_since.zip(self.failback).is_some_and(|(a, b)| a + b <= now);
+        if self.ordered_target().is_some_and(is_ready) {
+            Some("moved by request")
+        } else if self.is_in_maintenance() && self.behind().next().is_some() {
+            Some("maintenance")
+        } else if has_waited && !self.is_pinned && self.prefer.as_deref().is_some_and(is_ready) {
+            Some("failback")
+        } else {
+            None
+        }
+    }
+
+    /// Why the service came here for the turn with this token, if it came from another machine.
+    pub(super) fn cause(&self, token: u64) -> Option<String> {
+        let earlier = self.turn?;
+        let reports = self.view.as_ref()?.reports.iter();
+        let between = reports.filter(|(_, report)| earlier < report.token && report.token < token);
+        between.max_by_key(|(_, report)| report.token).map(|(name, it)| departure(name, it))
+    }
+
+    /// The other machines behind this one. Those ahead of a holder are gone.
+    fn behind(&self) -> impl Iterator<Item = &str> {
+        let line = self.view.iter().flat_map(|view| &view.line).map(String::as_str);
+        line.skip_while(|it| *it != self.machine).filter(|it| *it != self.machine)
+    }
+
+    fn ordered_target(&self) -> Option<&str> {
+        let order = self.view.as_ref()?.order.as_ref()?;
+        (self.spent_order != Some(order.id)).then_some(&order.to)
+    }
+
+    fn is_ordered_here(&self) -> bool {
+        self.view.as_ref().and_then(|it| it.order.as_ref()).is_some_and(|it| it.to == self.machine)
+    }
+}
+
+const HEAD_START: Duration = Duration::from_secs(1);

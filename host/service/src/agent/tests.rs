@@ -1,0 +1,276 @@
+use coracle_store::lock::Why;
+use serde_json::{Value, json};
+
+use super::Action::{Abandon, Check, Exit, Queue, Release, Start, Stop};
+use super::Step::{Guard, Resource};
+use super::*;
+use crate::Order;
+
+/// The agent of machine "b", with a unit and an address.
+struct Bench {
+    agent: Agent,
+    now: Duration,
+    token: u64,
+}
+
+const START: [Action; 3] = [Start(Guard), Start(Resource(0)), Start(Resource(1))];
+const STOP: [Action; 3] = [Stop(Resource(1)), Stop(Resource(0)), Stop(Guard)];
+
+impl Bench {
+    fn new(mut options: Value) -> Self {
+        options["resources"] = json!([{"unit": "shop.service"}, {"address": "10.0.0.9/24"}]);
+        let agent = Agent::new("b", serde_json::from_value(options).unwrap());
+        Self { agent, now: Duration::from_secs(100), token: 10 }
+    }
+
+    fn standby(options: Value) -> Self {
+        let mut bench = Self::new(options);
+        assert_eq!(bench.settle(), [&STOP[..], &[Release]].concat());
+        bench.handle(Event::View(line(&["a"])));
+        assert_eq!(bench.settle(), [Queue]);
+        bench
+    }
+
+    fn running(options: Value) -> Self {
+        let mut bench = Self::standby(options);
+        bench.renew();
+        assert!(bench.settle().starts_with(&START));
+        bench
+    }
+
+    fn handle(&mut self, event: Event) {
+        self.agent.handle(event, self.now);
+    }
+
+    fn renew(&mut self) {
+        let until = self.now + self.agent.definition.ttl() / 100 * 98;
+        self.handle(Event::Lock(Stand::Held(Held { token: self.token, since: self.now, until })));
+    }
+
+    /// Lets time pass with the lock renewed.
+    fn pass(&mut self, milliseconds: u64) {
+        self.now += Duration::from_millis(milliseconds);
+        self.renew();
+    }
+
+    fn next(&mut self) -> Option<Action> {
+        std::iter::from_fn(|| self.agent.poll(self.now, self.now))
+            .find(|action| !matches!(action, Action::Publish(_)))
+    }
+
+    /// All actions, with each step succeeding at once.
+    fn settle(&mut self) -> Vec<Action> {
+        let mut actions = Vec::new();
+        while let Some(action) = self.next() {
+            if matches!(action, Start(_) | Stop(_)) {
+                self.handle(Event::Done(Ok(())));
+            }
+            actions.push(action);
+        }
+        actions
+    }
+
+    fn crash(&mut self) -> Vec<Action> {
+        self.handle(Event::Inspected(Err("shop.service has failed".to_owned())));
+        self.settle()
+    }
+
+    #[track_caller]
+    fn expect_handover(&mut self, why: &str) {
+        assert!(self.settle().starts_with(&[&STOP[..], &[Release]].concat()));
+        assert_eq!(self.agent.report().left.as_deref(), Some(why));
+    }
+}
+
+fn line(machines: &[&str]) -> View {
+    View { line: machines.iter().map(|&it| it.into()).collect(), token: Some(1), ..View::default() }
+}
+
+fn ordered(machines: &[&str], to: &str) -> Event {
+    Event::View(View { order: Some(Order { id: 7, to: to.into() }), ..line(machines) })
+}
+
+#[test]
+fn nothing_starts_under_an_old_renewal() {
+    let mut bench = Bench::standby(json!({}));
+    bench.renew();
+    bench.now += Duration::from_secs(1);
+    assert_eq!(bench.settle(), []);
+    bench.renew();
+    assert_eq!(bench.settle(), START);
+}
+
+#[test]
+fn a_late_renewal_stops_the_service_even_while_it_starts() {
+    let mut bench = Bench::standby(json!({}));
+    bench.renew();
+    assert_eq!(bench.next(), Some(Start(Guard)));
+    bench.now = bench.agent.deadlines().unwrap().stop;
+    bench.handle(Event::Done(Ok(())));
+    bench.expect_handover("its lock was not renewed in time");
+}
+
+#[test]
+fn a_lost_lock_grants_nothing_more() {
+    let mut bench = Bench::running(json!({"watchdog": "/w"}));
+    bench.handle(Event::Lock(Stand::Lost(Why::Ended)));
+    bench.renew();
+    assert_eq!((bench.agent.deadlines(), bench.agent.feed(bench.now)), (None, None));
+    bench.expect_handover("its lock was not renewed in time");
+    assert!(bench.agent.feed(bench.now).is_some());
+}
+
+#[test]
+fn a_planned_stop_keeps_the_lock_for_as_long_as_it_takes() {
+    let mut bench = Bench::running(json!({}));
+    bench.handle(Event::Terminate);
+    assert_eq!(bench.next(), Some(Stop(Resource(1))));
+    bench.pass(3_600_000);
+    assert_eq!(bench.next(), None);
+    assert!(bench.agent.deadlines().unwrap().kill > bench.now);
+    bench.handle(Event::Done(Ok(())));
+    assert_eq!(bench.settle(), [Stop(Resource(0)), Stop(Guard), Release, Exit]);
+}
+
+#[test]
+fn a_stop_that_fails_keeps_the_lock_and_then_starves_the_watchdog() {
+    let mut bench = Bench::running(json!({"watchdog": "/w"}));
+    bench.handle(Event::Terminate);
+    for _ in 0..STOP_ATTEMPTS {
+        assert_eq!(bench.next(), Some(Stop(Resource(1))));
+        assert!(bench.agent.feed(bench.now).is_some());
+        bench.handle(Event::Done(Err("busy".to_owned())));
+        assert_eq!((bench.next(), bench.agent.report().state), (None, State::Stuck));
+        bench.pass(1000);
+    }
+    assert_eq!(bench.agent.feed(bench.now), None);
+}
+
+#[test]
+fn the_watchdog_is_not_fed_before_the_first_cleanup() {
+    assert_eq!(Bench::new(json!({"watchdog": "/w"})).agent.feed(Duration::ZERO), None);
+}
+
+#[test]
+fn a_stop_in_doubt_neither_restarts_nor_releases() {
+    let mut bench = Bench::running(json!({}));
+    bench.handle(Event::Doubt);
+    assert_eq!(bench.crash(), [&STOP[..], &[Abandon, Queue]].concat());
+}
+
+#[test]
+fn a_failure_restarts_then_moves_and_the_backoff_grows_to_a_minute() {
+    let mut bench = Bench::running(json!({}));
+    for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
+        assert_eq!(bench.crash(), [STOP, START].concat());
+        assert_eq!(bench.crash(), [&STOP[..], &[Release]].concat());
+        bench.pass(seconds * 1000 - 1);
+        assert_eq!((bench.settle(), bench.agent.report().state), (vec![], State::Failed));
+        bench.pass(1);
+        assert_eq!(bench.settle(), [Queue]);
+        bench.token += 1;
+        bench.renew();
+        assert_eq!(bench.settle(), START);
+    }
+}
+
+#[test]
+fn a_stable_minute_earns_another_restart() {
+    let mut bench = Bench::running(json!({}));
+    for _ in 0..3 {
+        assert_eq!(bench.crash(), [STOP, START].concat());
+        bench.pass(60_000);
+        assert_eq!(bench.settle(), []);
+    }
+}
+
+#[test]
+fn checks_count_in_a_row_and_not_in_the_start_period() {
+    let check = json!({"probe": "false", "start-period": "10s", "failures": 2});
+    for outcomes in [&[false; 11][..], &[false, false, true, false, true, false]] {
+        let mut bench = Bench::running(json!({"check": check, "restarts": 0}));
+        for passes in outcomes {
+            bench.handle(Event::Checked(if *passes { Ok(()) } else { Err("500".to_owned()) }));
+            bench.pass(1000);
+            assert_eq!(bench.settle(), [Check]);
+        }
+        assert_eq!(bench.agent.report().health, Health::Failing);
+        bench.handle(Event::Checked(Err("500".to_owned())));
+        bench.expect_handover("the check has failed: 500");
+    }
+}
+
+#[test]
+fn a_move_waits_for_its_target_and_happens_once() {
+    let mut bench = Bench::running(json!({}));
+    bench.handle(ordered(&["b", "c"], "a"));
+    assert_eq!(bench.settle(), []);
+    bench.handle(ordered(&["b", "c", "a"], "a"));
+    bench.expect_handover("moved by request");
+    bench.handle(ordered(&["a", "b"], "a"));
+    bench.handle(ordered(&["b", "a"], "a"));
+    bench.token += 1;
+    bench.renew();
+    assert_eq!(bench.settle(), START);
+}
+
+#[test]
+fn the_lock_is_passed_on_only_to_a_preferred_machine_that_waits() {
+    let mut bench = Bench::standby(json!({"prefer": "a"}));
+    bench.handle(Event::View(line(&["c", "b", "a"])));
+    bench.renew();
+    assert_eq!(bench.settle(), [Release, Queue]);
+    bench.handle(Event::View(line(&["a", "b"])));
+    bench.renew();
+    assert_eq!(bench.settle(), START);
+}
+
+#[test]
+fn failback_is_off_by_default_and_does_not_undo_a_move() {
+    let delayed = json!({"prefer": "a", "failback": "30s"});
+    for (options, is_ordered, returns) in [
+        (json!({"prefer": "a"}), false, false),
+        (delayed.clone(), true, false),
+        (delayed, false, true),
+    ] {
+        let mut bench = Bench::running(options);
+        if is_ordered {
+            bench.handle(ordered(&["b"], "b"));
+        }
+        bench.handle(Event::View(line(&["b", "a"])));
+        bench.pass(29_999);
+        assert_eq!(bench.settle(), []);
+        bench.pass(1);
+        assert_eq!(bench.settle().contains(&Release), returns);
+    }
+}
+
+#[test]
+fn a_machine_in_maintenance_hands_over_once_another_is_ready() {
+    let drained = |machines| Event::View(View { drained: ["b".into()].into(), ..line(machines) });
+    let mut bench = Bench::running(json!({}));
+    bench.handle(drained(&["b"]));
+    assert_eq!(bench.settle(), []);
+    bench.handle(drained(&["b", "a"]));
+    assert_eq!(bench.settle(), [&STOP[..], &[Release]].concat());
+    assert_eq!(bench.agent.report().state, State::Maintenance);
+}
+
+#[test]
+fn a_service_in_maintenance_is_left_alone_but_still_needs_its_lock() {
+    let mut bench = Bench::running(json!({}));
+    bench.handle(Event::View(View { is_paused: true, ..line(&["b", "a"]) }));
+    assert_eq!(bench.crash(), []);
+    bench.now += Duration::from_secs(2);
+    assert_eq!(bench.settle(), [&STOP[..], &[Release]].concat());
+}
+
+#[test]
+fn a_machine_without_carrier_gives_the_service_up() {
+    let mut bench = Bench::running(json!({}));
+    bench.handle(Event::Ready(Err("eth0 has no carrier".to_owned())));
+    bench.expect_handover("eth0 has no carrier");
+    assert_eq!(bench.agent.report().state, State::Unready);
+    bench.handle(Event::Ready(Ok(())));
+    assert_eq!(bench.settle(), [Queue]);
+}

@@ -1,0 +1,359 @@
+//! What a service consists of, and its policies.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use coracle_server::Span;
+use coracle_store::lock::{LONGEST_HOLD, SHORTEST_HOLD};
+use serde::{Deserialize, Serialize};
+
+use crate::{Address, Probe};
+
+/// A service, as its file on each machine defines it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Definition {
+    /// How long the lock outlives a dead machine; see [`Definition::ttl`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<Interval>,
+    /// The machine that gets the service when it has to start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prefer: Option<String>,
+    /// The service returns to that machine once it has been ready this long.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failback: Option<Interval>,
+    /// Local restarts before the service moves; one by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarts: Option<u32>,
+    /// The account that runs the command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The interface of the addresses, if not the one in their subnet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interface: Option<String>,
+    /// The watchdog device for self-fencing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub watchdog: Option<PathBuf>,
+    /// A shell command that runs at each change of state.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_change: Option<String>,
+    /// Started in this order, and stopped in reverse.
+    pub resources: Vec<Resource>,
+    /// The health check.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub check: Option<Check>,
+}
+
+/// One part of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Resource {
+    /// A systemd unit, by its full name.
+    Unit(String),
+    /// A program and its arguments.
+    Command(Vec<String>),
+    /// A virtual address.
+    Address(Address),
+}
+
+/// A health check and its thresholds.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Check {
+    /// What is checked.
+    pub probe: Probe,
+    /// The pause between checks.
+    #[serde(default = "Interval::seconds::<1>")]
+    pub interval: Interval,
+    /// A check fails after this time.
+    #[serde(default = "Interval::seconds::<5>")]
+    pub timeout: Interval,
+    /// Failures do not count for this long after a start, unless a check has passed.
+    #[serde(default = "Interval::seconds::<60>")]
+    pub start_period: Interval,
+    /// The service has failed after this many failures in a row.
+    #[serde(default = "usual_failures")]
+    pub failures: u32,
+}
+
+/// A duration that is written with a unit, such as `2.5s`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Interval(pub Duration);
+
+impl Definition {
+    /// The lock's span: 2.5 s by default, or 10 s with a watchdog.
+    #[must_use]
+    pub fn ttl(&self) -> Duration {
+        let usual = if self.watchdog.is_some() { WATCHDOG_TTL } else { USUAL_TTL };
+        self.ttl.map_or(usual, |ttl| ttl.0)
+    }
+
+    /// Its units, in order.
+    pub fn units(&self) -> impl Iterator<Item = &str> {
+        self.resources.iter().filter_map(|resource| match resource {
+            Resource::Unit(unit) => Some(unit.as_str()),
+            Resource::Command(_) | Resource::Address(_) => None,
+        })
+    }
+
+    /// Its addresses, in order.
+    pub fn addresses(&self) -> impl Iterator<Item = Address> {
+        self.resources.iter().filter_map(|resource| match resource {
+            Resource::Address(address) => Some(*address),
+            Resource::Unit(_) | Resource::Command(_) => None,
+        })
+    }
+
+    /// Its command, if it has one.
+    #[must_use]
+    pub fn command(&self) -> Option<&[String]> {
+        self.resources.iter().find_map(|resource| match resource {
+            Resource::Command(words) => Some(words.as_slice()),
+            Resource::Unit(_) | Resource::Address(_) => None,
+        })
+    }
+
+    /// A checksum for comparing definitions. Device names may differ between machines, and so do
+    /// not count.
+    #[must_use]
+    pub fn digest(&self) -> String {
+        let shared = Self {
+            ttl: Some(Interval(self.ttl())),
+            restarts: Some(self.restarts()),
+            interface: None,
+            watchdog: self.watchdog.as_ref().map(|_| PathBuf::new()),
+            ..self.clone()
+        };
+        // Only a path that is not UTF-8 could fail.
+        format!("{:08x}", crc32fast::hash(&serde_json::to_vec(&shared).unwrap_or_default()))
+    }
+
+    /// Checks that the parts fit together.
+    ///
+    /// # Errors
+    /// The first problem, with its remedy.
+    pub fn validate(&self) -> Result<(), String> {
+        self.validate_resources()?;
+        let (shortest, case) = if self.watchdog.is_some() {
+            (SHORTEST_WITH_WATCHDOG, " with a watchdog")
+        } else if self.addresses().next().is_some() {
+            (SHORTEST_WITH_ADDRESS, " with an address, whose lifetime counts whole seconds")
+        } else {
+            (SHORTEST_HOLD, "")
+        };
+        if !(shortest..=LONGEST_HOLD).contains(&self.ttl()) {
+            return Err(format!("ttl must be {} to 60s{case}", Interval(shortest)));
+        }
+        let is_zero = |it: &Check| it.failures == 0 || it.interval.0.min(it.timeout.0).is_zero();
+        let rules = [
+            (self.failback.is_some() && self.prefer.is_none(), "failback needs prefer"),
+            (self.user.is_some() && self.command().is_none(), "user needs a command"),
+            (
+                self.interface.is_some() && self.addresses().next().is_none(),
+                "interface needs an address",
+            ),
+            (
+                self.watchdog.as_ref().is_some_and(|path| !path.is_absolute()),
+                "watchdog must be an absolute path, such as /dev/watchdog",
+            ),
+            (
+                self.check.as_ref().is_some_and(is_zero),
+                "the interval, timeout and failures of a check must be above zero",
+            ),
+        ];
+        rules.into_iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |it| Err(it.1.into()))
+    }
+
+    pub(crate) fn restarts(&self) -> u32 {
+        self.restarts.unwrap_or(1)
+    }
+
+    fn validate_resources(&self) -> Result<(), String> {
+        if !(1..=MOST_RESOURCES).contains(&self.resources.len()) {
+            return Err(format!(
+                "a service needs 1 to {MOST_RESOURCES} units, addresses or commands"
+            ));
+        }
+        for (index, resource) in self.resources.iter().enumerate() {
+            if self.resources[..index].iter().any(|earlier| earlier.collides(resource)) {
+                return Err(match resource {
+                    Resource::Command(_) => "a service can have only one command".to_owned(),
+                    Resource::Unit(_) | Resource::Address(_) => {
+                        format!("{resource} is given twice")
+                    }
+                });
+            }
+        }
+        if self.command().is_some_and(|words| words.first().is_none_or(String::is_empty)) {
+            return Err("the command is empty".to_owned());
+        }
+        self.units().try_for_each(|unit| self.validate_unit(unit))
+    }
+
+    fn validate_unit(&self, unit: &str) -> Result<(), String> {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || ":-_.@\\".contains(it);
+        let (stem, kind) = unit.rsplit_once('.').unwrap_or((unit, ""));
+        if !unit.chars().all(is_plain) || stem.is_empty() || stem.ends_with('@') {
+            return Err(format!("{unit:?} is not the name of a unit, such as shop.service"));
+        }
+        if stem == "coracle"
+            || ["coracle@", "coracle-service@", "coracle-guard@"]
+                .iter()
+                .any(|own| stem.starts_with(own))
+        {
+            return Err(format!("{unit} is part of coracle, and cannot fail over"));
+        }
+        match kind {
+            "service" | "socket" | "timer" | "path" => Ok(()),
+            "mount" if self.watchdog.is_some() => Ok(()),
+            "mount" => Err(format!(
+                "{unit} cannot be killed, so it needs self-fencing: add --watchdog /dev/watchdog"
+            )),
+            _ => Err(format!("{unit} must be a .service, .socket, .timer, .path or .mount unit")),
+        }
+    }
+}
+
+impl Resource {
+    /// Whether both are the same unit or address, or both are commands.
+    #[must_use]
+    pub fn collides(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Address(own), Self::Address(other)) => own.ip() == other.ip(),
+            (Self::Command(_), Self::Command(_)) => true,
+            _ => self == other,
+        }
+    }
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unit(unit) => f.write_str(unit),
+            Self::Command(_) => f.write_str("the command"),
+            Self::Address(address) => address.fmt(f),
+        }
+    }
+}
+
+impl Check {
+    /// A check with the default thresholds.
+    #[must_use]
+    pub const fn new(probe: Probe) -> Self {
+        Self {
+            probe,
+            interval: Interval::seconds::<1>(),
+            timeout: Interval::seconds::<5>(),
+            start_period: Interval::seconds::<60>(),
+            failures: usual_failures(),
+        }
+    }
+}
+
+impl Interval {
+    const fn seconds<const SECONDS: u64>() -> Self {
+        Self(Duration::from_secs(SECONDS))
+    }
+}
+
+impl FromStr for Interval {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let span = Span::read_seconds(text).map(|span| Self(Duration::from_micros(span.0)));
+        span.ok_or_else(|| format!("{text:?} is not a duration: write 500ms, 1.5s or 2m"))
+    }
+}
+
+impl TryFrom<String> for Interval {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Interval> for String {
+    fn from(interval: Interval) -> Self {
+        interval.to_string()
+    }
+}
+
+impl fmt::Display for Interval {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Span(u64::try_from(self.0.as_micros()).unwrap_or(u64::MAX)).fmt(f)
+    }
+}
+
+/// Checks the name of a service, which becomes part of file and unit names.
+///
+/// # Errors
+/// Unless it has 1 to 64 letters, digits, hyphens and underscores, and starts with no hyphen.
+pub fn check_name(name: &str) -> Result<(), String> {
+    let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    if is_plain && (1..=64).contains(&name.len()) && !name.starts_with('-') {
+        return Ok(());
+    }
+    Err("the name of a service has 1 to 64 letters, digits, hyphens and underscores".to_owned())
+}
+
+const fn usual_failures() -> u32 {
+    3
+}
+
+const MOST_RESOURCES: usize = 32;
+/// With an election and a start, a dead machine's service is back within 3.2 s.
+const USUAL_TTL: Duration = Duration::from_millis(2500);
+const WATCHDOG_TTL: Duration = Duration::from_secs(10);
+const SHORTEST_WITH_ADDRESS: Duration = Duration::from_secs(2);
+const SHORTEST_WITH_WATCHDOG: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn parse(value: Value) -> Definition {
+        serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn what_cannot_be_made_safe_is_refused() {
+        let (unit, address) = (json!({"unit": "a.service"}), json!({"address": "10.0.0.9/24"}));
+        for (value, part) in [
+            (json!({"resources": []}), "needs 1 to 32"),
+            (json!({"resources": [unit, unit]}), "a.service is given twice"),
+            (json!({"resources": [address, {"address": "10.0.0.9/32"}]}), "given twice"),
+            (json!({"resources": [{"command": []}]}), "is empty"),
+            (json!({"resources": [{"unit": "srv.mount"}]}), "needs self-fencing"),
+            (json!({"resources": [{"unit": "all.target"}]}), "must be a .service"),
+            (json!({"resources": [{"unit": "../a.service"}]}), "not the name of a unit"),
+            (json!({"resources": [{"unit": "coracle.service"}]}), "part of coracle"),
+            (json!({"resources": [unit], "ttl": "999ms"}), "1s to 60s"),
+            (json!({"resources": [unit], "ttl": "61s"}), "1s to 60s"),
+            (json!({"resources": [address], "ttl": "1999ms"}), "2s to 60s"),
+            (json!({"resources": [unit], "ttl": "4s", "watchdog": "/w"}), "5s to 60s"),
+            (json!({"resources": [unit], "failback": "1s"}), "needs prefer"),
+        ] {
+            let problem = parse(value).validate().unwrap_err();
+            assert!(problem.contains(part), "{problem}");
+        }
+        parse(json!({"resources": [unit], "ttl": "1s"})).validate().unwrap();
+        parse(json!({"resources": [{"unit": "srv.mount"}], "watchdog": "/w"})).validate().unwrap();
+    }
+
+    #[test]
+    fn the_digest_covers_what_must_agree_between_machines() {
+        let (unit, address) = (json!({"unit": "a.service"}), json!({"address": "10.0.0.9/24"}));
+        let digest = |value| parse(value).digest();
+        let usual = digest(json!({"resources": [unit, address]}));
+        let same = json!({"resources": [unit, address], "interface": "eth1", "ttl": "2500ms"});
+        assert_eq!(digest(same), usual);
+        assert_ne!(digest(json!({"resources": [address, unit]})), usual);
+        assert_ne!(digest(json!({"resources": [unit, address], "prefer": "a"})), usual);
+    }
+}

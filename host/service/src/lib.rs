@@ -1,0 +1,24 @@
+//! The decisions of `coracle service`: when a machine starts, restarts and hands over a service.
+//!
+//! Each machine runs one [`Agent`] per [`Definition`]. Safety rests on the service's lock and its
+//! [`Deadlines`] alone. The [`View`] of the store only guides placement, and may be stale.
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+mod address;
+mod agent;
+mod deadlines;
+mod definition;
+mod probe;
+mod report;
+mod summary;
+mod view;
+
+pub use address::Address;
+pub use agent::{Action, Agent, Event, Step};
+pub use deadlines::{Deadlines, Grant};
+pub use definition::{Check, Definition, Interval, Resource, check_name};
+pub use probe::Probe;
+pub use report::{Health, Report, State};
+pub use summary::{Standing, Summary};
+pub use view::{Order, PREFIX, View, changes, lock_name};

@@ -1,0 +1,107 @@
+//! What an agent publishes about itself.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// One machine's account of a service. It is only displayed, never acted on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Report {
+    /// The digest of its definition.
+    pub digest: String,
+    /// What the service is doing there.
+    pub state: State,
+    /// The result of its checks.
+    pub health: Health,
+    /// What is wrong there, if anything.
+    pub problem: Option<String>,
+    /// The fencing token of its latest turn; zero if it had none.
+    pub token: u64,
+    /// When that turn began, in seconds since 1970.
+    pub since: u64,
+    /// Why the service came to this machine.
+    pub cause: Option<String>,
+    /// Why it left.
+    pub left: Option<String>,
+}
+
+/// The state of a service on one machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum State {
+    /// The agent does not run.
+    #[default]
+    Offline,
+    /// The machine is ready to take over.
+    Standby,
+    /// The resources are starting.
+    Starting,
+    /// All resources have started.
+    Running,
+    /// The resources are stopping.
+    Stopping,
+    /// A resource does not stop.
+    Stuck,
+    /// The service has failed here, and the machine waits before it tries again.
+    Failed,
+    /// The machine could not run the service now.
+    Unready,
+    /// The machine or the service is in maintenance.
+    Maintenance,
+    /// A state of a later version.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The health of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Health {
+    /// No check has passed yet, and the start period lasts.
+    Pending,
+    /// The last check has passed.
+    Healthy,
+    /// The last check has failed, or a resource has stopped.
+    Failing,
+    /// There is no check, or the service is not running.
+    #[default]
+    #[serde(other)]
+    Unchecked,
+}
+
+impl State {
+    /// Whether resources may be active.
+    #[must_use]
+    pub const fn is_active(self) -> bool {
+        matches!(self, Self::Starting | Self::Running | Self::Stopping | Self::Stuck)
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Offline => "offline",
+            Self::Standby => "standby",
+            Self::Starting => "starting",
+            Self::Running => "running",
+            Self::Stopping => "stopping",
+            Self::Stuck => "stuck",
+            Self::Failed => "failed",
+            Self::Unready => "unready",
+            Self::Maintenance => "maintenance",
+            Self::Unknown => "unknown",
+        })
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Pending => "pending",
+            Self::Healthy => "healthy",
+            Self::Failing => "failing",
+            Self::Unchecked => "unchecked",
+        })
+    }
+}

@@ -1,0 +1,143 @@
+//! `coracle service`: units, commands and addresses that run on one machine at a time.
+//!
+//! `coracle-service` makes the decisions. These modules connect it to the machine.
+
+mod add;
+mod addresses;
+mod check;
+mod install;
+mod interfaces;
+mod list;
+mod maintenance;
+mod moving;
+mod options;
+mod run;
+mod shell;
+mod site;
+mod unit_files;
+mod units;
+mod watchdog;
+
+use std::io;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use coracle_service::{Address, check_name};
+use coracle_store::{Change, Client};
+
+use crate::key;
+use crate::print::{complain, failed};
+use crate::servers::{self, ServersArguments};
+use maintenance::MaintenanceArguments;
+use options::AddArguments;
+
+/// `coracle service`.
+#[derive(Args)]
+pub struct ServiceArguments {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+/// The subcommands. Their doc comments are the help text.
+#[derive(Subcommand)]
+enum Verb {
+    /// Define a service on this machine, and start its agent
+    ///
+    ///   coracle service add shop --unit shop.service --address 10.0.0.100/24
+    ///   coracle service add worker -- /usr/local/bin/worker --verbose
+    ///
+    /// Run the same command on each machine that may run the service. Units, addresses and the
+    /// command start in the order given, and stop in reverse. From then on only coracle starts the
+    /// units. Repeating the command changes nothing; with other options it replaces the definition,
+    /// after handing the service over.
+    #[command(verbatim_doc_comment)]
+    Add(Box<AddArguments>),
+    /// Hand a service over, and delete its definition on this machine
+    Remove {
+        /// Name of the service
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+    /// Show where each service runs, its health, and why it last moved
+    List {
+        /// Show only this service
+        name: Option<String>,
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        servers: ServersArguments,
+    },
+    /// Move a service to another machine, if that is ready
+    ///
+    /// Exit status: 0 it runs there; 1 it does not; 3 the move may still happen.
+    Move {
+        /// Name of the service
+        name: String,
+        /// Target machine [default: the next one that is ready]
+        machine: Option<String>,
+        #[command(flatten)]
+        servers: ServersArguments,
+    },
+    /// Begin or end the maintenance of a machine or a service
+    ///
+    /// A machine in maintenance hands its services over, and takes none. A service in maintenance
+    /// is not restarted, moved or started anywhere, so you can stop and start its units by hand on
+    /// the machine that has it. It is still stopped if that machine loses the lock.
+    ///
+    /// Exit status: 0 done; 1 nothing happened; 3 outcome unknown; 5 the machine is in maintenance,
+    /// but keeps a service until another machine is ready.
+    Maintenance(MaintenanceArguments),
+    /// Run the agent of a service in the foreground, as its systemd unit does
+    ///
+    /// On SIGTERM or SIGINT it stops the service, releases the lock and exits.
+    Run {
+        /// Name of the service
+        #[arg(value_parser = parse_name)]
+        name: String,
+        #[command(flatten)]
+        servers: ServersArguments,
+    },
+    /// Remove addresses from all interfaces
+    #[command(hide = true)]
+    Clear { addresses: Vec<Address> },
+}
+
+/// Runs a subcommand.
+pub fn run(arguments: &ServiceArguments) -> ExitCode {
+    let done = match &arguments.verb {
+        Verb::Add(arguments) => add::run(arguments),
+        Verb::Remove { name } => add::remove(name),
+        Verb::List { name, json, servers } => list::run(name.as_deref(), *json, servers),
+        Verb::Move { name, machine, servers } => moving::run(name, machine.as_deref(), servers),
+        Verb::Maintenance(arguments) => maintenance::run(arguments),
+        Verb::Run { name, servers } => run::run(name, servers),
+        Verb::Clear { addresses } => {
+            // One failure must not keep the others.
+            let cleared: Vec<_> = addresses.iter().copied().map(addresses::clear).collect();
+            cleared.into_iter().collect::<io::Result<()>>().map(|()| ExitCode::SUCCESS)
+        }
+    };
+    done.unwrap_or_else(|why| failed(format_args!("error: {why}")))
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    check_name(text).map(|()| text.to_owned())
+}
+
+fn connect(servers: &ServersArguments) -> io::Result<Client> {
+    let mut session = key::session(&servers.look_up()?)?;
+    servers::limit(&mut session, None);
+    Ok(Client::new(session))
+}
+
+/// Commits an operator's change. A failure is reported, and becomes the exit status.
+fn commit(client: &mut Client, change: &Change) -> Result<(), ExitCode> {
+    client.change(change).map(drop).map_err(|why| {
+        complain(format_args!("error: {why}"));
+        ExitCode::from(if why.is_unknown() { UNKNOWN } else { 1 })
+    })
+}
+
+/// The exit status when the outcome is unknown.
+const UNKNOWN: u8 = 3;

@@ -1,0 +1,56 @@
+//! Installs and removes the systemd units of a service.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+
+use coracle_service::Definition;
+
+use super::site::{self, Site};
+use super::unit_files::{self, agent_unit, drop_in_name, guard_unit};
+use crate::systemd::Systemd;
+
+/// Writes the units and drop-ins, deletes outdated ones, and starts the agent now and at boot.
+pub fn install(systemd: &Systemd, site: &Site, definition: &Definition) -> io::Result<()> {
+    let wanted = unit_files::all(site, definition)?;
+    let is_wanted = |path: &PathBuf| wanted.iter().any(|(name, _)| path.ends_with(name));
+    for path in installed(systemd, site)?.iter().filter(|path| !is_wanted(path)) {
+        site::delete(path)?;
+    }
+    for (name, text) in &wanted {
+        systemd.install(name, text)?;
+    }
+    systemd.control(&["daemon-reload"])?;
+    systemd.control(&["enable", "--no-reload", "--now", &agent_unit(&site.service)]).map(drop)
+}
+
+/// Stops the agent, if it is installed. It hands the service over first.
+pub fn stop_agent(systemd: &Systemd, site: &Site) -> io::Result<()> {
+    let agent = agent_unit(&site.service);
+    if systemd.directory().join(&agent).exists() {
+        systemd.control(&["stop", &agent])?;
+    }
+    Ok(())
+}
+
+/// Deletes the units and drop-ins of a service whose agent has stopped.
+pub fn uninstall(systemd: &Systemd, site: &Site) -> io::Result<()> {
+    let agent = agent_unit(&site.service);
+    if systemd.directory().join(&agent).exists() {
+        systemd.control(&["disable", "--no-reload", &agent])?;
+    }
+    installed(systemd, site)?.iter().try_for_each(|path| site::delete(path))?;
+    systemd.control(&["daemon-reload"]).map(drop)
+}
+
+/// The files that any definition of this service has installed.
+fn installed(systemd: &Systemd, site: &Site) -> io::Result<Vec<PathBuf>> {
+    let directory = systemd.directory();
+    let units = [agent_unit(&site.service), guard_unit(&site.service)];
+    let mut paths = Vec::from(units.map(|unit| directory.join(unit)));
+    for entry in fs::read_dir(directory).map_err(|error| site::about(directory, &error))? {
+        paths.push(entry?.path().join(drop_in_name(&site.service)));
+    }
+    paths.retain(|path| path.is_file());
+    Ok(paths)
+}

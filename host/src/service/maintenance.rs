@@ -1,0 +1,103 @@
+//! `coracle service maintenance`.
+
+use std::io::{self, Error};
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{Args, ValueEnum};
+use coracle_service::{State, View, changes};
+use coracle_store::Client;
+
+use super::{UNKNOWN, commit, connect, list, site};
+use crate::config_file;
+use crate::print::{complain, give_done};
+use crate::servers::ServersArguments;
+
+/// `coracle service maintenance`.
+#[derive(Args)]
+pub struct MaintenanceArguments {
+    /// Whether it begins or ends
+    #[arg(value_enum)]
+    switch: Switch,
+    /// The machine [default: this one]
+    #[arg(long, value_name = "NAME")]
+    machine: Option<String>,
+    /// A service, instead of a machine
+    #[arg(long, value_name = "NAME", conflicts_with = "machine")]
+    service: Option<String>,
+    #[command(flatten)]
+    servers: ServersArguments,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Switch {
+    On,
+    Off,
+}
+
+/// Sets or clears the flag, and waits until a machine has handed over.
+pub fn run(arguments: &MaintenanceArguments) -> io::Result<ExitCode> {
+    let (mut client, is_on) = (connect(&arguments.servers)?, arguments.switch == Switch::On);
+    let (name, change) = if let Some(service) = &arguments.service {
+        list::find(&mut client, service)?;
+        (service.clone(), changes::pause(service, is_on))
+    } else {
+        let machine = arguments.machine.clone().map_or_else(site::own_name, Ok)?;
+        check_machine(&mut client, &machine)?;
+        let change = changes::drain(&machine, is_on);
+        (machine, change)
+    };
+    if let Err(status) = commit(&mut client, &change) {
+        return Ok(status);
+    }
+    if is_on
+        && arguments.service.is_none()
+        && let Err(status) = wait(&mut client, &name)
+    {
+        return Ok(ExitCode::from(status));
+    }
+    Ok(give_done(&format_args!("{name}: {} maintenance", if is_on { "in" } else { "out of" })))
+}
+
+fn check_machine(client: &mut Client, machine: &str) -> io::Result<()> {
+    let views = View::read_all(client).map_err(Error::other)?;
+    if views.values().any(|view| view.reports.contains_key(machine)) {
+        return Ok(());
+    }
+    config_file::require()?.machine(machine).map(drop).map_err(Error::other)
+}
+
+/// Waits until the machine has only services that cannot move, and names those.
+fn wait(client: &mut Client, machine: &str) -> Result<(), u8> {
+    let begun = Instant::now();
+    let unknown = |why: &dyn std::fmt::Display| {
+        complain(format_args!("error: {machine} is in maintenance, but may have services: {why}"));
+        UNKNOWN
+    };
+    loop {
+        let mut views = View::read_all(client).map_err(|why| unknown(&why))?;
+        views.retain(|_, view| view.holder() == Some(machine));
+        let is_leaving = |view: &View| {
+            let is_stopping =
+                view.reports.get(machine).is_some_and(|it| it.state == State::Stopping);
+            is_stopping || !view.is_paused && view.line.iter().any(|other| other != machine)
+        };
+        if !views.values().any(is_leaving) {
+            for name in views.keys() {
+                complain(format_args!(
+                    "{name}: stays on {machine} until another machine can take it"
+                ));
+            }
+            return if views.is_empty() { Ok(()) } else { Err(STAYS) };
+        }
+        if begun.elapsed() > PATIENCE {
+            return Err(unknown(&"see `coracle service list`"));
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// The same status as for an unmet condition in `coracle client`.
+const STAYS: u8 = 5;
+const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,0 +1,93 @@
+//! `coracle service move`.
+
+use std::io::{self, Error};
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use coracle_service::{Health, State, Summary, View, changes};
+use coracle_store::Client;
+
+use super::{UNKNOWN, commit, connect, list};
+use crate::print::{complain, failed, give, give_done};
+use crate::servers::ServersArguments;
+
+/// Orders a move, and waits for its outcome.
+pub fn run(name: &str, to: Option<&str>, servers: &ServersArguments) -> io::Result<ExitCode> {
+    let mut client = connect(servers)?;
+    let view = list::find(&mut client, name)?;
+    let to =
+        target(name, &view, to).map_err(|why| Error::other(format!("{why}; nothing happened")))?;
+    if view.holder() == Some(to) {
+        return Ok(give(&format_args!("{name}: already on {to}")));
+    }
+    if view.has_conflict() {
+        complain(format_args!("warning: the definitions of {name} differ between the machines"));
+    }
+    if let Err(status) = commit(&mut client, &changes::order(name, Some(to))) {
+        return Ok(status);
+    }
+    let earlier = view.reports.values().map(|report| report.token).max().unwrap_or(0);
+    let Some(outcome) = wait(&mut client, name, to, earlier) else {
+        complain(format_args!("error: {name} is not on {to} yet: see `coracle service list`"));
+        return Ok(ExitCode::from(UNKNOWN));
+    };
+    if let Err(why) = client.change(&changes::order(name, None)) {
+        log::warn!("the order to move {name} is left to expire: {why}");
+    }
+    Ok(match outcome {
+        Ok(()) => give_done(&format_args!("{name}: running on {to}")),
+        Err(why) => failed(format_args!("error: {name} has not moved to {to}: {why}")),
+    })
+}
+
+/// Chooses or checks the target.
+fn target<'a>(name: &str, view: &'a View, to: Option<&'a str>) -> Result<&'a str, String> {
+    if view.is_paused {
+        return Err(format!("{name} is in maintenance"));
+    }
+    let summary = Summary::new(name, view);
+    let others = summary.machines.iter().filter(|it| Some(&*it.name) != view.holder());
+    let others: Vec<_> =
+        others.map(|it| format!("; {}: {}", it.name, list::standing(it))).collect();
+    let Some(to) = to else {
+        let next = view.line.iter().find(|machine| Some(machine.as_str()) != view.holder());
+        let none = || format!("no other machine is ready{}", others.concat());
+        return next.map(String::as_str).ok_or_else(none);
+    };
+    match summary.machines.iter().find(|it| it.name == to) {
+        Some(_) if view.is_in_line(to) => Ok(to),
+        Some(machine) => Err(format!("{to} is not ready: {}", list::standing(machine))),
+        None => Err(format!("{name} is not defined on {to}{}", others.concat())),
+    }
+}
+
+/// Waits until the target has run the service or given up. Its turn has a token above `earlier`.
+fn wait(client: &mut Client, name: &str, to: &str, earlier: u64) -> Option<Result<(), String>> {
+    let (begun, mut is_told) = (Instant::now(), false);
+    while begun.elapsed() < PATIENCE {
+        thread::sleep(POLL.max(begun.elapsed() / 20));
+        if begun.elapsed() > Duration::from_secs(2) && !std::mem::replace(&mut is_told, true) {
+            complain(format_args!("{name}: waiting for it to stop, and to start on {to}"));
+        }
+        let Ok(view) = View::read(client, name).inspect_err(|why| log::warn!("{why}")) else {
+            continue;
+        };
+        let turn = view.reports.get(to).filter(|report| report.token > earlier);
+        if let Some(why) = turn.and_then(|report| report.left.clone()) {
+            return Some(Err(why));
+        }
+        let is_well = |health| matches!(health, Health::Healthy | Health::Unchecked);
+        if turn.is_some_and(|report| report.state == State::Running && is_well(report.health)) {
+            return Some(Ok(()));
+        }
+        if turn.is_none() && !view.is_in_line(to) {
+            return Some(Err("it is no longer ready".to_owned()));
+        }
+    }
+    None
+}
+
+const POLL: Duration = Duration::from_millis(50);
+/// As long as the order lasts.
+const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,0 +1,126 @@
+//! Reads the service's view from the store, and writes this machine's report.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use coracle::Server;
+use coracle_service::{Event, PREFIX, Report, View, changes};
+use coracle_store::lock::MAX_HOLD;
+use coracle_store::{Client, StoreError, Watch};
+
+use super::{Inbox, Input, say, spawn};
+use crate::key;
+use crate::service::site::Site;
+
+/// What a thread needs to talk to the cluster about this service.
+#[derive(Clone)]
+pub struct Cluster {
+    pub service: String,
+    pub machine: String,
+    servers: Vec<Server<SocketAddr>>,
+}
+
+/// The thread that writes reports.
+pub struct Publisher {
+    reports: Sender<Report>,
+    thread: JoinHandle<()>,
+}
+
+impl Cluster {
+    pub fn new(site: &Site, servers: Vec<Server<SocketAddr>>) -> Self {
+        Self { service: site.service.clone(), machine: site.machine.clone(), servers }
+    }
+
+    /// A client with a socket of its own.
+    pub fn client(&self) -> io::Result<Client> {
+        let mut session = key::session(&self.servers)?;
+        session.limit(LIMIT);
+        Ok(Client::new(session))
+    }
+
+    /// Starts a thread that sends the view at each change of its keys, and at intervals.
+    pub fn watch(self, ttl: Duration, inbox: Inbox) -> io::Result<()> {
+        let mut client = self.client()?;
+        // Long spans are for links on which traffic is dear.
+        let interval = if ttl > MAX_HOLD { ttl / 5 } else { INTERVAL };
+        let (mut watch, mut answered, mut is_told) = (None, Instant::now(), false);
+        let work = move || {
+            loop {
+                match self.next_view(&mut client, &mut watch, interval) {
+                    Ok(view) => {
+                        answered = Instant::now();
+                        if std::mem::take(&mut is_told) {
+                            say(&self.service, "the cluster answers again");
+                        }
+                        if !inbox.send(Input::Event(Event::View(view))) {
+                            return;
+                        }
+                    }
+                    Err(why) => {
+                        watch = None;
+                        if answered.elapsed() > SILENCE && !std::mem::replace(&mut is_told, true) {
+                            say(&self.service, format_args!("{why}; still trying"));
+                        }
+                        thread::sleep(interval / 4);
+                    }
+                }
+            }
+        };
+        spawn("view", work).map(drop)
+    }
+
+    pub fn publisher(&self) -> io::Result<Publisher> {
+        let (reports, pending) = channel();
+        let (mut client, Self { service, machine, .. }) = (self.client()?, self.clone());
+        let thread = spawn("report", move || {
+            while let Ok(first) = pending.recv() {
+                let report = pending.try_iter().last().unwrap_or(first);
+                // The agent sends it again while the view lacks it.
+                if let Err(why) = client.change(&changes::report(&service, &machine, &report)) {
+                    log::info!("{service}: this machine's report was not written: {why}");
+                }
+            }
+        })?;
+        Ok(Publisher { reports, thread })
+    }
+
+    fn next_view(
+        &self,
+        client: &mut Client,
+        watch: &mut Option<Watch>,
+        interval: Duration,
+    ) -> Result<View, StoreError> {
+        if let Some(watch) = watch {
+            // One read covers all changes that have arrived.
+            let mut longest = interval;
+            while watch.next_within(longest)?.is_some() {
+                longest = Duration::ZERO;
+            }
+        } else {
+            *watch = Some(client.watch(PREFIX, true, None)?);
+        }
+        View::read(client, &self.service)
+    }
+}
+
+impl Publisher {
+    /// Writes a report, unless a newer one follows first.
+    pub fn send(&self, report: Report) {
+        if self.reports.send(report).is_err() {
+            log::error!("the thread that writes reports has ended");
+        }
+    }
+
+    /// Returns its thread, which ends after the last report.
+    pub fn finish(self) -> JoinHandle<()> {
+        self.thread
+    }
+}
+
+const LIMIT: Duration = Duration::from_secs(2);
+/// The lock's queue is not watched, but read this often.
+const INTERVAL: Duration = Duration::from_secs(1);
+const SILENCE: Duration = Duration::from_secs(3);

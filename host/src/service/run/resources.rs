@@ -1,0 +1,327 @@
+//! Carries out the agent's steps on units, a command and addresses.
+
+use std::ffi::OsString;
+use std::io::{self, Error};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use coracle_service::{Deadlines, Definition, Event, Resource, Step};
+use signal_hook::consts::SIGTERM;
+
+use super::{Inbox, Input, say, spawn};
+use crate::hold::guard::{Account, Deadline, Guarded, Reach, Report, TOKEN, Task};
+use crate::service::addresses::Addresses;
+use crate::service::site::{self, Site};
+use crate::service::units::Units;
+use crate::service::{check, shell};
+
+/// The parts of a service on this machine.
+pub struct Resources {
+    site: Site,
+    definition: Definition,
+    inbox: Inbox,
+    /// Grows with each stop, which outdates all work in progress.
+    generation: u64,
+    /// The deadlines that the guards have got.
+    deadlines: Option<Deadlines>,
+    units: Option<Arc<Units>>,
+    /// The guard of the units, which also removes the addresses.
+    unit_guard: Option<Guarded>,
+    /// Without units, a guard that only removes the addresses.
+    address_guard: Option<Process>,
+    /// How the command is run, if there is one.
+    task: Option<Task>,
+    command: Option<Process>,
+    addresses: Addresses,
+    inspection: Option<Inspection>,
+}
+
+/// A guard that this process has started.
+struct Process {
+    guarded: Guarded,
+    reports: Receiver<Report>,
+    /// Once it has ended, its status if its processes are known to be gone.
+    ended: Option<Option<u8>>,
+    /// Whether a stop waits for its end.
+    is_awaited: bool,
+}
+
+/// The latest inspection of the units.
+struct Inspection {
+    at: Instant,
+    invocations: Vec<Option<PathBuf>>,
+    thread: JoinHandle<()>,
+}
+
+impl Resources {
+    pub fn new(
+        site: Site,
+        definition: Definition,
+        units: Option<Arc<Units>>,
+        inbox: Inbox,
+    ) -> io::Result<Self> {
+        let task = definition.command().map(|words| task(&site, &definition, words)).transpose()?;
+        Ok(Self {
+            site,
+            definition,
+            inbox,
+            generation: 0,
+            deadlines: None,
+            units,
+            unit_guard: None,
+            address_guard: None,
+            task,
+            command: None,
+            addresses: Addresses::default(),
+            inspection: None,
+        })
+    }
+
+    pub const fn is_current(&self, generation: u64) -> bool {
+        self.generation == generation
+    }
+
+    /// The longest pause before the next [`poll`](Self::poll).
+    pub fn tick(&self) -> Duration {
+        let is_awaited = self.command.iter().chain(&self.address_guard).any(|it| it.is_awaited);
+        Duration::from_millis(match self.deadlines {
+            _ if is_awaited => 5,
+            Some(_) => 40,
+            None => 100,
+        })
+    }
+
+    /// Passes a renewal on, and returns what has happened to the resources.
+    pub fn poll(
+        &mut self,
+        deadlines: Option<Deadlines>,
+        is_running: bool,
+    ) -> io::Result<Vec<Event>> {
+        if std::mem::replace(&mut self.deadlines, deadlines) != deadlines
+            && let Some(deadlines) = deadlines
+        {
+            let address_guard = self.address_guard.iter().map(|it| &it.guarded);
+            address_guard.chain(&self.unit_guard).for_each(|it| it.renew(last_resort(deadlines)));
+            self.command.iter().for_each(|it| it.guarded.renew(orderly(deadlines)));
+        }
+        let mut events = Vec::new();
+        if let Err(why) = self.addresses.extend(deadlines) {
+            events.push(Event::Inspected(Err(why.to_string())));
+        }
+        if let Some(status) = self.command.as_mut().and_then(Process::poll) {
+            events.extend(status.is_none().then_some(Event::Doubt));
+            events.push(match (self.command.take_if(|it| it.is_awaited), status) {
+                (Some(_), _) => Event::Done(Ok(())),
+                (None, Some(status)) => {
+                    Event::Inspected(Err(format!("the command has ended with status {status}")))
+                }
+                (None, None) => Event::Unguarded,
+            });
+        }
+        if self.address_guard.as_mut().and_then(Process::poll).is_some() {
+            let is_awaited = self.address_guard.take().is_some_and(|it| it.is_awaited);
+            events.push(if is_awaited { Event::Done(Ok(())) } else { Event::Unguarded });
+        }
+        if is_running {
+            self.inspect()?;
+        }
+        Ok(events)
+    }
+
+    /// Begins a start. Its outcome arrives as an input.
+    pub fn start(
+        &mut self,
+        step: Step,
+        deadlines: Option<Deadlines>,
+        token: u64,
+    ) -> io::Result<()> {
+        let Some(deadlines) = deadlines else {
+            return self.finish(Err(Error::other("the lock is lost")));
+        };
+        let resource = self.resource(step);
+        let started = match (resource, self.units.clone()) {
+            (None, Some(units)) => {
+                match Guarded::through_fifo(&self.site.fifo(), last_resort(deadlines)) {
+                    Ok(guarded) => self.unit_guard = Some(guarded),
+                    Err(error) => return self.finish(Err(site::about(&self.site.fifo(), &error))),
+                }
+                return self.in_background(move || done(units.start_guard())).map(drop);
+            }
+            (Some(Resource::Unit(unit)), Some(units)) => {
+                return self.in_background(move || done(units.start(&unit))).map(drop);
+            }
+            (None, None) => self.start_address_guard(deadlines),
+            (Some(Resource::Address(address)), _) => {
+                self.addresses.add(address, self.definition.interface.as_deref(), Some(deadlines))
+            }
+            (Some(Resource::Command(_) | Resource::Unit(_)), _) => {
+                self.start_command(deadlines, token)
+            }
+        };
+        self.finish(started)
+    }
+
+    /// Begins a stop. Its outcome arrives as an input, or from [`poll`](Self::poll).
+    pub fn stop(&mut self, step: Step) -> io::Result<()> {
+        (self.generation, self.inspection) = (self.generation + 1, None);
+        let process = match (self.resource(step), self.units.clone()) {
+            (None, Some(units)) => {
+                // Without the FIFO, the guard cannot start again.
+                if let Err(error) = site::delete(&self.site.fifo()) {
+                    return self.finish(Err(error));
+                }
+                self.unit_guard = None;
+                return self.in_background(move || done(units.stop_guard())).map(drop);
+            }
+            (Some(Resource::Unit(unit)), Some(units)) => {
+                return self.in_background(move || done(units.stop(&unit))).map(drop);
+            }
+            (Some(Resource::Address(address)), _) => {
+                let removed = self.addresses.remove(address);
+                return self.finish(removed);
+            }
+            (None, None) => &mut self.address_guard,
+            (Some(Resource::Command(_) | Resource::Unit(_)), _) => &mut self.command,
+        };
+        let Some(process) = process else { return self.finish(Ok(())) };
+        process.guarded.pass_on(SIGTERM);
+        process.is_awaited = true;
+        Ok(())
+    }
+
+    /// Begins a health check.
+    pub fn check(&self) -> io::Result<()> {
+        let Some(check) = self.definition.check.clone() else { return Ok(()) };
+        let service = self.site.service.clone();
+        self.in_background(move || Some(Event::Checked(check::run(&service, &check)))).map(drop)
+    }
+
+    /// The resource of a step; `None` for the guard.
+    fn resource(&self, step: Step) -> Option<Resource> {
+        match step {
+            Step::Guard => None,
+            Step::Resource(index) => Some(self.definition.resources[index].clone()),
+        }
+    }
+
+    fn start_address_guard(&mut self, deadlines: Deadlines) -> io::Result<()> {
+        let addresses: Vec<_> = self.definition.addresses().map(|it| it.to_string()).collect();
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        // The shell's parent is the reaper, whose program outlives an upgrade.
+        let on_loss = Some(format!("/proc/$PPID/exe service clear {}", addresses.join(" ")));
+        let task = Task { on_loss, hook_timeout: CLEAR_TIMEOUT, ..Task::default() };
+        self.address_guard = Some(Process::start(&task, last_resort(deadlines), &[])?);
+        Ok(())
+    }
+
+    fn start_command(&mut self, deadlines: Deadlines, token: u64) -> io::Result<()> {
+        let Some(task) = &self.task else { return Err(Error::other("there is no command")) };
+        let variables =
+            [("CORACLE_SERVICE", self.site.service.clone()), (TOKEN, token.to_string())];
+        self.command = Some(Process::start(task, orderly(deadlines), &variables)?);
+        Ok(())
+    }
+
+    /// Asks systemd about the units if they may have changed, and otherwise now and then.
+    fn inspect(&mut self) -> io::Result<()> {
+        let Some(units) = self.units.clone() else { return Ok(()) };
+        let invocations = units.invocations();
+        let pause = if invocations.contains(&None) { INSPECT_OFTEN } else { INSPECT_RARELY };
+        let is_due = self.inspection.as_ref().is_none_or(|last| {
+            last.thread.is_finished()
+                && (last.invocations != invocations || last.at.elapsed() > pause)
+        });
+        if is_due {
+            // systemd may be busy or restarting, which is no failure of the service.
+            let warn = |why: &Error| log::warn!("the units cannot be inspected: {why}");
+            let thread = self.in_background(move || units.inspect().inspect_err(warn).ok())?;
+            self.inspection = Some(Inspection { at: Instant::now(), invocations, thread });
+        }
+        Ok(())
+    }
+
+    fn in_background(
+        &self,
+        work: impl FnOnce() -> Option<Event> + Send + 'static,
+    ) -> io::Result<JoinHandle<()>> {
+        let (inbox, generation) = (self.inbox.clone(), self.generation);
+        spawn("step", move || {
+            if let Some(event) = work() {
+                inbox.send(Input::Outcome(generation, event));
+            }
+        })
+    }
+
+    /// Sends the outcome of a step that needed no thread.
+    fn finish(&self, outcome: io::Result<()>) -> io::Result<()> {
+        let event = Event::Done(outcome.map_err(|why| why.to_string()));
+        let is_sent = self.inbox.send(Input::Outcome(self.generation, event));
+        if is_sent { Ok(()) } else { Err(Error::other("the event loop has ended")) }
+    }
+}
+
+impl Process {
+    fn start(task: &Task, deadline: Deadline, set: &[(&'static str, String)]) -> io::Result<Self> {
+        let mut environment = Vec::from(shell::MANAGER_VARIABLES.map(|name| (name, None)));
+        environment.extend(set.iter().map(|(name, value)| (*name, Some(value.clone()))));
+        let _spawning = shell::lock_spawning();
+        let (guarded, reports) = Guarded::start(task, deadline, &environment, None)?;
+        Ok(Self { guarded, reports, ended: None, is_awaited: false })
+    }
+
+    /// Its status, once it has ended.
+    fn poll(&mut self) -> Option<Option<u8>> {
+        for report in self.reports.try_iter() {
+            match report {
+                Report::Ended(status) => self.ended = Some(status),
+                Report::Orphans => log::warn!("the command must stay in the foreground"),
+                Report::Survivors => log::warn!("processes of the command have outlived SIGKILL"),
+                _ => {}
+            }
+        }
+        self.ended
+    }
+}
+
+fn task(site: &Site, definition: &Definition, words: &[String]) -> io::Result<Task> {
+    let reach = Reach::find()?;
+    if reach == Reach::Command {
+        say(
+            &site.service,
+            "no PID namespace can be had here: what the command starts may outlive it",
+        );
+    }
+    Ok(Task {
+        command: words.iter().map(OsString::from).collect(),
+        reach,
+        has_own_proc: reach.can_mount_proc()?,
+        account: Account { user: definition.user.clone(), group: None },
+        stop_timeout: Some(STOP_TIMEOUT),
+        ..Task::default()
+    })
+}
+
+fn done(outcome: io::Result<()>) -> Option<Event> {
+    Some(Event::Done(outcome.map_err(|why| why.to_string())))
+}
+
+/// For a guard that asks its command to stop, and then kills it.
+const fn orderly(deadlines: Deadlines) -> Deadline {
+    Deadline { stop: deadlines.stop, kill: deadlines.kill }
+}
+
+/// For a guard that acts only once the agent's own stop has had its time.
+const fn last_resort(deadlines: Deadlines) -> Deadline {
+    Deadline { stop: deadlines.kill, kill: deadlines.kill }
+}
+
+/// As systemd's default.
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+const CLEAR_TIMEOUT: Duration = Duration::from_secs(10);
+const INSPECT_OFTEN: Duration = Duration::from_millis(250);
+const INSPECT_RARELY: Duration = Duration::from_secs(5);

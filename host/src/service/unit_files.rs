@@ -1,0 +1,139 @@
+//! The texts of a service's systemd units.
+//!
+//! Each of the user's units is bound to a *guard* unit, whose only process a kernel timer kills at
+//! the lock's deadline. systemd then kills the user's units, whatever has become of the agent.
+
+use std::env;
+use std::io::{self, Error};
+use std::path::Path;
+
+use coracle_service::Definition;
+
+use super::site::Site;
+
+/// The name of the unit that runs a service's agent.
+pub fn agent_unit(service: &str) -> String {
+    format!("coracle-service@{service}.service")
+}
+
+/// The name of the unit that enforces its deadline.
+pub fn guard_unit(service: &str) -> String {
+    format!("coracle-guard@{service}.service")
+}
+
+/// The file name of its drop-ins. It sorts last, so that it overrides others.
+pub fn drop_in_name(service: &str) -> String {
+    format!("zz-coracle-{service}.conf")
+}
+
+/// All files, by their path in the directory of units.
+pub fn all(site: &Site, definition: &Definition) -> io::Result<Vec<(String, String)>> {
+    let (service, program) = (&site.service, quoted_path(&env::current_exe()?)?);
+    let addresses: Vec<_> = definition.addresses().map(|it| it.to_string()).collect();
+    let clear = match addresses.join(" ") {
+        list if list.is_empty() => list,
+        list => format!("ExecStopPost={program} service clear {list}\n"),
+    };
+    let mut files = vec![(agent_unit(service), agent(site, &program, &clear)?)];
+    let units: Vec<_> = definition.units().collect();
+    if !units.is_empty() {
+        files.push((guard_unit(service), guard(site, &program, &units, &clear)?));
+    }
+    for (index, unit) in units.iter().enumerate() {
+        let path = format!("{unit}.d/{}", drop_in_name(service));
+        files.push((path, drop_in(site, unit, &units[..index])));
+    }
+    Ok(files)
+}
+
+fn agent(site: &Site, program: &str, clear: &str) -> io::Result<String> {
+    let (service, config) = (&site.service, quoted_path(&site.config.path)?);
+    Ok(format!(
+        "{HEAD}
+[Unit]
+Description=coracle agent of the service {service}
+Documentation=man:coracle-service(1)
+Wants=network-online.target
+After=network-online.target coracle.service
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart={program} --config-file {config} service run {service}
+{clear}KillMode=mixed
+TimeoutStopSec=infinity
+Restart=always
+RestartSec=500ms
+WatchdogSec=30
+WatchdogSignal=SIGKILL
+
+[Install]
+WantedBy=multi-user.target
+"
+    ))
+}
+
+fn guard(site: &Site, program: &str, units: &[&str], clear: &str) -> io::Result<String> {
+    let (service, agent, fifo) = (&site.service, agent_unit(&site.service), site.fifo());
+    let services = units.iter().filter(|unit| unit.ends_with(".service")).map(|unit| quoted(unit));
+    let kill = match services.collect::<Vec<_>>().join(" ") {
+        list if list.is_empty() => list,
+        list => format!("ExecStopPost=-systemctl kill --quiet --signal=KILL -- {list}\n"),
+    };
+    Ok(format!(
+        "{HEAD}
+[Unit]
+Description=coracle guard of the service {service}
+After={agent}
+ConditionPathExists={}
+StartLimitIntervalSec=0
+
+[Service]
+Type=notify
+ExecStart={program} guard unit {}
+{kill}{clear}SuccessExitStatus=SIGKILL
+TimeoutStopSec=10
+Nice=-15
+CPUWeight=10000
+",
+        fifo.display(),
+        quoted_path(&fifo)?
+    ))
+}
+
+fn drop_in(site: &Site, unit: &str, earlier: &[&str]) -> String {
+    let (guard, fifo) = (guard_unit(&site.service), site.fifo());
+    // At shutdown systemd stops the units, in reverse. Triggers come before their service anyway.
+    let is_ordered = unit.ends_with(".service") || unit.ends_with(".mount");
+    let earlier = if is_ordered { earlier } else { &[] };
+    let after = [[guard.as_str()].as_slice(), earlier].concat().join(" ");
+    let rest = if unit.ends_with(".service") {
+        "\n[Service]\n# coracle decides between a restart and a move.\nRestart=no\n"
+    } else {
+        // By default it is ordered before the basic system, and so before the guard.
+        "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n"
+    };
+    format!(
+        "{HEAD}
+[Unit]
+ConditionPathExists={}
+BindsTo={guard}
+After={after}
+StartLimitIntervalSec=0
+{rest}",
+        fifo.display()
+    )
+}
+
+fn quoted_path(path: &Path) -> io::Result<String> {
+    let text = path.to_str().filter(|text| !text.contains(char::is_control));
+    text.map(quoted).ok_or_else(|| Error::other(format!("a unit cannot name {}", path.display())))
+}
+
+/// One word of a unit's command line.
+fn quoted(word: &str) -> String {
+    let escaped = word.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("\"{}\"", escaped.replace('%', "%%").replace('$', "$$"))
+}
+
+const HEAD: &str = "# Written by `coracle service add`, and deleted by `coracle service remove`.";

@@ -1,0 +1,233 @@
+//! Starts, stops and inspects a service's systemd units. All calls block.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Error};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use coracle_service::{Definition, Event};
+
+use super::site::Site;
+use super::unit_files::guard_unit;
+use crate::systemd::Systemd;
+
+/// The units of a service, and their guard.
+pub struct Units {
+    systemd: Systemd,
+    service: String,
+    guard: String,
+    names: Vec<String>,
+}
+
+/// Some properties of a unit.
+struct Properties(BTreeMap<String, String>);
+
+impl Units {
+    /// The units of a definition, if it has any.
+    ///
+    /// # Errors
+    /// When it has some, and systemd is out of reach.
+    pub fn of(site: &Site, definition: &Definition) -> io::Result<Option<Self>> {
+        let names: Vec<_> = definition.units().map(str::to_owned).collect();
+        if names.is_empty() {
+            return Ok(None);
+        }
+        let systemd = Systemd::find(&site.config.path).ok_or_else(|| {
+            Error::other("units need root, systemd and /etc/coracle/coracle.toml: use sudo, or give a command")
+        })?;
+        let service = site.service.clone();
+        Ok(Some(Self { systemd, guard: guard_unit(&service), service, names }))
+    }
+
+    /// Checks that all exist, and that a kill ends them unless there is a watchdog.
+    pub fn check_suitable(&self, has_watchdog: bool) -> io::Result<()> {
+        for (unit, it) in
+            self.show(&self.names, "Id,LoadState,Type,ExecStart,ExecStartPre,RequiredBy")?
+        {
+            let target = it.get("RequiredBy").split(' ').find(|it| it.ends_with(".target"));
+            let problem = if let Some(problem) = it.load_problem(unit) {
+                problem
+            } else if it.get("Id") != unit {
+                format!("{unit} is an alias: use {}", it.get("Id"))
+            } else if let Some(target) = target {
+                format!(
+                    "{target} requires {unit}, and would fail on a standby: remove that \
+                     dependency, as with noauto in /etc/fstab"
+                )
+            } else if let Some(why) = it.why_unkillable().filter(|_| !has_watchdog) {
+                format!(
+                    "killing {unit} does not end it, because {why}. It needs self-fencing: add \
+                     --watchdog /dev/watchdog"
+                )
+            } else {
+                continue;
+            };
+            return Err(Error::other(problem));
+        }
+        Ok(())
+    }
+
+    /// Why they could not be started under the guard, if so.
+    pub fn obstacle(&self) -> io::Result<Option<String>> {
+        Ok(self.show(&self.names, "LoadState,BindsTo")?.into_iter().find_map(|(unit, it)| {
+            let is_bound = it.get("BindsTo").split(' ').any(|it| it == self.guard);
+            let unbound = || {
+                format!(
+                    "{unit} lacks its drop-in: run `coracle service add {}` again",
+                    self.service
+                )
+            };
+            it.load_problem(unit).or_else(|| (!is_bound).then(unbound))
+        }))
+    }
+
+    /// Starts the guard, once its FIFO exists.
+    pub fn start_guard(&self) -> io::Result<()> {
+        match self.obstacle()? {
+            Some(problem) => Err(Error::other(problem)),
+            None => self.start(&self.guard),
+        }
+    }
+
+    /// Starts a unit, and waits until it is active.
+    pub fn start(&self, unit: &str) -> io::Result<()> {
+        self.systemd.control(&["start", "--", unit]).map(drop).map_err(|error| {
+            log::warn!("{}: {error}", self.service);
+            Error::other(format!("{unit} has failed to start: see `journalctl -u {unit}`"))
+        })
+    }
+
+    /// Stops a unit, for as long as that takes.
+    pub fn stop(&self, unit: &str) -> io::Result<()> {
+        let Err(error) = self.systemd.control(&["stop", "--", unit]) else { return Ok(()) };
+        // It may not exist.
+        if self.show(&[unit.to_owned()], "ActiveState")?.iter().all(|(_, it)| it.is_down()) {
+            return Ok(());
+        }
+        log::warn!("{}: {error}", self.service);
+        Err(Error::other(format!("{unit} does not stop: see `journalctl -u {unit}`")))
+    }
+
+    /// Stops the guard, after its FIFO was deleted, and confirms that nothing is left.
+    pub fn stop_guard(&self) -> io::Result<()> {
+        self.stop(&self.guard)?;
+        let mut problem = String::new();
+        for _ in 0..CONFIRM_ATTEMPTS {
+            let all = self.show(&self.names, "ActiveState,ControlGroup")?;
+            let Some((unit, _)) = all.iter().find(|(_, it)| !it.is_down() || it.has_processes())
+            else {
+                return Ok(());
+            };
+            problem = format!("{unit} does not stop: see `systemctl status {unit}`");
+            // `KillMode=process` leaves some. If this fails, they are found again.
+            let _killed = self.systemd.control(&["kill", "--signal=KILL", "--", unit]);
+            thread::sleep(CONFIRM_PAUSE);
+        }
+        Err(Error::other(problem))
+    }
+
+    /// Finds out whether they are still active.
+    pub fn inspect(&self) -> io::Result<Event> {
+        let names = [std::slice::from_ref(&self.guard), &self.names].concat();
+        let all = self.show(&names, "ActiveState,Job,Result")?;
+        let Some((unit, it)) = all.iter().find(|(_, it)| it.is_down() && it.get("Job").is_empty())
+        else {
+            return Ok(Event::Inspected(Ok(())));
+        };
+        let system = self.systemd.control(&["show", "--value", "--property=SystemState"])?;
+        Ok(match it.get("Result") {
+            _ if system.trim() == "stopping" => Event::Terminate,
+            _ if *unit == self.guard => Event::Unguarded,
+            "success" | "" => Event::Inspected(Err(format!("{unit} has stopped"))),
+            result => Event::Inspected(Err(format!("{unit} has failed ({result})"))),
+        })
+    }
+
+    /// A cheap hint for when to [`inspect`](Self::inspect): systemd keeps a link for each running
+    /// service, which changes with each start.
+    pub fn invocations(&self) -> Vec<Option<PathBuf>> {
+        let services = self.names.iter().chain([&self.guard]).filter(|it| it.ends_with(".service"));
+        services
+            .map(|it| fs::read_link(format!("/run/systemd/units/invocation:{it}")).ok())
+            .collect()
+    }
+
+    fn show<'a>(&self, units: &'a [String], names: &str) -> io::Result<Vec<(&'a str, Properties)>> {
+        let properties = format!("--property={names}");
+        let words = ["show", "--all", &properties, "--"].into_iter();
+        let words: Vec<_> = words.chain(units.iter().map(String::as_str)).collect();
+        let shown = self.systemd.control(&words)?;
+        let all: Vec<_> = shown.trim().split("\n\n").map(Properties::parse).collect();
+        if all.len() != units.len() {
+            return Err(Error::other("`systemctl show` has not listed all units"));
+        }
+        Ok(units.iter().map(String::as_str).zip(all).collect())
+    }
+}
+
+impl Properties {
+    fn parse(text: &str) -> Self {
+        let mut all = BTreeMap::<String, String>::new();
+        // A unit with several commands has a line for each.
+        for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
+            all.entry(name.to_owned()).or_default().push_str(value);
+        }
+        Self(all)
+    }
+
+    fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    fn is_down(&self) -> bool {
+        matches!(self.get("ActiveState"), "inactive" | "failed")
+    }
+
+    fn load_problem(&self, unit: &str) -> Option<String> {
+        match self.get("LoadState") {
+            "loaded" => None,
+            "not-found" => Some(format!("systemd has no unit {unit}")),
+            state => Some(format!("{unit} is {state}: see `systemctl status {unit}`")),
+        }
+    }
+
+    fn why_unkillable(&self) -> Option<String> {
+        let commands = [self.get("ExecStart"), self.get("ExecStartPre")].join(" ");
+        let mut programs = commands.split([' ', ';']).filter_map(|word| word.rsplit('/').next());
+        if let Some(program) = programs.find(|program| DELEGATORS.contains(program)) {
+            return Some(format!("it runs {program}, whose work goes on outside the unit"));
+        }
+        (self.get("Type") == "oneshot").then(|| "it is of Type=oneshot".to_owned())
+    }
+
+    /// Whether its control group is populated, in any of the layouts that systemd supports.
+    fn has_processes(&self) -> bool {
+        let Some(group) = self.get("ControlGroup").strip_prefix('/') else { return false };
+        ["", "unified", "systemd"].iter().any(|layout| {
+            let directory = Path::new("/sys/fs/cgroup").join(layout).join(group);
+            let read = |file| fs::read_to_string(directory.join(file));
+            read("cgroup.events").is_ok_and(|events| events.contains("populated 1"))
+                || read("cgroup.procs").is_ok_and(|processes| !processes.is_empty())
+        })
+    }
+}
+
+/// Programs that start something outside their own control group.
+const DELEGATORS: [&str; 12] = [
+    "ctr",
+    "docker",
+    "docker-compose",
+    "incus",
+    "lxc",
+    "machinectl",
+    "mount",
+    "nerdctl",
+    "podman",
+    "podman-compose",
+    "systemd-run",
+    "virsh",
+];
+const CONFIRM_ATTEMPTS: u32 = 20;
+const CONFIRM_PAUSE: Duration = Duration::from_millis(25);
