@@ -36,6 +36,7 @@ mod replacing;
 mod scratch;
 mod scripts;
 mod sealed;
+mod service;
 mod setup;
 mod snapshots;
 mod status;

@@ -6,6 +6,7 @@ mod full_disks;
 mod joining;
 mod removal;
 mod seeds;
+mod services;
 mod without_disks;
 
 use coracle::{Part, RoleName};

@@ -1,0 +1,259 @@
+//! `coracle service` with real nodes and commands. `tests/failover/services` has units and addresses.
+#![cfg(target_os = "linux")]
+
+use std::fs::{self, Permissions};
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::thread;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use crate::process::{Process, awaited, eventually};
+use crate::scratch::Folder;
+use crate::trio::{Ended, Trio, run_in};
+
+/// The configurations of the machines a and b.
+struct Pair {
+    folder: Folder,
+    servers: String,
+}
+
+impl Pair {
+    fn new(name: &str, servers: &str) -> Self {
+        let pair = Self { folder: Folder::new(name), servers: servers.to_owned() };
+        let machines = ["a", "b", "w"].iter().zip(servers.split(',')).zip(1..);
+        let line =
+            |((name, address), id)| format!("{name} = {{ id = {id}, address = \"{address}\" }}\n");
+        let machines: String = machines.map(line).collect();
+        for name in ["a", "b"] {
+            fs::create_dir(pair.path(name)).unwrap();
+            fs::set_permissions(pair.path(name), Permissions::from_mode(0o755)).unwrap();
+            let text = format!("version = 1\nname = \"{name}\"\n[machines]\n{machines}");
+            fs::write(pair.path(&format!("{name}/coracle.toml")), text).unwrap();
+        }
+        pair
+    }
+
+    /// For commands that need no cluster.
+    fn alone(name: &str) -> Self {
+        Self::new(name, "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3")
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.folder.path())
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    fn run(&self, machine: &str, words: &[&str]) -> Ended {
+        let config = self.path(&format!("{machine}/coracle.toml"));
+        let environment = [("CORACLE_CONFIG", &*config), ("CORACLE_SERVERS", &*self.servers)];
+        run_in(&[&["service"], words].concat(), &environment)
+    }
+
+    #[track_caller]
+    fn done(&self, machine: &str, words: &[&str]) -> String {
+        let ended = self.run(machine, words);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        ended.output
+    }
+
+    #[track_caller]
+    fn refused(&self, machine: &str, words: &[&str], part: &str) {
+        let ended = self.run(machine, words);
+        assert!(ended.code != Some(0) && ended.errors.contains(part), "{ended:?}");
+    }
+
+    /// Defines `shop`, whose command holds a file lock that shows any overlap, and starts its agent.
+    fn start(&self, machine: &str, options: &[&str]) -> Process {
+        let script = format!(
+            "cd {}; exec 9>lock; flock -n 9 || echo twice >>runs; echo $MACHINE >>runs
+            until rm crash 2>/dev/null; do sleep 0.05; done; exit 7",
+            self.folder.path()
+        );
+        self.done(machine, &[&["add", "shop"], options, &["--", "sh", "-c", &script]].concat());
+        let config = self.path(&format!("{machine}/coracle.toml"));
+        let environment = [
+            ("CORACLE_CONFIG", &*config),
+            ("CORACLE_SERVERS", &self.servers),
+            ("MACHINE", machine),
+        ];
+        Process::start_in(&["service", "run", "shop"], &environment)
+    }
+
+    /// Waits until the list shows all these parts.
+    #[track_caller]
+    fn expect(&self, parts: &[&str]) {
+        let list = || self.run("a", &["list"]).output;
+        let found =
+            awaited(|| Some(list()).filter(|it| parts.iter().all(|part| it.contains(part))));
+        assert!(found.is_some(), "not {parts:?} in\n{}", list());
+    }
+
+    #[track_caller]
+    fn expect_runs(&self, runs: &str) {
+        assert!(eventually(|| self.read("runs") == runs), "{:?}", self.read("runs"));
+    }
+}
+
+fn signal(process: &Process, signal: Signal) {
+    kill_process(Pid::from_raw(process.id().try_into().unwrap()).unwrap(), signal).unwrap();
+}
+
+#[test]
+fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
+    let trio = Trio::start(&[]);
+    let pair = Pair::new("service-moves", &trio.servers());
+    let hook =
+        format!("echo $CORACLE_STATE $CORACLE_REASON >>{}.$CORACLE_MACHINE", pair.path("hook"));
+    let options = ["--ttl", "10s", "--prefer", "b", "--on-change", &hook];
+    let [mut a, _b] = ["a", "b"].map(|machine| pair.start(machine, &options));
+    pair.expect(&["shop: running on b for ", "\n  a: standby\n  last move: first start\n"]);
+    pair.expect_runs("b\n");
+    pair.refused("a", &["run", "shop"], "shop has an agent already");
+    pair.refused("a", &["move", "shp"], "did you mean shop?");
+    pair.refused("a", &["move", "shop", "w"], "shop is not defined on w");
+
+    assert_eq!(pair.done("b", &["move", "shop"]), "shop: running on a\n");
+    pair.expect(&["running on a", "b: standby", "last move: b: moved by request"]);
+    pair.expect_runs("b\na\n");
+    let list: Value = serde_json::from_str(&pair.done("b", &["list", "--json"])).unwrap();
+    assert_eq!(
+        [&list["machine"], &list["state"], &list["machines"][1]["state"]],
+        ["a", "running", "standby"]
+    );
+
+    assert_eq!(pair.done("a", &["maintenance", "on"]), "a: in maintenance\n");
+    pair.expect(&["running on b", "a: maintenance\n  last move: a: maintenance"]);
+    pair.refused("b", &["move", "shop", "a"], "a is not ready: maintenance");
+    assert_eq!(pair.run("b", &["maintenance", "on"]).code, Some(5));
+    pair.done("b", &["maintenance", "off"]);
+    pair.done("b", &["maintenance", "off", "--machine", "a"]);
+    pair.expect(&["running on b", "a: standby"]);
+
+    for runs in ["b\na\nb\nb\n", "b\na\nb\nb\na\n"] {
+        fs::write(pair.path("crash"), "").unwrap();
+        pair.expect_runs(runs);
+    }
+    pair.expect(&[
+        "running on a",
+        "b: standby",
+        "last move: b: the command has ended with status 7",
+    ]);
+
+    pair.refused("a", &["remove", "shop"], "is running: stop it first");
+    signal(&a, Signal::TERM);
+    assert!(a.status().success(), "{}", a.errors());
+    pair.expect(&["running on b", "a: offline", "last move: a: shut down"]);
+    pair.expect_runs("b\na\nb\nb\na\nb\n");
+    assert!(pair.read("hook.a").ends_with("running\nstopping shut down\noffline\n"));
+    assert_eq!(pair.done("a", &["remove", "shop"]), "shop: removed from a\n");
+    assert!(!pair.done("b", &["list"]).contains("a: offline"));
+}
+
+#[test]
+fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
+    let trio = Trio::start(&[]);
+    let pair = Pair::new("service-suspended", &trio.servers());
+    let start = |machine: &str| {
+        let device = pair.path(&format!("watchdog.{machine}"));
+        fs::write(&device, "").unwrap();
+        pair.start(machine, &["--watchdog", &device])
+    };
+    let mut a = start("a");
+    pair.expect_runs("a\n");
+    let _b = start("b");
+    pair.expect(&["running on a", "b: standby"]);
+    signal(&a, Signal::STOP);
+    pair.expect(&["running on b", "a: offline", "last move: a: stopped answering"]);
+    pair.expect_runs("a\nb\n");
+    let fed = pair.read("watchdog.a").len();
+    signal(&a, Signal::CONT);
+    pair.expect(&["a: standby"]);
+    assert!(fed > 0 && eventually(|| pair.read("watchdog.a").len() > fed));
+    signal(&a, Signal::TERM);
+    assert!(a.status().success() && pair.read("watchdog.a").ends_with(".V"), "{}", a.errors());
+}
+
+#[test]
+fn a_failing_check_moves_the_service_unless_that_is_in_maintenance() {
+    let trio = Trio::start(&[]);
+    let pair = Pair::new("service-check", &trio.servers());
+    let (listener, status) =
+        (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicU16::new(200)));
+    let (address, answer) = (listener.local_addr().unwrap(), Arc::clone(&status));
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head = format!("HTTP/1.0 {} So\r\n\r\n", answer.load(Ordering::Relaxed));
+            let _served =
+                stream.read(&mut [0; 512]).and_then(|_| stream.write_all(head.as_bytes()));
+        }
+    });
+    let usual =
+        ["--ttl", "10s", "--restarts", "0", "--check-interval", "50ms", "--start-period", "0s"];
+    let _a = pair.start("a", &[&usual[..], &["--check", &format!("http://{address}/")]].concat());
+    pair.expect(&["running on a", "healthy"]);
+    let b = pair.start("b", &[&usual[..], &["--check", &format!("tcp://{address}")]].concat());
+    pair.expect(&["b: standby", "warning: the definitions differ"]);
+    b.expect_error("the definitions differ");
+
+    pair.done("a", &["maintenance", "on", "--service", "shop"]);
+    pair.expect(&["b: maintenance"]);
+    fs::write(pair.path("crash"), "").unwrap();
+    pair.expect(&["failing, in maintenance", "a: running: the command has ended"]);
+    pair.expect_runs("a\n");
+    pair.done("a", &["maintenance", "off", "--service", "shop"]);
+    pair.expect(&["running on b", "healthy", "a: standby"]);
+
+    pair.done("a", &["move", "shop", "a"]);
+    pair.expect(&["b: standby"]);
+    status.store(503, Ordering::Relaxed);
+    pair.expect(&[
+        "running on b",
+        &format!("last move: a: the check has failed: {address}: status 503"),
+    ]);
+}
+
+#[test]
+fn add_refuses_what_cannot_work_and_writes_nothing() {
+    let pair = Pair::alone("service-refusals");
+    for (words, part) in [
+        (&["shop"][..], "--unit"),
+        (&["../shop", "--", "true"], "1 to 64 letters"),
+        (&["shop", "--unit", "srv.mount"], "needs self-fencing"),
+        (&["shop", "--unit", "shop"], "units need root, systemd"),
+        (&["shop", "--address", "10.0.0.100"], "needs a prefix length"),
+        (&["shop", "--address", "192.0.2.9/24", "--interface", "none0"], "no interface none0"),
+        (&["shop", "--address", "192.0.2.9/24", "--ttl", "1s"], "ttl must be 2s to 60s"),
+        (&["shop", "--prefer", "nobody", "--", "true"], "nobody"),
+        (&["shop", "--check", "https://localhost/", "--", "true"], "use a command"),
+        (&["shop", "--", "/no/such/program"], "/no/such/program: No such file"),
+    ] {
+        pair.refused("a", &[&["add"], words].concat(), part);
+    }
+    assert!(!fs::exists(pair.path("a/services")).unwrap());
+    pair.refused("a", &["run", "shop"], "see `coracle service add`");
+    pair.refused("a", &["remove", "shop"], "shop is not defined here");
+}
+
+#[test]
+fn a_definition_that_is_wrong_or_writable_by_others_is_not_run() {
+    let pair = Pair::alone("service-files");
+    pair.done("a", &["add", "shop", "--check", "true", "--", "true"]);
+    let (path, text) = (pair.path("a/services/shop.toml"), pair.read("a/services/shop.toml"));
+    fs::write(&path, format!("prefered = \"a\"\n{text}")).unwrap();
+    pair.refused(
+        "a",
+        &["run", "shop"],
+        "shop.toml:1: unknown key `prefered`; did you mean `prefer`?",
+    );
+    fs::write(&path, text).unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o666)).unwrap();
+    pair.refused("a", &["run", "shop"], "other users may write to it");
+}

@@ -1,0 +1,355 @@
+//! A machine with an agent, and a model of its systemd, guard and kernel.
+//!
+//! The model takes the worst case: a unit ignores everything but the guard's kill, which takes
+//! 200 ms, and an address that the agent does not remove expires 250 ms late.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use coracle_product::{Sim, TaskId};
+use coracle_service::{
+    Action, Agent, Definition, Event, Report, Resource, State, Step, View, changes, lock_name,
+};
+use coracle_sim::chance::Chance;
+use coracle_store::Client;
+use coracle_store::lock::{Stand, Wish};
+
+pub const SERVICE: &str = "shop";
+
+/// What all servers share.
+pub struct World {
+    sim: Sim,
+    chance: RefCell<Chance>,
+    /// Until when, in true time, each server's unit and address are active.
+    units: [Cell<Duration>; 3],
+    addresses: [Cell<Duration>; 3],
+    /// How often a unit was started.
+    pub starts: Cell<u32>,
+    /// Whether units fail right after their start.
+    pub is_broken: Cell<bool>,
+    /// Whether the guard kills.
+    pub is_guarded: Cell<bool>,
+    /// The longest time that a unit takes to start or stop.
+    pub longest_step: Cell<Duration>,
+}
+
+/// A machine that has the member with the same id.
+#[derive(Clone)]
+pub struct Server(Rc<Machine>);
+
+struct Machine {
+    world: Rc<World>,
+    id: u32,
+    host: usize,
+    definition: Definition,
+    /// The threads of its agent.
+    tasks: RefCell<Vec<TaskId>>,
+    /// The description of the last agent's places.
+    who: RefCell<Option<String>>,
+    events: RefCell<VecDeque<Event>>,
+    report: RefCell<Option<Report>>,
+    state: Cell<State>,
+    /// When its guard's timer fires, if it has one.
+    guard: Cell<Option<Duration>>,
+    suspended_until: Cell<Duration>,
+}
+
+/// A place in line, shared with the thread that renews it.
+struct Place {
+    stand: Cell<Stand>,
+    is_leaving: Cell<bool>,
+}
+
+impl World {
+    pub fn new(sim: &Sim, seed: u64) -> Rc<Self> {
+        Rc::new(Self {
+            sim: sim.clone(),
+            chance: RefCell::new(Chance::new(seed, 2)),
+            units: Default::default(),
+            addresses: Default::default(),
+            starts: Cell::new(0),
+            is_broken: Cell::new(false),
+            is_guarded: Cell::new(true),
+            longest_step: Cell::new(Duration::from_millis(20)),
+        })
+    }
+
+    fn judge(&self) {
+        let now = self.sim.now();
+        let is_active =
+            |place: &usize| self.units[*place].get().max(self.addresses[*place].get()) > now;
+        let active: Vec<_> = (0..3).filter(is_active).map(|place| place + 1).collect();
+        if active.len() > 1 {
+            self.sim.fail(format!("the service is active on {active:?}"));
+        }
+    }
+}
+
+impl Server {
+    pub fn new(world: &Rc<World>, id: u32, definition: &Definition) -> Self {
+        Self(Rc::new(Machine {
+            world: Rc::clone(world),
+            id,
+            host: world.sim.add_client_host(),
+            definition: definition.clone(),
+            tasks: RefCell::default(),
+            who: RefCell::default(),
+            events: RefCell::default(),
+            report: RefCell::default(),
+            state: Cell::default(),
+            guard: Cell::default(),
+            suspended_until: Cell::default(),
+        }))
+    }
+
+    pub fn name(&self) -> String {
+        format!("m{}", self.0.id)
+    }
+
+    /// Whether all resources are active.
+    pub fn serves(&self) -> bool {
+        let (now, needs_address) = (self.sim().now(), self.0.definition.addresses().count() > 0);
+        self.0.state.get() == State::Running
+            && self.unit().get() > now
+            && (!needs_address || self.address().get() > now)
+    }
+
+    pub fn start_agent(&self) {
+        self.sim().say(format_args!("the agent of {} starts", self.name()));
+        self.spawn(Self::run_agent);
+        self.spawn(|server| {
+            let mut client = server.client();
+            loop {
+                let view = View::read(&mut client, SERVICE);
+                server.0.events.borrow_mut().extend(view.map(Event::View));
+                server.sleep(Duration::from_millis(500));
+            }
+        });
+        self.spawn(|server| {
+            let mut client = server.client();
+            loop {
+                if let Some(report) = server.0.report.take() {
+                    let _sent = client.change(&changes::report(SERVICE, &server.name(), &report));
+                }
+                server.sleep(TICK);
+            }
+        });
+    }
+
+    /// Its guard sees the end of the FIFO, and exits.
+    pub fn kill_agent(&self) {
+        self.sim().say(format_args!("the agent of {} is killed", self.name()));
+        self.0.tasks.take().into_iter().for_each(|task| self.sim().kill_task(task));
+        self.0.events.take();
+        self.0.state.take();
+        self.move_guard(self.sim().now());
+    }
+
+    /// Stops all threads of the agent between two of their steps.
+    pub fn suspend_agent(&self, span: Duration) {
+        self.sim().say(format_args!("the agent of {} is suspended for {span:?}", self.name()));
+        self.0.suspended_until.set(self.sim().now() + span);
+    }
+
+    pub fn crash_unit(&self) {
+        self.unit().take();
+    }
+
+    pub fn power_off(&self) {
+        self.kill_agent();
+        self.sim().crash(self.0.id);
+        self.0.who.take();
+        self.unit().take();
+        self.address().take();
+    }
+
+    /// Starts the member and the agent, unless they run.
+    pub fn power_on(&self) {
+        if !self.sim().runs(self.0.id) {
+            self.sim().start(self.0.id);
+        }
+        if self.0.tasks.borrow().is_empty() {
+            self.start_agent();
+        }
+    }
+
+    fn run_agent(self) {
+        let who = format!("{} {}", self.name(), self.0.world.chance.borrow_mut().number());
+        let mut predecessor = self.0.who.replace(Some(who.clone()));
+        let mut agent = Agent::new(&self.name(), self.0.definition.clone());
+        let (mut clock, mut place) = (self.client(), None::<Rc<Place>>);
+        // The step in progress, whether it is a start, and when it ends.
+        let (mut work, mut has_address) = (None::<(Step, bool, Duration)>, false);
+        loop {
+            let (now, time) = (clock.session().now(), self.sim().now());
+            let mut events = self.0.events.take();
+            events.extend(place.as_ref().map(|place| Event::Lock(place.stand.get())));
+            events.extend(self.inspect());
+            events.into_iter().for_each(|event| agent.handle(event, now));
+            if let Some((step, is_start, _)) = work.take_if(|(_, _, end)| *end <= time) {
+                let resource = self.resource(step);
+                has_address =
+                    is_start && (has_address || matches!(resource, Some(Resource::Address(_))));
+                if !is_start {
+                    self.stop(resource);
+                }
+                agent.handle(Event::Done(Ok(())), now);
+            }
+            if let Some(deadlines) = agent.deadlines() {
+                self.move_guard(self.sim().true_time(self.0.host, deadlines.kill));
+                if let Some(grant) = deadlines.lifetime(now).filter(|_| has_address) {
+                    let end = grant.before + Duration::from_secs(grant.seconds.into());
+                    self.address().set(self.sim().true_time(self.0.host, end) + LATENESS);
+                }
+            }
+            while let Some(action) = agent.poll(now, self.sim().date()) {
+                if !matches!(action, Action::Publish(_)) {
+                    self.sim().say(format_args!("{}: {action:?}", self.name()));
+                }
+                match action {
+                    Action::Queue => place = Some(self.queue(who.clone())),
+                    Action::Release => self.release(place.take(), predecessor.take()),
+                    Action::Start(step) => {
+                        self.start(step, agent.deadlines().unwrap().kill);
+                        work = Some((step, true, time + self.duration(step)));
+                    }
+                    Action::Stop(step) => work = Some((step, false, time + self.duration(step))),
+                    Action::Publish(report) => _ = self.0.report.replace(Some(report)),
+                    Action::Abandon | Action::Check | Action::Exit => unreachable!("{action:?}"),
+                }
+            }
+            self.0.state.set(agent.report().state);
+            self.0.world.judge();
+            self.sleep(TICK);
+        }
+    }
+
+    fn inspect(&self) -> Option<Event> {
+        let now = self.sim().now();
+        if self.0.state.get() != State::Running {
+            return None;
+        }
+        if self.0.world.is_broken.get() {
+            self.crash_unit();
+        }
+        if self.0.guard.get().is_none_or(|end| end <= now) {
+            return Some(Event::Unguarded);
+        }
+        (self.unit().get() <= now).then(|| Event::Inspected(Err("it has failed".to_owned())))
+    }
+
+    fn start(&self, step: Step, kill: Duration) {
+        match self.resource(step) {
+            None => self.0.guard.set(Some(self.sim().true_time(self.0.host, kill))),
+            Some(Resource::Unit(_)) => {
+                self.0.world.starts.update(|starts| starts + 1);
+                // systemd starts no unit whose guard has ended.
+                if let Some(end) = self.0.guard.get().filter(|end| *end > self.sim().now()) {
+                    self.unit().set(self.killed_at(end));
+                }
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn stop(&self, resource: Option<&Resource>) {
+        match resource {
+            None => self.0.guard.set(None),
+            Some(Resource::Address(_)) => self.address().set(Duration::ZERO),
+            Some(_) => self.crash_unit(),
+        }
+    }
+
+    /// Moves the timer of a guard that is still alive.
+    fn move_guard(&self, end: Duration) {
+        let now = self.sim().now();
+        if self.0.guard.get().is_some_and(|old| old > now) {
+            self.0.guard.set(Some(end));
+            if self.unit().get() > now {
+                self.unit().set(self.killed_at(end));
+            }
+        }
+    }
+
+    fn killed_at(&self, guard_end: Duration) -> Duration {
+        if self.0.world.is_guarded.get() { guard_end + KILL_DELAY } else { Duration::MAX }
+    }
+
+    fn queue(&self, who: String) -> Rc<Place> {
+        let place =
+            Rc::new(Place { stand: Cell::new(Stand::Coming), is_leaving: Cell::new(false) });
+        let shared = Rc::clone(&place);
+        self.spawn(move |server| {
+            let (mut client, wish) = (server.client(), Wish::new().who(who));
+            let wish = wish.any_span(server.0.definition.ttl());
+            let mut driver = loop {
+                match client.lock_driver(&lock_name(SERVICE), &wish) {
+                    Ok((driver, _)) => break driver,
+                    Err(_) => server.sleep(Duration::from_millis(250)),
+                }
+            };
+            driver.set_date(server.sim().date());
+            while let Some(delay) = driver.step() {
+                shared.stand.set(driver.stand());
+                server.sleep(delay.min(TICK));
+                if shared.is_leaving.get() {
+                    driver.leave();
+                }
+            }
+        });
+        place
+    }
+
+    fn release(&self, place: Option<Rc<Place>>, predecessor: Option<String>) {
+        place.iter().for_each(|place| place.is_leaving.set(true));
+        if let Some(who) = predecessor {
+            self.spawn(move |server| _ = server.client().release_places(&lock_name(SERVICE), &who));
+        }
+    }
+
+    fn duration(&self, step: Step) -> Duration {
+        let Some(Resource::Unit(_)) = self.resource(step) else { return Duration::ZERO };
+        let share = u32::try_from(self.0.world.chance.borrow_mut().below(101)).unwrap();
+        self.0.world.longest_step.get() / 100 * share
+    }
+
+    fn resource(&self, step: Step) -> Option<&Resource> {
+        if let Step::Resource(index) = step { self.0.definition.resources.get(index) } else { None }
+    }
+
+    fn spawn(&self, thread: impl FnOnce(Self) + 'static) {
+        let server = self.clone();
+        self.0.tasks.borrow_mut().push(self.sim().spawn(move || thread(server)));
+    }
+
+    fn sleep(&self, span: Duration) {
+        self.sim().sleep(span);
+        while let Some(left) = self.0.suspended_until.get().checked_sub(self.sim().now() + TICK) {
+            self.sim().sleep(left + TICK);
+        }
+    }
+
+    fn client(&self) -> Client {
+        let mut session = self.sim().session_on(self.0.host, &[1, 2, 3], None);
+        session.limit(Duration::from_secs(2));
+        Client::new(session)
+    }
+
+    fn unit(&self) -> &Cell<Duration> {
+        &self.0.world.units[self.0.id as usize - 1]
+    }
+
+    fn address(&self) -> &Cell<Duration> {
+        &self.0.world.addresses[self.0.id as usize - 1]
+    }
+
+    fn sim(&self) -> &Sim {
+        &self.0.world.sim
+    }
+}
+
+const TICK: Duration = Duration::from_millis(20);
+const KILL_DELAY: Duration = Duration::from_millis(200);
+const LATENESS: Duration = Duration::from_millis(250);
