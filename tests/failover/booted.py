@@ -30,7 +30,7 @@ class Booted(Machine):
         subprocess.run(["mount", "-t", "overlay", "-o", overlay, "files", root], check=True)
         (root / "etc/hostname").write_text(f"machine-{self.place}\n")
         (root / "etc/hosts").write_text(f"127.0.0.1 localhost machine-{self.place}\n")
-        groups = " ".join(str(group) for group in self._groups())
+        groups = " ".join(str(group) for group in self.groups())
         command = f"""
             for group in {groups}; do mkdir $group && echo $$ >$group/cgroup.procs || exit; done
             exec systemd-nspawn --directory={root} --machine=machine-{self.place} \\
@@ -45,11 +45,11 @@ class Booted(Machine):
     def power_off(self) -> None:
         super().power_off()
         subprocess.run(["umount", self.folder / "root"], check=True)
-        for group in self._groups():
+        for group in self.groups():
             for folder, _, _ in os.walk(group, topdown=False):
                 os.rmdir(folder)
 
-    def _groups(self) -> list[pathlib.Path]:
+    def groups(self) -> list[pathlib.Path]:
         """Control groups of its own, in each hierarchy that systemd uses."""
         top = pathlib.Path("/sys/fs/cgroup")
         places = [top, top / "systemd", top / "unified"]
@@ -80,8 +80,10 @@ class Terminals:
 
     def follow(self, page: str, heading: str) -> None:
         """Types the commands of a section, and writes its files to all machines."""
-        _, text = (ROOT / "docs" / page).read_text().split(f"\n## {heading}\n")
-        text, _, _ = text.partition("\n## ")
+        self.type_all(section(page, heading))
+
+    def type_all(self, text: str) -> None:
+        """Does the same for a part of a section."""
         for language, place, block in BLOCK.findall(text):
             if language == "console":
                 for typed in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
@@ -97,7 +99,10 @@ class Terminals:
         if command.startswith("export "):
             self.exported[place] += command
             return
-        is_question = re.match(r"(sudo )?coracle ", command)
+        is_question = expected and re.match(r"(sudo )?coracle ", command)
+        if expected.startswith(PROMPT):
+            expected, is_question = expected.removeprefix(PROMPT), False
+            command = f"echo {self.shown['invitation']} | {command}"
         # What only looks may have to look again.
         deadline = time.monotonic() + (30 if is_question else 0)
         while True:
@@ -105,6 +110,7 @@ class Terminals:
             found = as_shown(expected, ran.stdout)
             if (is_question or ran.returncode == 0) and (not expected or found is not None):
                 self.shown |= found or {}
+                self.shown |= {"invitation": it for it in re.findall(r"coracle1-\S+", ran.stdout)}
                 return
             if time.monotonic() > deadline:
                 print(self.machines[place].logs())
@@ -117,6 +123,11 @@ class Terminals:
         return self.machines[place].run(*login, seconds=120)
 
 
+def section(page: str, heading: str) -> str:
+    _, text = (ROOT / "docs" / page).read_text().split(f"\n## {heading}\n")
+    return text.partition("\n## ")[0]
+
+
 def as_shown(expected: str, output: str) -> dict[str, str] | None:
     """The words that stand where a page has names, if the output is as the page shows it."""
     names = re.findall(r"<(\w+)>", expected)
@@ -125,8 +136,13 @@ def as_shown(expected: str, output: str) -> dict[str, str] | None:
 
 
 @contextlib.contextmanager
-def debians(count: int, *packages: str) -> Iterator[list[Booted]]:
-    """Machines with a new Debian and these packages. Its user `pi` has that of coracle at home."""
+def debians(
+    count: int, *packages: str, program: pathlib.Path | None = None
+) -> Iterator[list[Booted]]:
+    """Machines with a new Debian and these packages. Its user `pi` has that of coracle at home.
+
+    A `program` is installed as /usr/bin/coracle instead.
+    """
     with tempfile.TemporaryDirectory(prefix="debian-", dir="/var/tmp") as folder:
         files = pathlib.Path(folder)
         subprocess.run(
@@ -139,8 +155,11 @@ def debians(count: int, *packages: str) -> Iterator[list[Booted]]:
         kind = subprocess.run(
             ["dpkg", "--print-architecture"], capture_output=True, text=True, check=True
         )
-        (built,) = (TARGET / "packages").glob(f"coracle_*_{kind.stdout.strip()}.deb")
-        shutil.copy(built, files / "home/pi")
+        if program:
+            shutil.copy(program, files / "usr/bin/coracle")
+        else:
+            (built,) = (TARGET / "packages").glob(f"coracle_*_{kind.stdout.strip()}.deb")
+            shutil.copy(built, files / "home/pi")
         with machines(count, type("Debian", (Booted,), {"files": files})) as made:
             yield made
 
@@ -162,6 +181,8 @@ def archive(packages: Sequence[str]) -> pathlib.Path:
     return file
 
 
+# The last invitation that was printed is typed at this line.
+PROMPT = "Invitation: <invitation>\n"
 # A block of code that names its machine or its file.
 BLOCK = re.compile(r"^```(\w+) (\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # A command, which goes on to the end of what it reads, and what it prints.

@@ -65,19 +65,21 @@ class Machine:
 
     def is_up(self) -> bool:
         """Whether programs can be started."""
-        first = self._first()
+        first = self.first()
         return first is not None and pathlib.Path(f"/proc/{first}/comm").read_text() == "sleep\n"
 
-    def _first(self) -> int | None:
-        if self._holder.poll() is not None:
-            return None
+    def first(self) -> int | None:
+        """The id of its first process, while it is on."""
         holder = self._holder.pid
-        children = pathlib.Path(f"/proc/{holder}/task/{holder}/children").read_text().split()
-        return int(children[0]) if children else None
+        with contextlib.suppress(OSError):
+            if self._holder.poll() is None:
+                children = pathlib.Path(f"/proc/{holder}/task/{holder}/children").read_text()
+                return int(children.split()[0]) if children else None
+        return None
 
     def power_off(self) -> None:
         """Ends all processes at once, as `kill -9` does."""
-        if (first := self._first()) is not None:
+        if (first := self.first()) is not None:
             os.kill(first, signal.SIGKILL)
         self._holder.wait()
 
@@ -106,7 +108,7 @@ class Machine:
 
     def _inside(self) -> list[str]:
         spaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup"]
-        return ["nsenter", "--target", str(self._first()), *spaces, "--"]
+        return ["nsenter", "--target", str(self.first()), *spaces, "--"]
 
     def cut(self) -> None:
         """Pulls the cable."""
@@ -119,7 +121,7 @@ class Machine:
     def processes(self) -> dict[int, str]:
         """The programs that run in the machine, by process id as seen from here."""
         found: dict[int, str] = {}
-        if (first := self._first()) is None:
+        if (first := self.first()) is None:
             return found
         network = os.readlink(f"/proc/{first}/ns/net")
         for process in filter(str.isdecimal, os.listdir("/proc")):

@@ -358,7 +358,7 @@ fn a_shell_stops_it_and_lets_it_go_on() {
 #[test]
 fn every_command_of_the_page_of_locks_prints_what_is_shown() {
     let page = with_ports(
-        &page("use/failover.md#try-a-lock-locally"),
+        &page("use/hold.md#try-a-lock-locally"),
         &["50051"],
         free_ports::<1>().into_iter(),
     );

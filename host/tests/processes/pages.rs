@@ -13,7 +13,7 @@ use crate::scratch::Folder;
 use crate::trio::{Ended, Trio, run, status};
 
 /// The pages with commands, all of which some test runs.
-const PAGES: [&str; 16] = [
+const PAGES: [&str; 17] = [
     "../README.md",
     "../tests/sim/README.md",
     "design/storage.md",
@@ -25,6 +25,7 @@ const PAGES: [&str; 16] = [
     "use/cluster.md",
     "use/exercises.md",
     "use/failover.md",
+    "use/hold.md",
     "use/http.md",
     "use/install.md",
     "use/nodes.md",

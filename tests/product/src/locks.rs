@@ -2,7 +2,7 @@
 //!
 //! Real nodes with the real store, and real clients with the real [`Contender`](coracle_store::lock::Contender),
 //! on machines whose clocks are up to 1 % wrong. A seed gives the same run. What `coracle hold` does with its
-//! command is written here a second time, following the table in `docs/use/failover.md`: commands ignore that they are asked to
+//! command is written here a second time, following the table in `docs/use/hold.md`: commands ignore that they are asked to
 //! end, so they run until the kernel's timer ends them.
 //!
 //! In storms everything fails: the network loses, doubles, delays and separates; processes stop for any time, also

@@ -71,7 +71,7 @@ impl Systemd {
     /// more settings. It holds the lock of its own name.
     fn install(&self, name: &str, options: &str, script: &str, settings: &str) {
         self.write(&format!("{name}.sh"), script);
-        let page = page("use/failover.md");
+        let page = page("use/hold.md");
         let unit = page.split_once("shop.service\n").unwrap().1.split_once("[Install]").unwrap().0;
         let command = format!("{options} {name} -- sh {}.sh", self.path(name));
         let unit = unit

@@ -1,0 +1,206 @@
+"""Two servers and a witness with systemd, on which `coracle service` runs nginx and two addresses.
+
+A judge watches the servers from outside, and a client on the switch measures the gaps.
+"""
+
+import contextlib
+import ctypes
+import os
+import pathlib
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+
+from booted import Booted, debians
+from machines import until
+
+V4, V6 = "10.0.0.100", "fd00::100"
+UNIT = "nginx.service"
+RESOURCES = ["--unit", UNIT, "--address", f"{V4}/24", "--address", f"{V6}/64"]
+
+
+class Failure(Exception):
+    """A promise that was broken."""
+
+
+class Shop:
+    """The machines, and what is active on them."""
+
+    def __init__(self, made: list[Booted]) -> None:
+        self.machines, self.servers = made, made[:2]
+        self.switch = made[0].network.rpartition("-")[0] + "-switch"
+        self.overlaps: list[str] = []
+        self.samples = 0
+        # The time of each answer that the client got, and the server that gave it.
+        self.answers: list[tuple[float, str]] = []
+        self.is_asking = threading.Event()
+        self.is_over = threading.Event()
+        self._groups: dict[int, pathlib.Path] = {}
+
+    def add(self, *options: str) -> None:
+        for server in self.servers:
+            done(server, "coracle", "service", "add", "shop", *options)
+        self.settle()
+
+    def listing(self) -> str:
+        return self.machines[2].run("coracle", "service", "list").stdout
+
+    def settle(self) -> tuple[Booted, Booted]:
+        """Waits until one server runs the service and the other is ready. Returns both."""
+
+        def is_settled() -> bool:
+            time.sleep(0.2)
+            listing = self.listing()
+            active = [it for it in self.servers if self.has_unit(it)]
+            return ": standby" in listing and any(f"running on {name(it)}" in listing for it in active)
+
+        until(is_settled, "server with the service beside a standby", 120)
+        first, second = self.servers
+        return (first, second) if self.has_unit(first) else (second, first)
+
+    def has_unit(self, server: Booted) -> bool:
+        if server.place not in self._groups:
+            tops = [top for top in server.groups() if top.exists()]
+            found = [it for top in tops for it in top.glob("**/system.slice")]
+            if not found:
+                return False
+            self._groups[server.place] = found[0] / UNIT / "cgroup.procs"
+        return read(self._groups[server.place]) != ""
+
+    def addresses(self, server: Booted) -> list[str]:
+        """The virtual addresses of a server that is switched on."""
+        network = pathlib.Path(f"/proc/{server.first()}/net")
+        v4 = f"-- {V4}\n" in read(network / "fib_trie")
+        v6 = socket.inet_pton(socket.AF_INET6, V6).hex() in read(network / "if_inet6")
+        return [V4] * v4 + [V6] * v6
+
+    def active(self, server: Booted) -> list[str]:
+        return [UNIT] * self.has_unit(server) + self.addresses(server)
+
+    def judge(self) -> None:
+        """Looks at one server, the other, and the first again: a handover is no overlap."""
+        first, second = self.servers
+        while not self.is_over.wait(0.01):
+            self.samples += 1
+            if self.active(first) and (there := self.active(second)) and (here := self.active(first)):
+                self.overlaps.append(f"{here} on {name(first)}, {there} on {name(second)}")
+
+    def client(self) -> None:
+        while not self.is_over.wait(0.005):
+            if self.is_asking.is_set() and (server := self.ask(V4, 0.05)):
+                self.answers.append((time.monotonic(), server))
+
+    def ask(self, address: str, seconds: float) -> str | None:
+        """The name of the server that answers at an address."""
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with self._socket(family) as stream, contextlib.suppress(OSError):
+            stream.settimeout(seconds)
+            stream.connect((address, 80))
+            stream.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            return stream.recv(4096).decode().partition("\r\n\r\n")[2] or None
+        return None
+
+    def _socket(self, family: socket.AddressFamily) -> socket.socket:
+        """A socket in the switch's namespace."""
+        with open("/proc/thread-self/ns/net") as own, open(f"/run/netns/{self.switch}") as switch:
+            enter(switch.fileno())
+            try:
+                return socket.socket(family)
+            finally:
+                enter(own.fileno())
+
+    def link(self, *words: str) -> None:
+        subprocess.run(["ip", "-n", self.switch, *words], check=True)
+
+    def power_off(self, server: Booted) -> None:
+        server.cut()
+        server.power_off()
+
+    def power_on(self, server: Booted) -> None:
+        server.boot()
+        configure_ipv6(server)
+        server.join()
+
+
+@contextlib.contextmanager
+def shop(program: pathlib.Path | None, *packages: str) -> Iterator[Shop]:
+    """A new cluster without services. Fails at the end if the judge has seen an overlap."""
+    with debians(3, "iproute2", "nginx-light", *packages, program=program) as made:
+        it = Shop(made)
+        it.link("address", "add", "10.0.0.200/24", "dev", "switch")
+        it.link("address", "add", "fd00::200/64", "dev", "switch", "nodad")
+        invitation = ""
+        for machine in made:
+            configure_ipv6(machine)
+            site = "server { listen 80; listen [::]:80; return 200 $hostname; }\n"
+            machine.write("/etc/nginx/sites-available/default", site)
+            done(machine, "systemctl", "stop", UNIT)
+            if not program:
+                done(machine, "sh", "-c", "dpkg --install /home/pi/coracle_*.deb")
+            if machine is made[0]:
+                invitation = done(machine, "coracle", "init").strip()
+            else:
+                join = "coracle join" if machine in it.servers else "coracle join --witness"
+                done(machine, "sh", "-c", f"echo {invitation} | {join}")
+        threads = [threading.Thread(target=work) for work in (it.judge, it.client)]
+        for thread in threads:
+            thread.start()
+        try:
+            yield it
+            if it.overlaps:
+                raise Failure(f"active on both servers in {len(it.overlaps)} samples: {it.overlaps[0]}")
+        except (Failure, TimeoutError):
+            print(it.listing(), *(server.logs() for server in it.servers), sep="\n")
+            raise
+        finally:
+            it.is_over.set()
+            for thread in threads:
+                thread.join()
+
+
+def configure_ipv6(machine: Booted) -> None:
+    inside = ["ip", "netns", "exec", machine.network]
+    subprocess.run([*inside, "sysctl", "--quiet", "--write", "net.ipv6.conf.all.disable_ipv6=0"], check=True)
+    own = f"fd00::{machine.place}/64"
+    subprocess.run([*inside, "ip", "address", "replace", own, "dev", "eth0", "nodad"], check=True)
+
+
+def done(machine: Booted, *command: str) -> str:
+    ran = machine.run(*command, seconds=150)
+    if ran.returncode != 0:
+        raise Failure(f"{name(machine)}: {' '.join(command)}: {ran.stdout}{ran.stderr}")
+    return ran.stdout
+
+
+def name(machine: Booted) -> str:
+    return f"machine-{machine.place}"
+
+
+def processes(machine: Booted, *parts: str) -> list[int]:
+    """The processes whose command line has one of these parts."""
+    line = lambda process: read(pathlib.Path(f"/proc/{process}/cmdline")).replace("\0", " ")
+    return [it for it in machine.processes() if any(part in line(it) for part in parts)]
+
+
+def send(signal: int, targets: list[int]) -> None:
+    for target in targets:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(target, signal)
+
+
+def read(file: pathlib.Path) -> str:
+    """Empty if the file, or its process, is gone."""
+    try:
+        return file.read_text()
+    except OSError:
+        return ""
+
+
+def enter(namespace: int) -> None:
+    if LIBC.setns(namespace, 0) != 0:
+        raise RuntimeError(f"setns: {os.strerror(ctypes.get_errno())}")
+
+
+LIBC = ctypes.CDLL(None, use_errno=True)
