@@ -71,6 +71,7 @@ impl Life {
         if self.view.last == view.last && self.view.hard.epoch == view.hard.epoch {
             return Ok(());
         }
+        self.follow_lone_voter(view, scene, annals)?;
         self.follow_snapshot(view, annals, sightings)?;
         let kept = self.kept(view, scene);
         let removed = self.log.len() as u64 - kept.0;
@@ -100,6 +101,25 @@ impl Life {
                 self.commands.insert(index);
             }
             index = index.next();
+        }
+        Ok(())
+    }
+
+    /// The only voter can append, commit and drop parts of a long command within one poll. No other
+    /// node ever holds those entries, so their ids stand for them.
+    fn follow_lone_voter(
+        &mut self,
+        view: &View,
+        scene: &impl Scene,
+        annals: &mut Annals,
+    ) -> Verdict {
+        let term = view.hard.term;
+        let unseen = self.log.len() as u64 + 1..=view.base.index.0;
+        let has_led = self.view.is_leader() && self.view.hard.term == term;
+        if !unseen.is_empty() && has_led && scene.halves() == [[view.member]] {
+            for index in unseen.map(Index) {
+                self.take_entry(Known { id: EntryId { term, index }, hash: 0 }, view, annals)?;
+            }
         }
         Ok(())
     }
