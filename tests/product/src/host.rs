@@ -30,6 +30,7 @@ pub(crate) struct Host {
     pub life: u64,
     pub ip: IpAddr,
     pub naming: Naming,
+    pub log_bytes: usize,
 }
 
 impl Host {
@@ -103,7 +104,7 @@ impl Environment for Host {
     ) -> io::Result<(HostStorage, Recovered)> {
         let mut disk = self.disk.borrow_mut();
         let options = Options {
-            segment_bytes: SEGMENT_BYTES,
+            segment_bytes: SEGMENT_BYTES.max(self.log_bytes as u64 / 4),
             ..Options::new(DATAGRAM_BYTES, random.next_u64())
         };
         let opened = HostStorage::stepped(disk.files.clone(), identity, options);
@@ -140,5 +141,5 @@ impl Environment for Host {
 pub(crate) const PORT: u16 = 7000;
 /// The date at which a simulation starts, since 1970.
 pub(crate) const FIRST_DATE: Duration = Duration::from_secs(1_800_000_000);
-/// Small, so that seeds stay cheap.
+/// Small, so that seeds stay cheap. A log of the default size gets segments of the default size.
 const SEGMENT_BYTES: u64 = 96 << 10;

@@ -209,6 +209,7 @@ impl Machine {
             life,
             ip,
             naming: self.spec.naming,
+            log_bytes: self.spec.log.0,
         }
     }
 
