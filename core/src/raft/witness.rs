@@ -49,7 +49,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if append.commit > Index::ZERO || !append.run.is_empty() {
             return count(&mut self.counters.impossible);
         }
-        if shown.term == self.hard.term && shown > self.log.last() {
+        let is_news = shown.term == self.hard.term && shown > self.log.last();
+        if is_news {
             if shown.term > self.log.last().term {
                 // A stored entry of an earlier term acknowledges nothing in this one.
                 self.durability.truncated(Index::ZERO.next());
@@ -61,7 +62,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Role::Follower(follower) = &mut self.role {
             follower.verified = matched;
         }
-        self.owe_matched(peer, number, matched);
+        // A heartbeat is answered at once, so that a slow disk does not look like a dead witness.
+        self.owe_matched(peer, number, if is_news { matched } else { Index::ZERO });
     }
 }
 

@@ -674,6 +674,7 @@ macro_rules! for_each_rule {
             witness: [
                 a_witness_is_told_nothing_while_the_servers_are_a_majority,
                 a_leader_goes_on_with_its_witness,
+                a_witness_answers_heartbeats_while_its_disk_is_busy,
                 a_server_behind_its_witness_halts_once_it_is_told_so,
                 a_leader_may_be_told_to_need_two_copies,
                 a_leader_that_fails_is_replaced_by_the_other_server_and_the_witness,

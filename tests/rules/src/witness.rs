@@ -1,9 +1,12 @@
 //! Witnesses: voters without a log, in clusters of two servers and a third vote.
 
-use coracle::{EntryId, Epoch, Index, ProposeError, RoleName, Ticks, TransferError};
+use coracle::message::AppendOutcome::Matched;
+use coracle::{Condition, EntryId, Epoch, Index, ProposeError, RoleName, Ticks, TransferError};
 
 use crate::harness::cluster::{Cluster, Third, Told};
-use crate::harness::{ELECTION_MAX, ELECTION_MIN, HEARTBEAT, THREE};
+use crate::harness::{
+    Bench, ELECTION_MAX, ELECTION_MIN, HEARTBEAT, ONE, Persisting, Sent, THREE, at, heartbeat,
+};
 
 /// Each rule holds for both kinds of witness, in a cluster of two servers and one of them, in this order.
 fn for_both_kinds(rule: fn(&mut Cluster<3>)) {
@@ -272,7 +275,23 @@ pub fn a_server_behind_its_witness_halts_once_it_is_told_so() {
             cluster.nodes[stale].report_witness(witness, reported);
             cluster.pass(Ticks(10 * ELECTION_MAX.0));
             let condition = cluster.nodes[stale].raft().condition();
-            assert_eq!(condition == coracle::Condition::Halted, halts, "{condition:?}");
+            assert_eq!(condition == Condition::Halted, halts, "{condition:?}");
         }
     });
+}
+
+/// A leader that needs the witness would step down if that were silent for as long as it writes.
+pub fn a_witness_answers_heartbeats_while_its_disk_is_busy() {
+    let mut bench = Bench::follower(&[1]);
+    bench.raft.be_witness(at(1, 1));
+    bench.persisting = Persisting::Submitted;
+    let outcome = |sent: Sent| sent.append_reply_to(ONE).map(|it| it.outcome);
+    for shown in [2, 3] {
+        assert_eq!(outcome(bench.answers(ONE, heartbeat(1, at(1, shown), 0))), None);
+        let sent = bench.answers(ONE, heartbeat(1, at(1, shown), 0));
+        assert_eq!(outcome(sent), Some(Matched(Index(1))), "only what is durable");
+    }
+    let receipt = bench.writing.last().expect("it writes").receipt;
+    bench.raft.durable(receipt);
+    assert_eq!(outcome(bench.drive()), Some(Matched(Index(3))));
 }
