@@ -115,7 +115,18 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
 
     fn is_round_complete(&self) -> bool {
         let mut links = self.links.iter().enumerate();
-        links.all(|(peer, link)| link.seen.is_current || !self.is_first_of_id(peer))
+        links.all(|(peer, link)| link.seen.is_current || !self.needs_answer_of(peer))
+    }
+
+    /// Whether a round needs this link's answer. Without storage, a learner that has joined never
+    /// gets a vote. It may be down, or blank and deaf to nodes that it does not know.
+    fn needs_answer_of(&self, peer: usize) -> bool {
+        let id = self.id_of(peer);
+        let is_learner = |it: &Member| it.member.id == id && it.part == Part::Learner;
+        let is_ignored = !self.hard.incarnation.is_stored()
+            && !self.others.contains(&id)
+            && self.configuration.members.iter().any(is_learner);
+        self.is_first_of_id(peer) && !is_ignored
     }
 
     /// If an id has two links, the first one stores the node's answer.
@@ -165,7 +176,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Inquiry { has_earlier, has_changed, .. } = self.inquiry;
         let nobody_hopes = || {
             let mut links = self.links.iter().enumerate();
-            links.all(|(peer, link)| link.seen.has_no_hope || !self.is_first_of_id(peer))
+            links.all(|(peer, link)| link.seen.has_no_hope || !self.needs_answer_of(peer))
         };
         let is_dead = has_earlier
             && !has_changed
