@@ -66,13 +66,20 @@ impl Cause {
         if statuses.is_empty() {
             return None;
         }
-        if !is_led && statuses.iter().any(|it| is(it, &[Condition::Halted, Condition::Hopeless])) {
+        let is_witness = |status: &Status| status.witness.is_some_and(|it| it.is_witness);
+        let newest = |of_witnesses| {
+            statuses.iter().filter(|it| is_witness(it) == of_witnesses).map(|it| it.last).max()
+        };
+        // A server behind its witness is hopeless too, but only until a newer one is back.
+        let is_behind = newest(true) > newest(false);
+        let is_lost =
+            |it| is(it, &[Condition::Halted]) || !is_behind && is(it, &[Condition::Hopeless]);
+        if !is_led && statuses.iter().any(is_lost) {
             return Some(Self::Halted);
         }
         if members.is_empty() && statuses.iter().all(|it| is(it, &[Condition::Blank])) {
             return Some(Self::NotFormed);
         }
-        let is_witness = |status: &Status| status.witness.is_some_and(|it| it.is_witness);
         if members.is_empty() && statuses.iter().all(is_witness) {
             return Some(Self::OnlyWitnesses);
         }
@@ -89,12 +96,9 @@ impl Cause {
                 return Some(Self::NoMajority { silent, voters });
             }
         }
-        let newest = |of_witnesses| {
-            statuses.iter().filter(|it| is_witness(it) == of_witnesses).map(|it| it.last).max()
-        };
         let servers = members.iter().filter(|member| !member.is_witness());
         let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
-        if !is_led && !waits_for.is_empty() && newest(true) > newest(false) {
+        if !is_led && !waits_for.is_empty() && is_behind {
             return Some(Self::OutOfDate { waits_for });
         }
         Self::of_nodes(statuses).or((!is_led).then_some(Self::NoLeader))
