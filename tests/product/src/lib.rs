@@ -24,7 +24,7 @@ pub use machine::{Entry, Exit, Naming, Program, Spec};
 pub use net::FAIR;
 pub use plan::{Choice, Dimension};
 pub use program::Launcher;
-pub use run::run;
+pub use run::{Load, run};
 pub use sim::{Outcome, Sim};
 pub use task::TaskId;
 pub use trace::Trace;

@@ -1,5 +1,6 @@
 //! One run from its seed: a cluster forms, and goes through a few episodes under load.
 
+mod load;
 mod operator;
 mod outages;
 mod probe;
@@ -25,6 +26,8 @@ use crate::trace::{self, Trace};
 use crate::workload::history::History;
 use crate::workload::locks::Claim;
 use crate::workload::{bulk, expiry, locks, registers};
+
+pub use load::Load;
 
 /// The state that the script and the clients of a run share.
 pub(crate) struct Run {
@@ -278,10 +281,22 @@ impl Run {
         else {
             return Duration::ZERO;
         };
-        let each = Duration::from_secs(1) + 4 * self.plan.election();
+        let each = self.failover();
         let failovers = self.failovers.borrow();
         let lost: Duration = failovers.iter().filter(|at| **at + each > from).map(|_| each).sum();
         self.sim.now().saturating_sub(from + lost)
+    }
+
+    /// The time without service that one change of the leader may cost.
+    pub fn failover(&self) -> Duration {
+        Duration::from_secs(1) + 4 * self.plan.election()
+    }
+
+    /// Counts the elections so far on slow disks, where a leader may hand over by itself.
+    pub fn slow_elections(&self) -> u32 {
+        let all = self.members().into_iter().filter_map(|id| self.sim.status(id));
+        let term = all.map(|status| status.term.0).max().unwrap_or(0);
+        if self.plan.has(Dimension::SlowDisks) { u32::try_from(term).unwrap_or(0) } else { 0 }
     }
 
     /// A number that no other call returns.

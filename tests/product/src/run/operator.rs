@@ -271,6 +271,11 @@ impl Run {
                 self.sim.start(id);
                 return Err(why);
             }
+            // It restarted before its entry was committed, and that was lost. Its log has this remedy.
+            if self.sim.exit(id) == Some(Exit::Removed) {
+                self.sim.wipe(id);
+                self.sim.start(id);
+            }
             let list = session.members().map_err(|failure| failure.to_string())?;
             let part = list.members.iter().find(|it| it.member.id == NodeId(id)).map(|it| it.part);
             if list.is_settled() && part == Some(wanted) {

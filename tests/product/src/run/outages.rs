@@ -51,9 +51,12 @@ pub(super) fn majority(run: &Rc<Run>) {
         Err(error) => run.expect_cause("a majority is down", &error, &["majority", "out of date"]),
     }
     run.sim.sleep(3 * run.plan.election() + Duration::from_secs(2));
-    if let Some(id) =
-        left.iter().find(|id| !run.is_witness(**id) && !run.warns(**id, &["no_leader"]))
-    {
+    let is_silent = |id: &&u32| !run.is_witness(**id) && !run.warns(**id, &["no_leader"]);
+    // Heartbeats that an earlier storm has replayed may still arrive.
+    if left.iter().any(|id| is_silent(&id)) {
+        run.sim.sleep(LONGEST_REPLAY);
+    }
+    if let Some(id) = left.iter().find(is_silent) {
         run.sim.fail(format!("a majority is down, but the status of node {id} does not say so"));
     }
     run.repair();
@@ -152,6 +155,7 @@ impl Run {
     }
 }
 
+const LONGEST_REPLAY: Duration = Duration::from_secs(8);
 const FOREVER: Duration = Duration::from_secs(3000);
 /// Enough writes to use up what a full disk has allocated.
 const FILLERS: usize = 260;

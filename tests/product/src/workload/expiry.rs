@@ -49,13 +49,14 @@ fn set(run: &Run, client: &mut Client) -> Result<Expiring, StoreError> {
 }
 
 fn observe(run: &Run, client: &mut Client, Expiring { key, span, is_leased, sent }: &Expiring) {
-    let (epoch, answered) = (client.epoch(), run.sim.now());
+    let (epoch, answered, elections) = (client.epoch(), run.sim.now(), run.slow_elections());
     loop {
         // Right before the earliest time is where an early expiry shows.
         let earliest = *sent + span.mul_f64(0.98);
         let just_before = earliest.checked_sub(run.sim.now() + Duration::from_millis(5));
         run.sim.sleep(run.up_to(*span / 2).min(just_before.unwrap_or(Duration::MAX)));
-        let served = run.served_since(answered);
+        let leaderless = run.failover() * run.slow_elections().saturating_sub(elections);
+        let served = run.served_since(answered).saturating_sub(leaderless);
         let found = client.read(key);
         if client.epoch() != epoch {
             return;
