@@ -40,6 +40,9 @@ pub struct Spec {
     pub capacity: Capacity,
     /// The limit of a snapshot without a disk.
     pub snapshot_bytes: usize,
+    pub snapshot_chunks: Option<u16>,
+    /// `--copies`.
+    pub copies: u8,
     pub keys: Option<Keyring>,
     pub lease: Option<Lease>,
     /// `--on-halt reset`.
@@ -155,6 +158,8 @@ impl Default for Spec {
             window: 8 << 10,
             capacity: STANDARD_CAPACITY,
             snapshot_bytes: 160 << 20,
+            snapshot_chunks: None,
+            copies: 1,
             keys: None,
             lease: None,
             resets: false,

@@ -49,6 +49,8 @@ pub(crate) struct Net {
     pub hosts: BTreeMap<IpAddr, Address>,
     /// Machines whose cable is pulled.
     pub unplugged: Vec<Address>,
+    /// Links that lose everything in one direction: the sender and the receiver.
+    pub one_way_cuts: Vec<(Address, Address)>,
     pub clients: Vec<ClientHost>,
     /// The number of each task's current wait.
     pub waits: Vec<u64>,
@@ -104,6 +106,7 @@ impl SharedNet {
             chance: Chance::new(seed, 2),
             hosts: BTreeMap::new(),
             unplugged: Vec::new(),
+            one_way_cuts: Vec::new(),
             clients: Vec::new(),
             waits: Vec::new(),
             hash: 0,
@@ -153,6 +156,9 @@ impl Net {
             self.hosts.get(&address.ip()).copied().filter(|host| !self.unplugged.contains(host))
         };
         let (Some(sender), Some(receiver)) = (host(from), host(to)) else { return };
+        if self.one_way_cuts.contains(&(sender, receiver)) {
+            return;
+        }
         self.network.send(sender, receiver, datagram, |(delay, bytes)| {
             self.queue.put_in(delay, Event::Datagram { from, to, bytes });
         });

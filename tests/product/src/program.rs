@@ -135,7 +135,9 @@ pub(crate) fn start(
 
 fn sized<M: ThreadMachine>(server: Server<M>, spec: &Spec) -> Server<M> {
     let tables = TableLimits { sessions: 64, pending: 32 };
+    let server = spec.snapshot_chunks.into_iter().fold(server, Server::snapshot_chunks);
     server
+        .least_copies(spec.copies)
         .log(spec.log.0, spec.log.1)
         .window(spec.window)
         .tables(tables)

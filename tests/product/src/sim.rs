@@ -155,7 +155,7 @@ impl Sim {
     pub fn spawn(&self, body: impl FnOnce() + 'static) -> TaskId {
         let (mut net, mut tasks) = (self.0.net.lock(), self.0.tasks.borrow_mut());
         let task = TaskId(tasks.len());
-        tasks.push(Some(Task::new(task, body)));
+        tasks.push(Some(Task::new(task, Box::new(body))));
         net.waits.push(0);
         net.queue.put_in(Micros(0), Event::Resume { task, wait: 0 });
         task
@@ -307,7 +307,7 @@ impl Sim {
             .map(|it| it.member.id.0)
     }
 
-    /// Everything that a member has logged, if the simulation is traced.
+    /// Everything that a member has logged, if the simulation is traced. Lines start with their level.
     #[must_use]
     pub fn log(&self, id: u32) -> String {
         trace::log_of(id)

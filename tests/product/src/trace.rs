@@ -86,7 +86,9 @@ impl Log for Logger {
         let (now, level, line) = (NOW.get().to_string(), record.level(), record.args().to_string());
         let who = NODE.get().map_or_else(|| "client".to_owned(), |id| format!("n{id}"));
         println!("{now:>11} {who} {level} {line}");
-        LINES.with_borrow_mut(|lines| lines.extend(NODE.get().map(|id| (id, line))));
+        LINES.with_borrow_mut(|lines| {
+            lines.extend(NODE.get().map(|id| (id, format!("{level} {line}"))));
+        });
     }
 
     fn flush(&self) {}

@@ -122,6 +122,13 @@ impl Sim {
         self.0.net.lock().unplugged.push(Address::Node(id as usize - 1));
     }
 
+    /// Loses all datagrams from one member to another.
+    pub fn cut_one_way(&self, from: u32, to: u32) {
+        self.say(format_args!("node {to} does not hear node {from}"));
+        let [from, to] = [from, to].map(|id| Address::Node(id as usize - 1));
+        self.0.net.lock().one_way_cuts.push((from, to));
+    }
+
     /// Cuts these links between members, and no others. Clients reach all members.
     pub fn partition(&self, partition: Partition) {
         let leader = self.leader();
@@ -147,6 +154,7 @@ impl Sim {
         net.network.weather = FAIR;
         net.network.cut(Partition::Whole, None, 0);
         net.unplugged.clear();
+        net.one_way_cuts.clear();
         drop(net);
         for id in (0..self.machines()).map(id_of) {
             let mut machine = self.machine(id);

@@ -151,5 +151,5 @@ fn writer(run: &Run, found: &[u8]) -> WriteId {
     })
 }
 
-pub(super) const KEYS: u8 = 3;
+pub(crate) const KEYS: u8 = 3;
 const PREFIX: &str = "register/";

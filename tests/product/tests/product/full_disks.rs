@@ -6,7 +6,7 @@ use coracle::{Condition, NodeId};
 use coracle_product::{Sim, Spec};
 use coracle_store::{Change, Client};
 
-use crate::{get, set, trio, until_leader, until_logged};
+use crate::{get, others, set, trio, until_leader, until_logged, warns};
 
 fn value() -> String {
     "v".repeat(900)
@@ -19,11 +19,6 @@ fn fill(client: &mut Client) -> (usize, String) {
     (0..1000)
         .find_map(|number| Some((number, set(number).err()?.to_string())))
         .expect("a full disk")
-}
-
-fn has_warning(sim: &Sim, id: u32) -> bool {
-    let report = sim.client(&[id]).session().report().unwrap();
-    report.warnings().iter().any(|warning| warning.kind == "disk_full")
 }
 
 #[test]
@@ -52,11 +47,11 @@ fn a_disk_without_room_for_the_next_snapshot_is_named_until_there_is_room() {
         let (count, error) = fill(&mut sim.client(&[1]));
         assert!(count > 50 && error.contains("out of room"), "{count}: {error}");
         until_logged(sim, 1, "Node 1 has no room on its disk for the next snapshot");
-        assert!(has_warning(sim, 1));
+        assert!(warns(sim, 1, "disk_full"));
         sim.limit_disk(1, None);
         until_logged(sim, 1, "Node 1 has saved a snapshot again: its disk has room");
         set(sim, "room", "again");
-        assert!(!has_warning(sim, 1));
+        assert!(!warns(sim, 1, "disk_full"));
     });
 }
 
@@ -101,5 +96,21 @@ fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
         until_leader(sim);
         set(sim, "room", "again");
         (1..=3).for_each(check);
+    });
+}
+
+#[test]
+fn a_new_leader_whose_followers_are_full_hands_over_so_that_reads_go_on() {
+    Sim::test(|sim| {
+        trio(sim);
+        let leader = until_leader(sim);
+        others(leader).into_iter().for_each(|id| sim.limit_disk(id, Some(0)));
+        fill(&mut sim.client(&[1, 2, 3]));
+        // It is elected again, with entries that the others cannot store.
+        others(leader).into_iter().for_each(|id| sim.pause(id, Duration::from_millis(400)));
+        sim.start(leader);
+        assert_eq!(until_leader(sim), leader);
+        assert_eq!(sim.client(&[1, 2, 3]).value("key").unwrap().unwrap(), b"first");
+        until_logged(sim, leader, "the others have no room for its entries");
     });
 }

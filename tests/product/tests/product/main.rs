@@ -2,15 +2,26 @@
 
 mod bulk;
 mod divergence;
+mod first_start;
+mod founders;
 mod full_disks;
 mod joining;
+mod leaving;
+mod network;
 mod removal;
 mod seeds;
 mod services;
+mod slow_disks;
+mod snapshots;
+mod storage;
+mod warnings;
 mod without_disks;
+mod witnesses;
 
-use coracle::{Part, RoleName};
-use coracle_product::{Entry, Sim, Spec};
+use std::time::Duration;
+
+use coracle::{NodeId, Part, RoleName, Status, Ticks, Timing};
+use coracle_product::{Entry, Program, Sim, Spec};
 use coracle_store::Change;
 
 /// Nodes 1 to 3 with disks, and one key.
@@ -63,3 +74,57 @@ fn until_leader(sim: &Sim) -> u32 {
 fn role(sim: &Sim, id: u32) -> RoleName {
     sim.status(id).unwrap().role
 }
+
+#[track_caller]
+fn status(sim: &Sim, id: u32) -> Status {
+    sim.status(id).unwrap()
+}
+
+/// Waits until all running servers have applied the leader's whole log.
+fn until_settled(sim: &Sim) {
+    sim.until("all have applied everything", || {
+        let last = sim.leader().map(|leader| status(sim, leader).last.index);
+        let servers = all(sim).into_iter().filter(|id| sim.spec(*id).program != Program::Witness);
+        servers.filter_map(|id| sim.status(id)).all(|it| Some(it.applied) == last)
+    });
+}
+
+/// Makes this member the leader.
+fn hand_to(sim: &Sim, id: u32) {
+    until_settled(sim);
+    if until_leader(sim) != id {
+        sim.client(&all(sim)).session().transfer(Some(NodeId(id))).unwrap();
+    }
+}
+
+/// The other two of nodes 1 to 3.
+fn others(id: u32) -> [u32; 2] {
+    [id % 3 + 1, (id + 1) % 3 + 1]
+}
+
+/// Whether a member's status, as a client gets it, has a warning of this kind.
+fn warns(sim: &Sim, id: u32, kind: &str) -> bool {
+    let report = sim.client(&[id]).session().report().unwrap();
+    report.warnings().iter().any(|warning| warning.kind == kind)
+}
+
+/// Servers 1 and 2, and the witness 3.
+fn two_and_a_witness(sim: &Sim, spec: &Spec) {
+    let entry = Entry::Forms { peers: vec![1, 2, 3], is_first_start: false };
+    for program in [Program::Store, Program::Store, Program::Witness] {
+        sim.install(Spec { program, entry: entry.clone(), ..spec.clone() });
+    }
+    (1..=3).for_each(|id| sim.start(id));
+    sim.until("all follow a leader", || (1..=3).all(|id| status(sim, id).leader.is_some()));
+    until_settled(sim);
+}
+
+/// Elections that take long enough to tell them from a handover.
+fn slow_elections() -> Spec {
+    let (election_min, election_max) = (Ticks(3_000_000), Ticks(5_000_000));
+    let timing = Timing { election_min, election_max, ..Timing::from_heartbeat(Ticks(500_000)) };
+    Spec { timing, ..Spec::default() }
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+const FOREVER: Duration = Duration::from_secs(3000);

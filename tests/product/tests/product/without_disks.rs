@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle::{Condition, Index, RoleName};
-use coracle_product::{Sim, Spec};
+use coracle_product::{Entry, Sim, Spec};
 
 use crate::{get, role, set, until_logged, until_voters};
 
@@ -68,4 +68,20 @@ fn a_node_that_is_told_to_reset_gives_up_its_data_by_itself() {
         (1..=3).for_each(|id| assert_eq!(get(sim, id, "key"), None));
         set(sim, "key", "second");
     });
+}
+
+#[test]
+fn a_learner_that_is_down_or_blank_does_not_keep_a_lost_cluster_from_halting() {
+    for is_down in [true, false] {
+        Sim::test(move |sim| {
+            trio(sim, false);
+            let entry = Entry::Joins { via: vec![1], is_voter: false };
+            sim.start(sim.install(Spec { entry, ..sim.spec(1) }));
+            until_logged(sim, 4, "Node 4 has caught up");
+            (2..=4).for_each(|id| sim.kill(id));
+            sim.until("node 1 does not lead", || role(sim, 1) != RoleName::Leader);
+            (2..=if is_down { 3 } else { 4 }).for_each(|id| sim.start(id));
+            until_logged(sim, 1, "has halted and keeps its data");
+        });
+    }
 }

@@ -1,0 +1,102 @@
+//! A state far larger than the log on its way to a new member, while commands continue.
+
+use coracle::{Change, Counters, NodeId, Ticks, Timing};
+use coracle_product::{Entry, Exit, FAIR, Load, Sim, Spec};
+use coracle_sim::network::Weather;
+
+use crate::{SECOND, status, until_leader, until_logged, until_settled};
+
+#[test]
+fn a_snapshot_arrives_though_every_fifth_datagram_is_lost_each_way() {
+    Sim::test(|sim| {
+        let (sent, taken) = transfer(sim, 64, 200);
+        assert!(sent * 100 > taken * 115, "{sent} chunks were sent for {taken}: nothing was lost");
+    });
+}
+
+#[test]
+fn no_more_chunks_are_sent_per_heartbeat_than_the_option_allows() {
+    Sim::test(|sim| _ = transfer(sim, 16, 0));
+}
+
+#[test]
+fn a_learner_comes_by_a_snapshot_and_goes_while_commands_run() {
+    Sim::test(|sim| {
+        let spec = Spec { has_disk: false, log: (64 << 10, 64), ..Spec::default() };
+        sim.cluster(3, &spec);
+        let load = Load::start(sim, &[1, 2, 3]);
+        load.wait_for(80);
+        add_learner(sim, spec);
+        until_logged(sim, 4, "Node 4 continues from a snapshot up to index ");
+        until_logged(sim, 4, "Node 4 has caught up: it has everything up to index ");
+        sim.client(&[1, 2, 3]).session().change_members(Change::Remove(NodeId(4))).unwrap();
+        sim.until("it has ended", || sim.exit(4) == Some(Exit::Removed));
+        load.check(&[1, 2, 3]);
+    });
+}
+
+fn add_learner(sim: &Sim, spec: Spec) {
+    let entry = Entry::Joins { via: vec![1, 2, 3], is_voter: false };
+    sim.start(sim.install(Spec { entry, ..spec }));
+}
+
+/// Sends a learner the state, and returns how many chunks were sent and taken.
+fn transfer(sim: &Sim, chunks: u16, lost: u64) -> (u32, u32) {
+    let usual = Spec::default();
+    // An election would end the counts.
+    let timing =
+        Timing { election_min: Ticks(20_000_000), election_max: Ticks(30_000_000), ..usual.timing };
+    let (log, snapshot_chunks) = ((512 << 10, 4096), Some(chunks));
+    let spec = Spec { has_disk: false, timing, log, snapshot_chunks, ..usual };
+    sim.cluster(3, &spec);
+    let mut client = sim.client(&[1, 2, 3]);
+    for key in 0..KEYS {
+        client.change(&coracle_store::Change::new().set(key.to_string(), [b'v'; 900])).unwrap();
+    }
+    until_settled(sim);
+    let (leader, load) = (until_leader(sim), Load::start(sim, &[1, 2, 3]));
+    let first = status(sim, leader);
+    assert!(first.base.index.0 > 0, "the log has all of it");
+
+    sim.set_weather(Weather { lost, ..FAIR });
+    add_learner(sim, spec);
+    let (mut before, mut commits) = (first, 0);
+    sim.until("the snapshot is installed", || {
+        let now = status(sim, leader);
+        check_pace(&before.counters, &now.counters, chunks);
+        let is_sending = now.counters.chunks_sent > before.counters.chunks_sent;
+        commits += u32::from(is_sending && now.commit > before.commit);
+        before = now;
+        sim.sleep(SECOND / 20);
+        status(sim, 4).counters.snapshots_installed > 0
+    });
+    assert!(commits > 3, "commands were committed in {commits} intervals of the transfer");
+    sim.heal();
+    load.check(&[1, 2, 3, 4]);
+
+    let (last, learner) = (status(sim, leader), status(sim, 4).counters);
+    check_pace(&first.counters, &last.counters, chunks);
+    assert_eq!(
+        (last.term, learner.snapshots_installed, learner.snapshots_damaged),
+        (first.term, 1, 0)
+    );
+    let sent = last.counters.chunks_sent - first.counters.chunks_sent;
+    assert!(sent > 10 * u32::from(chunks));
+    let bytes = learner.chunks_taken * 1200;
+    assert!((KEYS * 900 / 2..KEYS * 900 * 4).contains(&bytes), "{learner:?}");
+    // Only a later snapshot or a shorter log is a reason to start again.
+    let reasons = |counters: Counters| counters.snapshots_saved + counters.compactions;
+    let most = 1 + reasons(last.counters) - reasons(first.counters);
+    assert!((1..=most).contains(&(last.counters.snapshots_sent - first.counters.snapshots_sent)));
+    (sent, learner.chunks_taken)
+}
+
+#[track_caller]
+fn check_pace(before: &Counters, after: &Counters, chunks: u16) {
+    let sent = after.chunks_sent - before.chunks_sent;
+    // Both looks lie between two heartbeats.
+    let intervals = after.heartbeats - before.heartbeats + 1;
+    assert!(sent <= u32::from(chunks) * intervals, "{sent} chunks in {intervals} intervals");
+}
+
+const KEYS: u32 = 1600;

@@ -1,0 +1,48 @@
+//! What a node logs when it cannot serve: whom it misses, and the remedy for just that case.
+
+use coracle::Condition;
+use coracle_product::{Entry, Sim, Spec};
+
+use crate::{FOREVER, others, set, slow_elections, status, trio, until_leader, until_logged};
+
+#[test]
+fn a_node_without_a_majority_names_the_silent_ones_and_logs_the_end() {
+    Sim::test(|sim| {
+        trio(sim);
+        (2..=3).for_each(|id| sim.pause(id, FOREVER));
+        until_logged(sim, 1, "WARN Node 1 has had no leader for ");
+        let silent = "there is no answer from 2 (10.0.0.2:7000), 3 (10.0.0.3:7000)";
+        until_logged(sim, 1, &format!("it reaches no majority, since {silent}"));
+        sim.heal();
+        until_logged(sim, 1, "can serve again: node ");
+    });
+}
+
+#[test]
+fn a_node_that_is_about_to_join_again_is_not_told_to_recover_anything() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec { has_disk: false, ..slow_elections() });
+        let [id, _] = others(until_leader(sim));
+        let before = sim.log(id).len();
+        sim.start(id);
+        sim.until("it is ready", || status(sim, id).condition == Condition::Ready);
+        let log = &sim.log(id)[before..];
+        assert!(log.contains("waits until the others take it in"), "{log}");
+        assert!(!log.contains("recover") && !log.contains("WARN "), "{log}");
+    });
+}
+
+#[test]
+fn a_node_that_is_only_in_the_options_of_the_others_is_told_how_to_join() {
+    Sim::test(|sim| {
+        sim.cluster(2, &Spec::default());
+        set(sim, "key", "first");
+        sim.install(Spec::default());
+        for id in 1..=3 {
+            let entry = Entry::Forms { peers: vec![1, 2, 3], is_first_start: false };
+            sim.configure(id, |spec| spec.entry = entry);
+            sim.start(id);
+        }
+        until_logged(sim, 3, "it is not a member (see `coracle member list`), and has to join");
+    });
+}

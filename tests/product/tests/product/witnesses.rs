@@ -1,0 +1,138 @@
+//! Two servers and a witness.
+
+use coracle::{Key, NodeId};
+use coracle_product::{Entry, Program, Sim, Spec};
+use coracle_server::address::encode;
+use coracle_server::{Cause, Keyring};
+use coracle_store::{Change, Client};
+
+use crate::{
+    SECOND, get, hand_to, set, status, two_and_a_witness, until_logged, until_voters, warns,
+};
+
+/// Waits until a server leads with this number of copies.
+fn leader_with(sim: &Sim, copies: u8) -> u32 {
+    let has_them = |id: &u32| status(sim, *id).witness.is_some_and(|it| it.copies == Some(copies));
+    sim.until("a server leads with these copies", || sim.leader().filter(has_them).is_some());
+    sim.leader().unwrap()
+}
+
+#[test]
+fn each_member_may_be_lost_and_only_a_witness_without_a_disk_is_replaced() {
+    for has_disk in [true, false] {
+        Sim::test(move |sim| {
+            two_and_a_witness(sim, &Spec { has_disk, ..Spec::default() });
+            let before = status(sim, 3).member;
+            for (round, id) in [1, 2, 3, 2, 1].into_iter().enumerate() {
+                sim.kill(id);
+                set(sim, "key", &round.to_string());
+                if id != 3 {
+                    let leader = leader_with(sim, 1);
+                    assert_eq!(leader, 3 - id);
+                    until_logged(sim, leader, "for gone: from now on new commands have 1 copy");
+                    assert!(warns(sim, leader, "one_copy"));
+                }
+                sim.start(id);
+                until_voters(sim, &[1, 2, 3]);
+                let leader = leader_with(sim, 2);
+                sim.until("the witness follows", || status(sim, 3).leader == Some(NodeId(leader)));
+                assert_eq!(get(sim, leader, "key"), Some(round.to_string()));
+            }
+            assert_eq!(status(sim, 3).member == before, has_disk);
+        });
+    }
+}
+
+#[test]
+fn sealed_datagrams_reach_a_witness_too() {
+    Sim::test(|sim| {
+        let keys = Keyring::new(&[Key::Member([1; 32])]);
+        two_and_a_witness(sim, &Spec { keys: Some(keys.clone()), ..Spec::default() });
+        let mut client =
+            Client::new(sim.session_on(sim.add_client_host(), &[1, 2, 3], Some(&keys)));
+        client.change(&Change::new().set("key", "first")).unwrap();
+        sim.kill(1);
+        client.change(&Change::new().set("key", "second")).unwrap();
+        assert_eq!(leader_with(sim, 1), 2);
+    });
+}
+
+#[test]
+fn a_server_that_needs_two_copies_takes_no_commands_alone() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec { copies: 2, ..Spec::default() });
+        set(sim, "key", "first");
+        sim.kill(1);
+        let leader = leader_with(sim, 1);
+        until_logged(sim, leader, "it takes no commands until another one is back");
+        assert!(warns(sim, leader, "too_few_copies"));
+        let mut client = sim.client(&[1, 2, 3]);
+        client.change(&Change::new().set("key", "alone")).unwrap_err();
+        assert_eq!(client.session().cause(), Some(&Cause::TooFewCopies));
+        sim.start(1);
+        set(sim, "key", "second");
+    });
+}
+
+#[test]
+fn a_witness_reports_the_members_and_does_not_claim_to_hear_a_dead_server() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        set(sim, "key", "first");
+        let dead = leader_with(sim, 2) as usize - 1;
+        sim.kill(leader_with(sim, 2));
+        sim.until("its report is true", || {
+            let report = sim.client(&[3]).session().report().unwrap();
+            let form = serde_json::to_value(report).unwrap();
+            let heard = |place: usize| &form["peers"][place]["heard"];
+            form["members"] == 3 && heard(dead) == "earlier" && heard(1 - dead) == "now"
+        });
+    });
+}
+
+#[test]
+fn a_client_that_reaches_only_the_witness_says_so() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        set(sim, "key", "first");
+        (1..=2).for_each(|id| sim.crash(id));
+        let error = sim.client(&[3]).value("key").unwrap_err().to_string();
+        assert!(error.contains("only witnesses answer, and they are no majority"), "{error}");
+    });
+}
+
+#[test]
+fn a_client_names_the_server_that_an_outdated_one_waits_for() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        set(sim, "key", "first");
+        sim.kill(1);
+        set(sim, "key", "second");
+        sim.kill(2);
+        sim.start(1);
+        until_logged(sim, 1, "Node 1 is out of date and cannot lead");
+        let mut client = sim.client(&[1, 2, 3]);
+        client.value("key").unwrap_err();
+        assert_eq!(
+            client.session().cause(),
+            Some(&Cause::OutOfDate { waits_for: vec![NodeId(2)] })
+        );
+    });
+}
+
+#[test]
+fn a_witness_that_has_joined_is_found_after_a_move() {
+    Sim::test(|sim| {
+        sim.cluster(2, &Spec::default());
+        let entry = Entry::Joins { via: vec![1], is_voter: true };
+        sim.start(sim.install(Spec { program: Program::Witness, entry, ..Spec::default() }));
+        until_voters(sim, &[1, 2, 3]);
+        sim.sleep(SECOND);
+        hand_to(sim, 2);
+        sim.stop(3);
+        sim.relocate(3);
+        sim.start(3);
+        sim.until("it is listed there", || sim.members_at(2)[2].address == encode(sim.address(3)));
+        sim.until("it follows", || status(sim, 3).leader.is_some());
+    });
+}
