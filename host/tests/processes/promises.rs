@@ -158,7 +158,14 @@ fn does_and_prints_the_same(page: &Path) {
     let (nodes, folder) = (Scratch::new(name, ""), Folder::new(&format!("promise-{name}")));
     let text = with_ports(&fs::read_to_string(page).unwrap(), &names, ports.into_iter());
     let text = text.replace("nodes.txt", nodes.path()).replace("/var/lib/coracle", folder.path());
-    let steps = steps(&text);
+    // A transfer to the leader is refused, and any node may have been elected first.
+    let transfer = "$ coracle transfer --to 2;";
+    let away = format!("$ {UNTIL_THE_FIRST_LEADS}\n{transfer}");
+    let steps = steps(&text.replace(transfer, &away));
     assert!(steps.len() > 10, "{steps:#?}");
     run_steps(&steps);
 }
+
+/// Matches "node 1 leads" and "node 1 leads already". A node that is still catching up is refused.
+const UNTIL_THE_FIRST_LEADS: &str = "for try in $(seq 100); do \
+    coracle transfer --to 1 2>&1 | grep 'node 1 leads' > /dev/null && break; sleep 0.1; done";
