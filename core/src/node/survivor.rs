@@ -62,12 +62,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         if self.is_dead || self.failure.is_some() {
             return Err(FoundAloneError::Failed);
         }
-        let mut index = self.raft.applied();
-        while index < self.raft.last().index {
-            index = index.next();
-            if self.raft.entry(index).is_some_and(|it| !Self::can_decode(&self.machine, &it)) {
-                return Err(FoundAloneError::Undecodable);
-            }
+        if !self.can_decode_log() {
+            return Err(FoundAloneError::Undecodable);
         }
         // This node cannot tell whether pending requests take effect in the old epoch.
         self.raft.take_all_for_committed()?;
@@ -88,11 +84,35 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(founding.last)
     }
 
+    /// Whether the state machine can decode all commands that are not applied yet.
+    fn can_decode_log(&self) -> bool {
+        let can_decode = |entry: &Entry<'_>| Self::can_decode(&self.machine, entry);
+        #[cfg(feature = "alloc")]
+        let mut long = self.sessions.long.clone();
+        let mut index = self.raft.applied();
+        while index < self.raft.last().index {
+            index = index.next();
+            let Some(entry) = self.raft.entry(index) else { continue };
+            #[cfg(feature = "alloc")]
+            if super::long::is_piece(&self.machine, &entry) && !long.rehearse(&entry, can_decode) {
+                return false;
+            }
+            if !can_decode(&entry) {
+                return false;
+            }
+        }
+        true
+    }
+
     /// Whether this state machine can decode an entry. False for a command of another state
-    /// machine, or of a later version.
+    /// machine, or of a later version. Of a part of a long command, only the form is checked.
     #[must_use]
     pub fn can_decode(machine: &P::Machine, entry: &Entry<'_>) -> bool {
         if entry.kind != EntryKind::Command {
+            return true;
+        }
+        #[cfg(feature = "alloc")]
+        if super::long::is_piece(machine, entry) {
             return true;
         }
         if entry.level > machine.era().map_or(1, Era::known) {

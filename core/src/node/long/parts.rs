@@ -92,6 +92,11 @@ pub(super) fn is_level_free<F: StateMachine>(machine: &F) -> bool {
     machine.era().is_none_or(|era| era.known < LONG_LEVEL)
 }
 
+/// Whether this entry is a well-formed part of a long command, or a trim.
+pub(in crate::node) fn is_piece<F: StateMachine>(machine: &F, entry: &Entry<'_>) -> bool {
+    entry.level == LONG_LEVEL && is_level_free(machine) && Piece::read(entry.data).is_some()
+}
+
 /// The replicated state of long commands. Snapshots omit it until the first such entry, so that
 /// older versions can read them.
 #[derive(Clone, Debug, Default)]
@@ -145,6 +150,46 @@ impl LongState {
         state.is_used().then_some(state).ok_or(BadSnapshot)
     }
 
+    /// Adds an entry's part, and returns the whole command after the last one.
+    fn collect(
+        &mut self,
+        offset: usize,
+        total: usize,
+        bytes: &[u8],
+    ) -> Result<Option<Vec<u8>>, CannotApply> {
+        if offset == 0 {
+            self.collected.clear();
+        }
+        if offset != self.collected.len() {
+            return Err(CannotApply::Undecodable);
+        }
+        self.collected.extend_from_slice(bytes);
+        Ok((self.collected.len() >= total).then(|| core::mem::take(&mut self.collected)))
+    }
+
+    /// Like applying the entry, but only tells whether a command that it completes passes `check`.
+    pub(in crate::node) fn rehearse(
+        &mut self,
+        entry: &Entry<'_>,
+        check: impl Fn(&Entry<'_>) -> bool,
+    ) -> bool {
+        self.enter(entry.id.term);
+        let Some(Piece::Part { offset, total, bytes }) = Piece::read(entry.data) else {
+            return true;
+        };
+        let passes = |whole: Vec<u8>| {
+            let inner = whole.split_first().filter(|(level, _)| **level != LONG_LEVEL);
+            inner.is_some_and(|(&level, data)| check(&Entry { level, data, ..*entry }))
+        };
+        self.collect(offset, total, bytes).is_ok_and(|whole| whole.is_none_or(passes))
+    }
+
+    fn enter(&mut self, term: Term) {
+        if self.term != term {
+            (self.term, self.collected) = (term, Vec::new());
+        }
+    }
+
     /// Whether this entry repeats a command whose response was dropped.
     fn is_forgotten(&mut self, entry: &Entry<'_>) -> Option<SessionId> {
         self.forgotten.first()?;
@@ -169,9 +214,7 @@ pub(in crate::node) fn apply<F: StateMachine, const SESSIONS: usize>(
     sessions: &mut Sessions<F::Response, SESSIONS>,
 ) -> Result<Applied<F::Response>, CannotApply> {
     let (id, state) = (entry.id, &mut sessions.long);
-    if state.term != id.term {
-        (state.term, state.collected) = (id.term, Vec::new());
-    }
+    state.enter(id.term);
     if entry.level != LONG_LEVEL || !is_level_free(machine) {
         return apply_whole(entry, clock, machine, sessions);
     }
@@ -179,15 +222,7 @@ pub(in crate::node) fn apply<F: StateMachine, const SESSIONS: usize>(
     match Piece::read(entry.data).ok_or(CannotApply::Undecodable)? {
         Piece::Trim { budget } => trim(sessions, budget),
         Piece::Part { offset, total, bytes } => {
-            if offset == 0 {
-                state.collected.clear();
-            }
-            if offset != state.collected.len() {
-                return Err(CannotApply::Undecodable);
-            }
-            state.collected.extend_from_slice(bytes);
-            if state.collected.len() >= total {
-                let whole = core::mem::take(&mut state.collected);
+            if let Some(whole) = state.collect(offset, total, bytes)? {
                 let (&level, data) = whole.split_first().ok_or(CannotApply::Undecodable)?;
                 return apply_whole(&Entry { level, data, ..*entry }, clock, machine, sessions);
             }

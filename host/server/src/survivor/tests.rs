@@ -107,6 +107,33 @@ fn an_entry_that_does_not_decode_is_refused_and_nothing_is_written() {
     }
 }
 
+/// A part of a long command, which starts with its level.
+fn part(offset: u8, total: u8, bytes: &[u8]) -> Vec<u8> {
+    entry(coracle::LONG_LEVEL + 1, &[&[0, offset, total], bytes].concat())
+}
+
+#[test]
+fn whole_long_commands_are_recovered_and_an_unfinished_one_is_dropped() {
+    let (first, last, unfinished) = (part(0, 3, &[1, 0]), part(2, 3, &[7]), part(0, 3, &[1]));
+    let folder = directory(&[voters(&[(1, 256)]), first, add(2), last, unfinished]);
+    recover(folder.path(), SUM).unwrap();
+    assert_eq!(open(&folder).unwrap().0.machine().0, 9);
+}
+
+#[test]
+fn a_long_command_that_does_not_decode_is_refused() {
+    let longer = [part(0, 4, &[1, 0]), part(2, 4, &[7, 7])];
+    let later_level = [part(0, 4, &[2, 0]), part(2, 4, &[0, 7])];
+    let with_gap = [part(0, 3, &[1]), part(2, 3, &[7])];
+    for [first, last] in [longer, later_level, with_gap] {
+        let folder = directory(&[voters(&[(1, 256)]), first, last]);
+        let before = stored(&folder);
+        let Err(Failure::Refused(why)) = recover(folder.path(), SUM) else { panic!() };
+        assert!(why.contains("cannot decode"), "{why}");
+        assert_eq!(stored(&folder), before);
+    }
+}
+
 #[test]
 fn a_member_list_that_does_not_decode_is_refused() {
     let folder = directory(&[voters(&[(1, 256), (2, 256)]), entry(1, &[0xff; 3]), add(3)]);
