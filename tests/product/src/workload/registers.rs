@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_server::decode_token;
+use coracle_server::{Failure, decode_token};
 use coracle_store::{Change, Client, StoreError, What, direct};
 
 use super::history::{Outcome, Read, Watched, WriteId};
@@ -64,8 +64,10 @@ pub(super) fn commit(
     if was_unknown && run.permille(500) {
         result = client.retry();
         epoch = client.epoch();
-    } else if was_unknown && run.permille(500) {
-        let token = client.token().unwrap_or_else(|| run.sim.fail("there is no retry token"));
+    } else if was_unknown && run.permille(500) && !has_lost_session(&result) {
+        let token = client
+            .token()
+            .unwrap_or_else(|| run.sim.fail(format!("there is no retry token after {result:?}")));
         let (ticket, mut other) = (decode_token(&token).expect("it is whole"), run.client());
         let resumed = other.session().resume(&ticket).map_err(StoreError::from);
         result = resumed.and_then(|(_, (entry, response))| direct::applied(entry, response));
@@ -85,6 +87,12 @@ pub(super) fn commit(
     };
     run.history.borrow_mut().end_write(id, outcome);
     result.map(|applied| applied.version())
+}
+
+/// Whether the command's session has ended, so that there is nothing to retry.
+fn has_lost_session<T>(result: &Result<T, StoreError>) -> bool {
+    let Err(StoreError::Failure(Failure::Unknown(why))) = result else { return false };
+    why.contains("was formed anew") || why.contains("no longer knows this session")
 }
 
 /// Reads a key, and returns the write that it saw.
