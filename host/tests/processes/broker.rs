@@ -201,17 +201,22 @@ fn a_majority_serves_and_the_last_node_joins_when_it_is_started() {
     let all = ["a", "b", "c"];
     let broker = Broker::start();
     let _nodes = ["a", "b"].map(|own| broker.start_node(own, &all));
-    assert_eq!(broker.set("a", "1")["value"], "1");
-    let (tell, counts) = channel();
+    // A node answers with an error while its cluster forms, or while it joins.
+    let gets = |question: Value| eventually(|| broker.ask(&question, PATIENCE)["value"] == "1");
+    assert!(gets(json!({ "type": "set", "id": 8, "key": "A", "value": "1", "destination": "a" })));
+    let ((tell, counts), began) = (channel(), Instant::now());
     broker.order(Order::Count(tell.clone()));
     counts.recv_timeout(PATIENCE).unwrap();
     thread::sleep(Duration::from_secs(3));
     broker.order(Order::Count(tell));
     let counts = counts.recv_timeout(PATIENCE).unwrap();
-    assert!(counts["c"] <= 8 && counts["a"] + counts["b"] <= 30, "{counts:?}");
+    // The limits are for three seconds, and a busy machine sleeps longer.
+    let millis = usize::try_from(began.elapsed().as_millis()).unwrap();
+    let [absent, present] = [counts["c"], counts["a"] + counts["b"]].map(|it| it * 3000);
+    assert!(absent <= 8 * millis && present <= 30 * millis, "{counts:?} in {millis} ms");
     assert_eq!(broker.get("b")["value"], "1");
     let _late = broker.start_node("c", &all);
-    assert_eq!(broker.get("c")["value"], "1");
+    assert!(gets(json!({ "type": "get", "id": 7, "key": "A", "destination": "c" })));
 }
 
 /// As in `seven.chi`, where the partition follows the last start at once.

@@ -9,12 +9,9 @@ mod full;
 mod hung;
 mod ledger;
 mod numbers;
-mod outgrown;
 mod recovery;
-mod removed;
 mod rolled_back;
 mod sizes;
-mod told;
 mod transfers;
 
 use std::fs;

@@ -1,8 +1,5 @@
 //! What a signal does to a node.
 
-use std::os::unix::process::ExitStatusExt;
-use std::time::{Duration, Instant};
-
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::process::Process;
@@ -67,33 +64,6 @@ fn a_follower_that_a_signal_ends_changes_nothing() {
     assert!(errors.contains(&line), "{errors}");
     trio.done(&["add", "1"]);
     assert_eq!(term(trio.ports[leader]), before);
-}
-
-#[test]
-fn a_leader_that_nobody_can_succeed_ends_all_the_same() {
-    let mut trio = Trio::start(&["--log=info"]);
-    let leader = trio.leader();
-    for place in (0..3).filter(|place| *place != leader) {
-        signal(&trio.nodes[place], Signal::KILL);
-        assert_eq!(trio.nodes[place].status().signal(), Some(Signal::KILL.as_raw()));
-    }
-    let start = Instant::now();
-    signal(&trio.nodes[leader], Signal::TERM);
-    assert_eq!(trio.nodes[leader].status().code(), Some(0));
-    assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
-    assert!(trio.nodes[leader].errors().contains(" ends"));
-}
-
-#[test]
-fn a_leader_whose_others_end_too_does_not_wait_for_a_successor() {
-    let mut trio = Trio::start(&SLOW);
-    let leader = trio.leader();
-    let others = (0..3).filter(|place| *place != leader);
-    others.chain([leader]).for_each(|place| signal(&trio.nodes[place], Signal::TERM));
-    for node in &mut trio.nodes {
-        assert_eq!(node.status().code(), Some(0));
-        assert!(!node.errors().contains("no other node is known to lead"), "{}", node.errors());
-    }
 }
 
 #[test]

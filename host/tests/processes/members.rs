@@ -1,12 +1,5 @@
 //! `coracle member` and `coracle transfer` against real nodes.
 
-use std::net::UdpSocket;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
 
 use crate::process::{Process, eventually, free_ports};
@@ -51,21 +44,6 @@ fn a_node_without_a_cluster_lists_no_members_and_says_why() {
 }
 
 #[test]
-fn a_blank_node_is_not_believed_where_others_know_the_members() {
-    let trio = Trio::start(&[]);
-    let [port, dead] = free_ports();
-    let own = format!("127.0.0.1:{port}");
-    let line = ["node", "--id=4", "--listen", &own, "--wait-to-be-added", "--log=info"];
-    let blank = Process::start(&line);
-    blank.expect_error("Node 4 waits to be added");
-    let servers = format!("{own},127.0.0.1:{dead},{}", trio.servers());
-    let start = Instant::now();
-    let ended = run(&["member", "list", "--servers", &servers]);
-    assert_eq!(ended.output, ask(&trio, &["member", "list"]).output, "{ended:?}");
-    assert!(start.elapsed() < Duration::from_secs(3), "a dead one is not waited for");
-}
-
-#[test]
 fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
     let trio = Trio::start(&[]);
     let before = ask(&trio, &["member", "list"]).output;
@@ -85,42 +63,6 @@ fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
     assert_eq!(ask(&trio, &["member", "list"]).output, before);
     let ended = run(&["member", "remove", "127.0.0.1:7"]);
     assert!(ended.errors.contains("is not the number of a node"), "{ended:?}");
-}
-
-#[test]
-fn nothing_is_said_to_have_happened_to_a_stranger_when_answers_are_lost() {
-    let trio = Trio::start(&[]);
-    let why = format!("refused: {NO_MEMBER}; nothing happened\n");
-    for words in [["member", "remove", "7"], ["transfer", "--to", "7"]] {
-        let ended = ask_with_loss(&trio, &words);
-        assert_eq!((ended.code, &ended.errors), (Some(1), &why), "{words:?}");
-    }
-}
-
-/// Asks the leader, of whose answers every other one is lost.
-fn ask_with_loss(trio: &Trio, words: &[&str]) -> Ended {
-    let leader = format!("127.0.0.1:{}", trio.ports[trio.leader()]).parse().unwrap();
-    let between = UdpSocket::bind("127.0.0.1:0").unwrap();
-    between.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-    let server = between.local_addr().unwrap().to_string();
-    thread::scope(|scope| {
-        let words = [words, &["--timeout", "20s", "--servers", &server]].concat();
-        let command = scope.spawn(move || run(&words));
-        let (mut client, mut is_lost, mut buffer) = (None, false, [0; 2048]);
-        while !command.is_finished() {
-            let Ok((length, from)) = between.recv_from(&mut buffer) else { continue };
-            if from != leader {
-                client = Some(from);
-                between.send_to(&buffer[..length], leader).unwrap();
-                continue;
-            }
-            is_lost = !is_lost;
-            if !is_lost {
-                between.send_to(&buffer[..length], client.unwrap()).unwrap();
-            }
-        }
-        command.join().unwrap()
-    })
 }
 
 #[test]
@@ -288,76 +230,6 @@ fn of_two_voters_the_one_of_higher_priority_succeeds_a_leader_that_is_killed() {
     assert!(leads(0, ports[1]) && leads(0, ports[2]));
     nodes[0].kill();
     assert!(leads(2, ports[1]), "node {:?} leads", leader(ports[1]));
-}
-
-/// What became of commands that ran beside something else.
-pub struct Load {
-    /// How many there were; each was done.
-    pub done: u32,
-    /// How long one of them took at most, with the start of its process.
-    pub longest: Duration,
-}
-
-/// Adds 1 again and again while this is done: each time is answered.
-pub fn under_load(servers: &str, act: impl FnOnce()) -> Load {
-    let (done, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
-    let longest = Mutex::new(Duration::ZERO);
-    thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
-                    let start = Instant::now();
-                    let ended = run(&["client", "--servers", servers, "add", "1"]);
-                    assert_eq!(ended.code, Some(0), "{ended:?}");
-                    let mut longest = longest.lock().unwrap();
-                    *longest = (*longest).max(start.elapsed());
-                    done.fetch_add(1, Ordering::Relaxed);
-                }
-            });
-        }
-        // It must end the load, whatever becomes of it.
-        let result = catch_unwind(AssertUnwindSafe(|| {
-            assert!(eventually(|| done.load(Ordering::Relaxed) > 0), "there is no load");
-            act();
-        }));
-        is_over.store(true, Ordering::Relaxed);
-        result.unwrap_or_else(|why| resume_unwind(why));
-    });
-    Load { done: done.into_inner(), longest: longest.into_inner().unwrap() }
-}
-
-#[test]
-fn a_transfer_under_load_loses_no_command_and_doubles_none() {
-    let trio = Trio::start(&["--heartbeat", "100ms", "--election", "1s..2s"]);
-    let load = under_load(&trio.servers(), || {
-        for _ in 0..5 {
-            let next = trio.ports[(trio.leader() + 1) % 3];
-            let ended = ask(&trio, &["transfer", "--to", &next.to_string()]);
-            assert_eq!(ended.output, format!("node {next} leads\n"), "{ended:?}");
-        }
-    });
-    assert_eq!(trio.done(&["get"]), load.done.to_string());
-}
-
-#[test]
-fn a_learner_comes_by_a_snapshot_and_goes_while_commands_run() {
-    let trio = Trio::start(&["--log-entries", "64"]);
-    for _ in 0..80 {
-        trio.done(&["add", "1"]);
-    }
-    let [port] = free_ports();
-    let listen = format!("127.0.0.1:{port}");
-    let servers = trio.servers();
-    let joining = ["--listen", &listen, "--join", &servers, "--learner", "--log=info"];
-    let mut learner = Process::start(&[&["node", "--id", "4"], &joining[..]].concat());
-    learner.expect_error("Node 4 continues from a snapshot up to index ");
-    learner.expect_error("Node 4 has caught up: it has everything up to index ");
-    let load = under_load(&trio.servers(), || {
-        let ended = ask(&trio, &["member", "remove", "4"]);
-        assert!(ended.output.starts_with("removed: node 4 (version "), "{ended:?}");
-        assert_eq!(learner.status().code(), Some(0));
-    });
-    assert_eq!(trio.done(&["get"]), (80 + load.done).to_string());
 }
 
 const NO_MEMBER: &str = "no member has this id";

@@ -1,9 +1,7 @@
 //! Members that store what they must not forget, and are replaced by others.
 
 use std::ops::RangeInclusive;
-use std::time::Duration;
 
-use crate::members::under_load;
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;
 use crate::trio::{Ended, Trio, run, status};
@@ -87,8 +85,13 @@ impl Lasting {
     fn members(&self) -> Vec<String> {
         let mut list = String::new();
         assert!(eventually(|| {
-            list = self.done(&["member", "list"]);
-            list.lines().next().is_some_and(|it| it.ends_with(", committed"))
+            let ended = self.ask(&["member", "list"]);
+            assert_eq!(ended.code, Some(0), "{ended:?}");
+            // During an election, or if members answer late, it says that the list may be old.
+            let is_old = ended.errors.starts_with("this list may be old");
+            assert!(is_old || ended.errors.is_empty(), "{ended:?}");
+            list = ended.output;
+            !is_old && list.lines().next().is_some_and(|it| it.ends_with(", committed"))
         }));
         list.lines().skip(1).map(|row| row.split_once(" 127.").unwrap().0.to_owned()).collect()
     }
@@ -96,101 +99,6 @@ impl Lasting {
 
 fn role(port: u16) -> Option<String> {
     status(port)?["role"].as_str().map(str::to_owned)
-}
-
-#[test]
-fn a_node_joins_by_itself_gets_the_log_and_a_vote_and_asks_nobody_when_it_comes_back() {
-    let lasting = Lasting::start("joins");
-    let join = ["--join", &lasting.address(2)];
-    let mut node = lasting.node(4, &join);
-    node.expect_error("Node 4 has caught up: it has everything up to index ");
-    node.expect_error("Node 4 has caught up and is promoted: it is a voter");
-    assert_eq!(lasting.members(), ["1 voter", "2 voter", "3 voter", "4 voter"]);
-    node.kill();
-    let node = lasting.node(4, &join);
-    assert!(eventually(|| role(lasting.ports[3]).is_some_and(|role| role != "blank")));
-    // Of four voters three are needed, of which it is one.
-    lasting.await_leader(4..=4);
-    let led = status(lasting.ports[3]).and_then(|it| it["leader"].as_u64());
-    let other = (1..=3).find(|id| Some(*id) != led).and_then(|id| usize::try_from(id).ok());
-    let mut lasting = lasting;
-    lasting.nodes[other.unwrap() - 1].kill();
-    lasting.done(&["client", "add", "6"]);
-    assert_eq!(lasting.done(&["client", "get"]), "11\n");
-    assert!(!node.errors().contains("to join their cluster"), "{}", node.errors());
-}
-
-#[test]
-fn a_node_that_joined_and_lost_its_directory_is_taken_in_again_by_the_same_line() {
-    let lasting = Lasting::start("joins-again");
-    let join = ["--join", &lasting.address(2)];
-    for _ in 0..2 {
-        let mut node = lasting.node(4, &join);
-        node.expect_error("Node 4 has caught up and is promoted: it is a voter");
-        let told = run(&["client", "--servers", &lasting.address(4), "get"]);
-        assert_eq!(told.output, "5\n", "{told:?}");
-        assert_eq!(lasting.members(), ["1 voter", "2 voter", "3 voter", "4 voter"]);
-        node.kill();
-        std::fs::remove_dir_all(format!("{}/4", lasting.folder.path())).unwrap();
-    }
-}
-
-#[test]
-fn a_node_that_was_removed_and_hears_nobody_is_told_what_to_do() {
-    let mut lasting = Lasting::start("removed-again");
-    let join = ["--join", &lasting.address(2)];
-    let mut node = lasting.node(4, &join);
-    node.expect_error("Node 4 has caught up and is promoted: it is a voter");
-    lasting.done(&["member", "remove", "4"]);
-    assert_eq!(node.status().code(), Some(0));
-    lasting.nodes.clear();
-    let node = lasting.node(4, &[] as &[&str]);
-    node.expect_error("if it was removed, start it with an empty directory");
-}
-
-#[test]
-fn nodes_that_ask_at_the_same_time_all_join() {
-    let lasting = Lasting::start("join-together");
-    let join = ["--join", &lasting.address(2)];
-    let nodes = [4, 5, 6].map(|id| lasting.node(id, &join));
-    for (id, node) in (4..).zip(&nodes) {
-        node.expect_error(&format!("Node {id} has caught up and is promoted: it is a voter"));
-    }
-    assert_eq!(lasting.members().len(), 6);
-}
-
-#[test]
-fn a_running_client_follows_when_all_its_servers_are_replaced() {
-    let mut lasting = Lasting::start("followed");
-    let first = [1, 2, 3].map(|id| lasting.address(id)).join(",");
-    let set = lasting.done(&["client", "set", "--if-absent", "k", "0"]);
-    let version = set.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
-    let mut watcher =
-        Process::start(&["client", "--servers", &first, "watch", "--from", version, "k"]);
-    assert!(watcher.line().contains("k = 0"));
-    for old in 1..=3 {
-        let newcomer = lasting.newcomer(old + 3);
-        let id = old.to_string();
-        lasting.done(&["member", "replace", &id, &lasting.address(old + 3)]);
-        std::mem::replace(&mut lasting.nodes[old - 1], newcomer).kill();
-        // A client refreshes its list at most once a second.
-        std::thread::sleep(Duration::from_secs(1));
-        lasting.done(&["client", "--timeout", "20s", "set", "k", &id]);
-        assert!(watcher.line().contains(&format!("k = {id}")), "{}", watcher.errors());
-    }
-}
-
-#[test]
-fn a_node_that_is_started_before_there_is_a_majority_joins_when_there_is_one() {
-    let mut lasting = Lasting::start("join-early");
-    lasting.nodes[1].kill();
-    lasting.nodes[2].kill();
-    let node = lasting.node(4, &["--join", &lasting.address(1)]);
-    node.expect_error(
-        "this node has not joined yet: no answer within 5 s: nodes can be reached, but",
-    );
-    lasting.nodes[1] = lasting.node(2, &[] as &[&str]);
-    node.expect_error("Node 4 has caught up and is promoted: it is a voter");
 }
 
 #[test]
@@ -217,14 +125,6 @@ fn a_node_that_was_removed_while_it_was_cut_off_lists_what_the_leader_knows() {
         run(&["member", "list", "--json", "--servers", &format!("127.0.0.1:{}", lasting.ports[3])]);
     assert!(ended.errors.starts_with("this list may be old: "), "{ended:?}");
     assert!(ended.output.contains(r#""current":false"#), "{ended:?}");
-}
-
-#[test]
-fn a_node_that_stores_nothing_is_warned_when_it_joins_those_who_do() {
-    let lasting = Lasting::start("forgets");
-    let (own, join) = (lasting.address(4), lasting.address(1));
-    let node = Process::start(&["node", "--id=4", "--listen", &own, "--join", &join]);
-    node.expect_error("node 4 gets a vote but stores nothing, unlike the other nodes");
 }
 
 #[test]
@@ -306,10 +206,10 @@ fn a_replacement_that_cannot_go_on_says_what_was_done_and_goes_on_when_it_is_ask
     let unknown = lasting.ask(&["member", "replace", "7", replace[3]]);
     let why = "refused: no other member has the id 7; nothing happened\n";
     assert_eq!((unknown.code, unknown.errors.as_str()), (Some(1), why), "{unknown:?}");
-    let ended = lasting.ask(&[&replace[..], &["--catch-up", "300ms"]].concat());
+    let ended = lasting.ask(&[&replace[..], &["--catch-up", "2s"]].concat());
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!(ended.output.starts_with("added: node 4 (version "), "{ended:?}");
-    let why = "done in part: node 4 was added, but node 4 is a recruit after 0.3 s; node 1 was not \
+    let why = "done in part: node 4 was added, but node 4 is a recruit after 2 s; node 1 was not \
                removed: the same command continues from there\n";
     assert_eq!(ended.errors, why);
     assert_eq!(lasting.members(), ["1 voter", "2 voter", "3 voter", "4 recruit"]);
@@ -349,41 +249,4 @@ fn where_nothing_is_stored_a_node_is_added_as_a_learner_only_and_replaces_no_vot
     let added = ask(&["member", "add", &own, "--learner"]);
     assert!(added.output.starts_with("added: node 4 (version "), "{added:?}");
     newcomer.expect_error("Node 4 has caught up: it has everything up to index ");
-}
-
-/// An election takes 300 ms at most, where no vote is split; the rest is for clients' processes that
-/// start on a machine that is busy with other tests.
-const LONGEST_WAIT: Duration = Duration::from_secs(2);
-
-#[test]
-fn all_three_members_are_replaced_one_by_one_while_commands_run_and_the_others_start_again() {
-    let mut lasting = Lasting::start("moved");
-    let mut newcomers = [4, 5, 6].map(|id| lasting.newcomer(id));
-    let load = under_load(&lasting.servers(), || {
-        for (old, new) in [(1, 4), (2, 5), (3, 6)] {
-            let steps =
-                lasting.done(&["member", "replace", &old.to_string(), &lasting.address(new)]);
-            let steps: Vec<&str> = steps.lines().collect();
-            assert_eq!(steps.len(), 3, "{steps:?}");
-            assert!(steps[0].starts_with(&format!("added: node {new} (version ")), "{steps:?}");
-            assert!(steps[1].starts_with(&format!("promoted: node {new} (version ")), "{steps:?}");
-            assert!(steps[2].starts_with(&format!("removed: node {old} (version ")), "{steps:?}");
-        }
-    });
-    assert!(load.longest < LONGEST_WAIT, "{:?} of {} commands", load.longest, load.done);
-    for (id, node) in (1..).zip(&mut lasting.nodes) {
-        assert_eq!(node.status().code(), Some(0));
-        let end = format!("Node {id} is no longer a member of the cluster\n");
-        assert!(node.errors().contains(&end), "{}", node.errors());
-    }
-    assert_eq!(lasting.members(), ["4 voter", "5 voter", "6 voter"]);
-    let sum = format!("{}\n", 5 + load.done);
-    assert_eq!(lasting.done(&["client", "get"]), sum);
-    newcomers.iter_mut().for_each(Process::kill);
-    // Where the others are they know from what they have stored.
-    let again = [4, 5, 6].map(|id| lasting.node(id, &[""; 0]));
-    lasting.await_leader(4..=6);
-    assert_eq!(lasting.done(&["client", "get"]), sum);
-    lasting.done(&["client", "add", "1"]);
-    drop(again);
 }

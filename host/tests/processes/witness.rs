@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
-use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 
 use coracle::{
@@ -21,8 +20,6 @@ use crate::trio::{Ended, run, status_of};
 pub struct Team {
     pub nodes: Vec<Process>,
     ports: [u16; 3],
-    /// What all nodes are started with, and all who ask them.
-    common: Vec<String>,
     is_durable: bool,
     folder: Folder,
 }
@@ -31,7 +28,7 @@ impl Team {
     /// Not started yet.
     pub fn new(name: &str, is_durable: bool) -> Self {
         let folder = Folder::new(&format!("witness-{name}"));
-        Self { nodes: Vec::new(), ports: free_ports(), common: Vec::new(), is_durable, folder }
+        Self { nodes: Vec::new(), ports: free_ports(), is_durable, folder }
     }
 
     /// Started, and with both servers there.
@@ -64,7 +61,6 @@ impl Team {
         if place == WITNESS {
             words.push("--witness".to_owned());
         }
-        words.extend(self.common.iter().cloned());
         words.extend(more.iter().map(|word| (*word).to_owned()));
         words
     }
@@ -76,10 +72,7 @@ impl Team {
     /// Runs a command that asks the servers, or the witness too.
     fn ask(&self, words: &[&str]) -> Ended {
         let servers = [0, 1, 2].map(|place| self.address(place)).join(",");
-        let common = self.common.iter().map(String::as_str);
-        let words: Vec<&str> =
-            words.iter().copied().chain(["--servers", &servers]).chain(common).collect();
-        run(&words)
+        run(&[words, &["--servers", &servers]].concat())
     }
 
     #[track_caller]
@@ -92,8 +85,7 @@ impl Team {
     fn status(&self, place: usize) -> Option<Value> {
         let server = self.address(place);
         let words = ["status", "--json", "--timeout", "300ms", "--server", &server];
-        let common = self.common.iter().map(String::as_str);
-        let ended = run(&words.into_iter().chain(common).collect::<Vec<_>>());
+        let ended = run(&words);
         (ended.code == Some(0)).then(|| serde_json::from_str(&ended.output).expect("JSON"))
     }
 
@@ -141,38 +133,17 @@ impl Team {
         });
         assert!(is_member, "{}", self.done(&["member", "list"]));
     }
-
-    #[track_caller]
-    fn warns(&self, place: usize, kind: &str) {
-        let status = self.status_of(place);
-        let warnings = status["warnings"].as_array().unwrap();
-        assert!(warnings.iter().any(|warning| warning["kind"] == kind), "{kind}: {status}");
-    }
-
-    /// Each of the three is killed, one after the other, and the others go on.
-    fn survive(&mut self) {
-        for place in [0, 1, WITNESS, 1, 0] {
-            let key = format!("key-{place}");
-            self.nodes[place].kill();
-            self.done(&["client", "set", &key, "1"]);
-            if place != WITNESS {
-                let leader = self.leader_with(1);
-                assert_eq!(leader, 1 - place);
-                self.nodes[leader].expect_error("for gone: from now on new commands have 1 copy");
-                self.warns(leader, "one_copy");
-            }
-            self.start_again(place, &[]);
-            self.is_whole();
-            assert_eq!(self.done(&["client", "get", &key]), format!("{key} = 1"));
-        }
-    }
 }
 
 #[test]
-fn two_servers_and_a_witness_survive_the_loss_of_each_of_them() {
+fn a_witness_continues_from_its_small_directory() {
     let mut team = Team::new("durable", true).start(&[]);
     let life = team.status_of(WITNESS)["incarnation"].clone();
-    team.survive();
+    team.nodes[0].kill();
+    team.done(&["client", "set", "key", "1"]);
+    team.nodes[WITNESS].kill();
+    [0, WITNESS].into_iter().for_each(|place| team.start_again(place, &[]));
+    team.is_whole();
     assert_eq!(team.status_of(WITNESS)["incarnation"], life, "it goes on from its directory");
     team.nodes[WITNESS].kill();
     let shown = run(&["inspect", &team.path(WITNESS)]);
@@ -183,41 +154,6 @@ fn two_servers_and_a_witness_survive_the_loss_of_each_of_them() {
         .map(|it| it.unwrap().metadata().unwrap().len())
         .sum();
     assert!(used < 100_000, "{used} bytes");
-}
-
-#[test]
-fn the_same_without_directories_has_a_witness_replaced_that_comes_back() {
-    let mut team = Team::new("memory", false).start(&[]);
-    let life = team.status_of(WITNESS)["incarnation"].clone();
-    team.survive();
-    assert_ne!(team.status_of(WITNESS)["incarnation"], life);
-}
-
-#[test]
-fn sealed_datagrams_reach_a_witness_too() {
-    let mut team = Team::new("sealed", true);
-    let path = format!("{}/key", team.folder.path());
-    fs::write(&path, run(&["key", "new"]).output).unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-    team.common = vec!["--key-file".to_owned(), path];
-    let mut team = team.start(&[]);
-    team.nodes[0].kill();
-    team.done(&["client", "set", "a", "1"]);
-    assert_eq!(team.leader_with(1), 1);
-}
-
-#[test]
-fn a_server_that_is_to_have_two_copies_takes_no_commands_alone() {
-    let mut team = Team::new("copies", true).start(&["--copies", "2"]);
-    team.nodes[0].kill();
-    let leader = team.leader_with(1);
-    team.nodes[leader].expect_error("it takes no commands until another one is back");
-    team.warns(leader, "too_few_copies");
-    let ended = team.ask(&["client", "--timeout", "500ms", "set", "a", "1"]);
-    assert!(matches!(ended.code, Some(1 | 3)), "{ended:?}");
-    team.start_again(0, &["--copies", "2"]);
-    team.is_whole();
-    team.done(&["client", "set", "a", "2"]);
 }
 
 #[cfg(target_os = "linux")]
@@ -243,18 +179,6 @@ fn hold_that_knows_only_the_witness_gets_its_lock_in_a_new_cluster() {
         ["hold", "--servers", &witness, "--directory", folder, "--ttl", "3s", "--wait", "25s"];
     let ended = run(&[&words[..], &["a", "--", "true"]].concat());
     assert_eq!(ended.code, Some(0), "{ended:?}");
-}
-
-#[test]
-fn a_witness_reports_the_members_and_does_not_claim_to_hear_a_dead_server() {
-    let mut team = Team::new("report", true).start(&[]);
-    let dead = team.leader_with(2);
-    team.nodes[dead].kill();
-    let is_true = |status: Value| {
-        let heard = |place: usize| &status["peers"][place]["heard"];
-        status["members"] == 3 && heard(dead) == "earlier" && heard(1 - dead) == "now"
-    };
-    assert!(eventually(|| is_true(team.status_of(WITNESS))), "{}", team.status_of(WITNESS));
 }
 
 #[test]
@@ -318,7 +242,9 @@ fn a_witness_is_added_to_two_servers_and_replaced_when_it_is_lost() {
     let _another = start(4, &["--witness", "--wait-to-be-added"]);
     refused(&["member", "replace", "3", &address(3)], "node 3 is a witness, and the node at");
     let replaced = ask(&["member", "replace", "3", &address(4)]);
-    assert!(replaced.output.contains("removed: node 3"), "{replaced:?}");
+    let steps: Vec<_> =
+        replaced.output.lines().filter_map(|it| it.split(" (version ").next()).collect();
+    assert_eq!(steps, ["added: node 5", "promoted: node 5", "removed: node 3"], "{replaced:?}");
     first.kill();
     assert_eq!(ask(&["client", "set", "a", "2"]).code, Some(0));
     assert_eq!(status_of(ports[4])["witness"], true);

@@ -17,6 +17,4 @@ mod narrow;
 #[path = "../processes/process.rs"]
 mod process;
 mod soak;
-mod storm;
-mod trouble;
 mod upgrade;

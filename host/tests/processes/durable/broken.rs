@@ -67,22 +67,6 @@ fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
 }
 
 #[test]
-fn a_leader_with_a_slow_disk_goes_on_leading() {
-    let (mut nodes, leader) = at_work("slow", ELECTION);
-    let before = nodes.status_of(leader);
-    let slow = inject(nodes.node(leader).id(), SLOW);
-    let Some(mut strace) = slow else { return };
-    for _ in 0..40 {
-        nodes.done(&["add", "1"]);
-    }
-    let last = nodes.status(leader).unwrap()["log"]["last"].as_u64();
-    let after = nodes.until(leader, "durable", |status| status["durable"].as_u64() >= last);
-    leads_on(&before, &after);
-    end(&mut strace);
-    assert_eq!(nodes.value(leader), "45");
-}
-
-#[test]
 fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
     let (mut nodes, leader) = at_work("slow-snapshot", SHORT_LOG);
     let before = nodes.status_of(leader);
@@ -165,6 +149,5 @@ fn end(strace: &mut Process) {
 
 /// A sync takes longer than followers wait for a heartbeat.
 const SLOW: &str = "delay_enter=1500000";
-const ELECTION: &[&str] = &["--election", "600ms..1200ms"];
 /// A log that holds few entries is dropped often.
 const SHORT_LOG: &[&str] = &["--election", "600ms..1200ms", "--log-entries", "64"];

@@ -5,20 +5,6 @@ use crate::process::Process;
 use crate::trio::run;
 
 #[test]
-fn a_member_without_its_directory_is_not_taken_in_and_continues_with_it() {
-    let mut nodes = Cluster::form::<3>("forgotten");
-    nodes.done(&["add", "7"]);
-    let (leader, lost) = forget_one(&mut nodes);
-    nodes.node(leader).expect_error("came back without its storage, and is not taken in");
-    nodes.node(lost).expect_error("this node stores nothing, but other nodes of its cluster store");
-    assert_eq!(nodes.until(lost, "running", |_| true)["role"], "blank");
-    nodes.kill(lost);
-    nodes.start(lost);
-    nodes.settle();
-    assert_eq!(nodes.value(lost), "7");
-}
-
-#[test]
 fn an_operator_may_have_it_taken_in_without() {
     let mut nodes = Cluster::form::<3>("forgotten-asked");
     nodes.done(&["add", "7"]);

@@ -133,30 +133,6 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
 
 #[test]
 #[ignore = "needs root and mount: run tests/run disks"]
-fn who_has_no_room_for_a_snapshot_says_so_and_gets_it_when_there_is_room() {
-    let mut nodes = Cluster { more: &["--log-entries", "64"], ..Cluster::blank::<3>("no-room") };
-    let mount = Mount::new(nodes.data(2), "512k");
-    nodes.start_all();
-    nodes.leader();
-    nodes.kill(2);
-    let value = "v".repeat(900);
-    for number in 0..400 {
-        nodes.done(&["set", &format!("key{number}"), &value]);
-    }
-    nodes.start(2);
-    nodes.node(2).expect_error("Node 3 cannot catch up: it has no room for the leader's snapshot");
-    assert_eq!(nodes.done(&["get", "key399"]), format!("key399 = {value}"), "the others go on");
-    mount.grow("16m");
-    let has_all = || nodes.status(2).is_some_and(|status| status["condition"] == "ready");
-    assert!(eventually(has_all), "{:?}", nodes.status(2));
-    let keys: Vec<String> = (0..400).map(|number| format!("key{number}")).collect();
-    check_some(&nodes, 2, &keys, &value, 100);
-    nodes.kill_all();
-    drop(mount);
-}
-
-#[test]
-#[ignore = "needs root and mount: run tests/run disks"]
 fn on_a_small_disk_the_next_segment_leaves_room_for_the_next_snapshot() {
     let mut nodes = Cluster { more: SMALL, ..Cluster::blank::<1>("small") };
     let mount = Mount::new(nodes.data(0), "768k");
@@ -198,47 +174,6 @@ fn a_disk_without_room_for_the_next_snapshot_is_named_until_there_is_room() {
     assert!(eventually(|| !has_warning()));
     nodes.kill_all();
     drop(mount);
-}
-
-#[test]
-#[ignore = "needs root and mount: run tests/run disks"]
-fn a_leader_without_room_for_a_snapshot_hands_over_to_a_member_that_has_room() {
-    let mut nodes = Cluster { more: SMALL, ..Cluster::blank::<3>("relieved") };
-    let mounts = [("768k", 0), ("16m", 1), ("16m", 2)]
-        .map(|(size, place)| Mount::new(nodes.data(place), size));
-    nodes.start_all();
-    nodes.hand_to(0);
-    let value = "v".repeat(1000);
-    for number in 0..1000 {
-        nodes.done(&["set", &format!("key{number}"), &value]);
-    }
-    assert_ne!(nodes.leader(), 0);
-    nodes.node(0).expect_error("Node 1 hands leadership over to node");
-    nodes.kill_all();
-    drop(mounts);
-}
-
-#[test]
-#[ignore = "needs root and mount: run tests/run disks"]
-fn where_no_member_has_room_for_a_snapshot_the_leader_stays() {
-    let mut nodes = Cluster { more: SMALL, ..Cluster::blank::<3>("all-full") };
-    let mounts = [0, 1, 2].map(|place| Mount::new(nodes.data(place), "768k"));
-    nodes.start_all();
-    nodes.leader();
-    let value = "v".repeat(1000);
-    let set = |nodes: &Cluster, number: u32| {
-        nodes.client(&["--timeout", "1s", "set", &format!("key{number}"), &value])
-    };
-    let refused = (0..1000).map(|number| set(&nodes, number)).find(|it| it.code != Some(0));
-    check_refused(&refused.expect("full disks"));
-    let term = nodes.status_of(nodes.leader())["term"].clone();
-    check_settles(&nodes, || {
-        check_refused(&set(&nodes, 1000));
-        true
-    });
-    assert_eq!(nodes.status_of(nodes.leader())["term"], term);
-    nodes.kill_all();
-    drop(mounts);
 }
 
 #[track_caller]

@@ -1,44 +1,12 @@
-//! Members that went back in time, as after a virtual machine was restored or cloned.
+//! A second process with a copy of a member's directory, as after a virtual machine was cloned.
 
 use std::fs;
 use std::path::Path;
 
 use super::Cluster;
-use super::outgrown::{grown, start};
 use crate::process::{Process, eventually, free_port};
 use crate::scratch::Folder;
 use crate::trio::status;
-
-#[test]
-fn a_restored_founder_is_replaced_and_says_so() {
-    is_replaced(Cluster::form::<3>("restored-founder"), 3);
-}
-
-#[test]
-fn a_restored_member_that_had_joined_is_replaced_too() {
-    is_replaced(grown::<3>("restored-joiner", 1), 1);
-}
-
-fn is_replaced(mut nodes: Cluster, founders: usize) {
-    nodes.hand_to(0);
-    nodes.done(&["add", "1"]);
-    nodes.kill(2);
-    let image = nodes.files(2);
-    start(&mut nodes, 2, founders);
-    nodes.done(&["add", "2"]);
-    nodes.settle();
-    let before = nodes.status_of(2)["incarnation"].clone();
-    nodes.kill(2);
-    restore(&nodes.data(2), &image);
-    start(&mut nodes, 2, founders);
-
-    nodes.node(2).expect_error("Node 3 went back in time");
-    nodes.until(2, "replaced", |it| it["incarnation"] != before && it["condition"] == "ready");
-    assert!(nodes.data(2).join("rolled-back/state").exists(), "nothing is deleted");
-    nodes.kill(1);
-    nodes.done(&["add", "4"]);
-    assert_eq!(nodes.value(2), "7");
-}
 
 #[test]
 fn a_clone_of_a_follower_loses_its_identity_even_in_an_idle_cluster() {

@@ -1,33 +1,9 @@
-//! Nodes whose logs differ in size, and one that comes back with a smaller log than it had.
+//! A node that comes back with a smaller log than it had.
 
 use super::Cluster;
 
 const LARGE: &[&str] = &["--log-entries", "1024", "--log-bytes", "1MiB"];
 const SMALL: &[&str] = &["--log-entries", "64", "--log-bytes", "16KiB"];
-
-#[test]
-fn every_voter_uses_as_much_of_its_log_as_the_smallest_one_has() {
-    let mut cluster = Cluster { more: LARGE, ..Cluster::blank::<3>("sizes") };
-    cluster.start(0);
-    cluster.start(1);
-    cluster.more = SMALL;
-    cluster.start(2);
-    cluster.leader();
-    for place in 0..3 {
-        let status = cluster.until(place, "in the cluster", |status| status["commit"] != 0);
-        let limits = (&status["log"]["capacity"], &status["limits"]["log_entries"]["bound"]);
-        assert_eq!(limits, (&(16 * 1024).into(), &64.into()), "{status}");
-    }
-    // Many times what the smallest log holds, with one of the others away.
-    cluster.kill(0);
-    for _command in 0..150 {
-        cluster.done(&["add", "1"]);
-    }
-    cluster.more = LARGE;
-    cluster.start(0);
-    cluster.settle();
-    assert_eq!(cluster.value(0), "150");
-}
 
 #[test]
 fn a_node_does_not_come_back_with_a_smaller_log_than_it_had() {

@@ -7,7 +7,6 @@ use serde_json::Value;
 use super::disks::Disks;
 use crate::cluster::{Cluster, NODES};
 use crate::process::Process;
-use crate::storm::ask_within;
 
 /// Who is a member, or on the way.
 pub struct Members {
@@ -114,3 +113,11 @@ fn is_done(change: Change, place: usize, listed: &Value, cluster: &Cluster) -> b
 
 const LEAST: usize = 3;
 const MOST: usize = 5;
+
+/// What `coracle` says, not through the relay, if it has an answer in time.
+fn ask_within(limit: &str, arguments: &[&str]) -> Option<Value> {
+    let mut process = Process::start(&[arguments, &["--json", "--timeout", limit]].concat());
+    let is_answered = process.status().success();
+    let output = process.rest();
+    is_answered.then(|| serde_json::from_str(&output).expect("JSON"))
+}

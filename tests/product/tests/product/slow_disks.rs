@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle::NodeId;
 use coracle_product::{Load, Sim, Spec};
 
-use crate::{others, status, two_and_a_witness, until_leader, until_settled};
+use crate::{hand_to, others, status, two_and_a_witness, until_leader, until_settled};
 
 fn slow() -> Spec {
     Spec { sync: Duration::from_millis(400), ..Spec::default() }
@@ -39,5 +39,21 @@ fn a_leader_that_depends_on_its_witness_stays() {
         load.wait_for(40);
         assert_eq!(status(sim, leader).term, term);
         load.check(&[leader]);
+    });
+}
+
+#[test]
+fn a_leader_whose_own_disk_is_slow_stays_and_serves() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec::default());
+        hand_to(sim, 1);
+        let (load, term) = (Load::start(sim, &[1, 2, 3]), status(sim, 1).term);
+        sim.configure(1, |spec| spec.sync = Duration::from_millis(1500));
+        load.wait_for(40);
+        let busy = status(sim, 1);
+        assert!(busy.durable < busy.commit, "the followers commit without its disk");
+        sim.until("its disk has caught up", || status(sim, 1).durable >= busy.last.index);
+        assert_eq!((sim.leader(), status(sim, 1).term), (Some(1), term));
+        load.check(&[1, 2, 3]);
     });
 }

@@ -9,14 +9,19 @@ use crate::{SECOND, status, until_leader, until_logged, until_settled};
 #[test]
 fn a_snapshot_arrives_though_every_fifth_datagram_is_lost_each_way() {
     Sim::test(|sim| {
-        let (sent, taken) = transfer(sim, 64, 200);
+        let (sent, taken) = transfer(sim, Some(64), 200);
         assert!(sent * 100 > taken * 115, "{sent} chunks were sent for {taken}: nothing was lost");
     });
 }
 
 #[test]
 fn no_more_chunks_are_sent_per_heartbeat_than_the_option_allows() {
-    Sim::test(|sim| _ = transfer(sim, 16, 0));
+    Sim::test(|sim| _ = transfer(sim, Some(16), 0));
+}
+
+#[test]
+fn by_default_megabytes_arrive_at_256_chunks_per_heartbeat() {
+    Sim::test(|sim| _ = transfer(sim, None, 0));
 }
 
 #[test]
@@ -41,16 +46,17 @@ fn add_learner(sim: &Sim, spec: Spec) {
 }
 
 /// Sends a learner the state, and returns how many chunks were sent and taken.
-fn transfer(sim: &Sim, chunks: u16, lost: u64) -> (u32, u32) {
+fn transfer(sim: &Sim, snapshot_chunks: Option<u16>, lost: u64) -> (u32, u32) {
+    let (chunks, keys) = snapshot_chunks.map_or((256, 5000), |chunks| (chunks, 1600));
     let usual = Spec::default();
     // An election would end the counts.
     let timing =
         Timing { election_min: Ticks(20_000_000), election_max: Ticks(30_000_000), ..usual.timing };
-    let (log, snapshot_chunks) = ((512 << 10, 4096), Some(chunks));
+    let log = (512 << 10, 4096);
     let spec = Spec { has_disk: false, timing, log, snapshot_chunks, ..usual };
     sim.cluster(3, &spec);
     let mut client = sim.client(&[1, 2, 3]);
-    for key in 0..KEYS {
+    for key in 0..keys {
         client.change(&coracle_store::Change::new().set(key.to_string(), [b'v'; 900])).unwrap();
     }
     until_settled(sim);
@@ -83,7 +89,7 @@ fn transfer(sim: &Sim, chunks: u16, lost: u64) -> (u32, u32) {
     let sent = last.counters.chunks_sent - first.counters.chunks_sent;
     assert!(sent > 10 * u32::from(chunks));
     let bytes = learner.chunks_taken * 1200;
-    assert!((KEYS * 900 / 2..KEYS * 900 * 4).contains(&bytes), "{learner:?}");
+    assert!((keys * 900 / 2..keys * 900 * 4).contains(&bytes), "{learner:?}");
     // Only a later snapshot or a shorter log is a reason to start again.
     let reasons = |counters: Counters| counters.snapshots_saved + counters.compactions;
     let most = 1 + reasons(last.counters) - reasons(first.counters);
@@ -98,5 +104,3 @@ fn check_pace(before: &Counters, after: &Counters, chunks: u16) {
     let intervals = after.heartbeats - before.heartbeats + 1;
     assert!(sent <= u32::from(chunks) * intervals, "{sent} chunks in {intervals} intervals");
 }
-
-const KEYS: u32 = 1600;
