@@ -130,6 +130,10 @@ pub trait Scene {
     fn has_halves(&self, halves: &[Vec<MemberId>]) -> bool {
         self.halves() == halves
     }
+    /// An entry on this member's disk.
+    fn stored(&self, _member: MemberId, _index: Index) -> Option<Known> {
+        None
+    }
     /// Whether an entry would survive a crash of this member.
     fn is_durable(&self, member: MemberId, entry: Known) -> bool;
     /// The last entry that would survive a crash of this member, unless its disk is lost.

@@ -106,7 +106,7 @@ impl Life {
     }
 
     /// The only voter can append, commit and drop parts of a long command within one poll. No other
-    /// node ever holds those entries, so their ids stand for them.
+    /// node ever holds those entries, so their ids stand for those that have left its disk too.
     fn follow_lone_voter(
         &mut self,
         view: &View,
@@ -118,7 +118,9 @@ impl Life {
         let has_led = self.view.is_leader() && self.view.hard.term == term;
         if !unseen.is_empty() && has_led && scene.halves() == [[view.member]] {
             for index in unseen.map(Index) {
-                self.take_entry(Known { id: EntryId { term, index }, hash: 0 }, view, annals)?;
+                let id = EntryId { term, index };
+                let stored = scene.stored(view.member, index).filter(|known| known.id == id);
+                self.take_entry(stored.unwrap_or(Known { id, hash: 0 }), view, annals)?;
             }
         }
         Ok(())

@@ -66,6 +66,10 @@ impl Scene for Stage<'_> {
         disk.is_some_and(|disk| disk.0.borrow().has_held(member, epoch, entry))
     }
 
+    fn stored(&self, member: MemberId, index: Index) -> Option<Known> {
+        self.disk_of(member)?.0.borrow().durable().entry(index)
+    }
+
     fn durable_last(&self, member: MemberId) -> Option<EntryId> {
         let epoch = self.peer.raft().hard_state().epoch;
         let disk = self.disk_of(member)?.0.borrow();
