@@ -56,6 +56,7 @@ const LONG: [(&str, &str); 36] = [
     ("cargo sim --seeds 12000", "sim"),
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
     ("tests/bench/figures --write", BY_HAND),
+    ("tests/bench/http --write", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),
     ("tests/failover/profiles --write", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
