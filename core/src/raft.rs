@@ -103,7 +103,6 @@ use crate::options::Options;
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::snapshot::SnapshotName;
-
 use crate::status::{Counters, Crowding};
 use crate::types::{HardState, Index, MemberId, NodeId, Nonce, Term, Ticks, Told};
 use dead_epoch::Inquiry;

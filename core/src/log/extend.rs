@@ -182,7 +182,8 @@ impl<M: Memory> Log<M> {
 
     /// The fast path of `take`: a run of commands that fits at the tail even as a single entry.
     /// Returns false, changing nothing, for any other run.
-    #[inline]
+    #[cfg_attr(target_pointer_width = "64", inline(always))]
+    #[cfg_attr(not(target_pointer_width = "64"), inline)]
     fn take_commands(&mut self, run: &[u8], max_term: Term) -> bool {
         let mut left = self.room();
         let (bytes, slots) = self.memory.parts_mut();

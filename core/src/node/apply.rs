@@ -88,7 +88,9 @@ where
     let Some(entry) = apply.entry() else { return Ok(None) };
     #[cfg(feature = "alloc")]
     if entry.level == super::LONG_LEVEL || sessions.long.is_used() {
-        let applied = super::long::apply(&entry, apply.clock(), machine, sessions)?;
+        // Borrowing a copy lets the usual path keep the entry in registers.
+        let copy = entry;
+        let applied = super::long::apply(&copy, apply.clock(), machine, sessions)?;
         apply.done();
         return Ok(Some(applied));
     }

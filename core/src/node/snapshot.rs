@@ -209,7 +209,9 @@ where
 
 /// Verifies the staged snapshot, and replaces the sessions, state and log with it. Returns its last
 /// entry, or `None` if it was damaged.
-#[inline(never)]
+// Out of line, this would make `poll` keep every output on the stack.
+#[cfg_attr(target_pointer_width = "64", inline)]
+#[cfg_attr(not(target_pointer_width = "64"), inline(never))]
 pub(super) fn install<P: Platform, const MEMBERS: usize, const SESSIONS: usize>(
     install: Install<'_, P::Memory, P::Random, P::Seal, MEMBERS>,
     storage: &mut P::Storage,

@@ -19,7 +19,6 @@ use crate::configuration::{
 use crate::log::{ENTRY_OVERHEAD_MAX, Memory, Tag};
 use crate::seal::Seal;
 use crate::sizes::MIN_STATED_DATAGRAM;
-
 use crate::status::count;
 use crate::types::{EntryId, Index, MemberId, NodeId};
 

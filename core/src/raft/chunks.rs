@@ -141,7 +141,6 @@ impl ChunkProgress {
         let is_probing = self.pace.is_probing();
         self.window = window;
         let is_news = upto != self.from || taken != self.taken;
-
         self.pace.on_answer(held(upto, taken).saturating_sub(held(self.from, self.taken)));
         if upto < self.from || upto == self.next {
             self.pace.forget();

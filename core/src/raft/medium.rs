@@ -8,7 +8,6 @@
 use rand_core::Rng;
 
 use super::Raft;
-
 use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::{Index, Ticks};

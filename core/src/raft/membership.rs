@@ -7,7 +7,6 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::link::Link;
-
 use super::role::Role;
 use crate::configuration::{Configuration, Member, Members, smallest_log};
 use crate::log::{EntryKind, Memory};
@@ -134,7 +133,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(super) fn meet_configuration(&mut self) {
         self.forget_answers();
         let us = self.member();
-
         let mut quorums = Quorums::default();
         let (mut named, mut witnesses) = (PeerSet::EMPTY, PeerSet::EMPTY);
         for link in &mut self.links {

@@ -12,12 +12,10 @@ use super::role::Role;
 use crate::log::Memory;
 use crate::message::{Chunk, ChunkOutcome, ChunkReply};
 use crate::seal::Seal;
-
 use crate::status::count;
 use crate::types::{Index, Ticks};
-use crate::wire::body::{self, Kind};
-
 use crate::wire::FULL_HEADER_BYTES;
+use crate::wire::body::{self, Kind};
 
 /// How a follower catches up.
 #[derive(Clone, Copy, Debug)]
@@ -193,7 +191,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let (now, window) = (self.now, self.options.window_bytes);
         let quota = u64::from(self.options.snapshot_chunks);
         let (heartbeat, limits) = (self.options.timing.heartbeat, self.retransmission());
-
         let (Role::Leader(leader), Some(link)) = (&mut self.role, self.links.get(peer)) else {
             return self.count_stale();
         };

@@ -346,9 +346,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.replies.remove(peer);
         let link = self.links.get_mut(peer)?;
         let owed = link.reply.take()?;
-
         let term = self.hard.term;
-
         let vote = |Granted { asked, granted }| VoteReply { term, asked, granted };
         let append = |echo, outcome| AppendReply { term, echo, outcome };
         let message = match owed {

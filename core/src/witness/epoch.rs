@@ -6,7 +6,6 @@ use super::Witness;
 use super::record::Progress;
 use super::servers::{Answer, Owed, Server};
 use crate::configuration::{Members, Part};
-
 use crate::message::{Hello, HelloReply, Standing};
 use crate::raft::{Dropped, Granted};
 use crate::seal::Seal;
