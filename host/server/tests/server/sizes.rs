@@ -87,7 +87,7 @@ impl Trio {
             let mut state = place as u64;
             member.filter(Loss(move |_, _: &[u8]| {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                (state >> 33) % 10 == 0
+                (state >> 33).is_multiple_of(10)
             }))
         })
     }
