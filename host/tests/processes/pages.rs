@@ -35,7 +35,7 @@ const PAGES: [&str; 17] = [
 
 /// Commands in running text, which build or measure for minutes, and the part of `tests/run` that does the
 /// same.
-const LONG: [(&str, &str); 36] = [
+const LONG: &[(&str, &str)] = &[
     ("cargo build --release -p coracle-host --no-default-features", "clippy"),
     ("cargo doc -p coracle --open", "rustdoc"),
     ("cargo doc -p coracle-server --open", "rustdoc"),
