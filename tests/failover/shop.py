@@ -180,8 +180,8 @@ def name(machine: Booted) -> str:
 
 def processes(machine: Booted, *parts: str) -> list[int]:
     """The processes whose command line has one of these parts."""
-    line = lambda process: read(pathlib.Path(f"/proc/{process}/cmdline")).replace("\0", " ")
-    return [it for it in machine.processes() if any(part in line(it) for part in parts)]
+    lines = {it: read(pathlib.Path(f"/proc/{it}/cmdline")).replace("\0", " ") for it in machine.processes()}
+    return [process for process, line in lines.items() if any(part in line for part in parts)]
 
 
 def send(signal: int, targets: list[int]) -> None:
