@@ -11,7 +11,8 @@
 //! If the caller dies, the guard asks the command to stop at once.
 //!
 //! A guard can also be the main process of a systemd unit, and get its orders through a FIFO.
-//! systemd then takes the reaper's part, for the units that are bound to that one.
+//! It kills the units that are bound to that one before it exits. If it cannot, systemd takes the
+//! reaper's part.
 
 mod account;
 mod cgroup;
@@ -23,6 +24,7 @@ mod reach;
 mod reaper;
 mod stage;
 mod tree;
+mod units;
 mod watch;
 
 use std::ffi::OsString;

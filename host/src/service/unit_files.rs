@@ -1,7 +1,8 @@
 //! The texts of a service's systemd units.
 //!
-//! Each of the user's units is bound to a *guard* unit, whose only process a kernel timer kills at
-//! the lock's deadline. systemd then kills the user's units, whatever has become of the agent.
+//! Each of the user's units is bound to a *guard* unit, which kills them at the lock's deadline,
+//! whatever has become of the agent. A suspended guard is killed by a kernel timer, and systemd
+//! then kills the units.
 
 use std::env;
 use std::io::{self, Error};
@@ -76,8 +77,9 @@ WantedBy=multi-user.target
 fn guard(site: &Site, program: &str, units: &[&str], clear: &str) -> io::Result<String> {
     let (service, agent, fifo) = (&site.service, agent_unit(&site.service), site.fifo());
     let services = units.iter().filter(|unit| unit.ends_with(".service")).map(|unit| quoted(unit));
-    let kill = match services.collect::<Vec<_>>().join(" ") {
-        list if list.is_empty() => list,
+    let services = services.collect::<Vec<_>>().join(" ");
+    let kill = match services.as_str() {
+        "" => String::new(),
         list => format!("ExecStopPost=-systemctl kill --quiet --signal=KILL -- {list}\n"),
     };
     Ok(format!(
@@ -90,7 +92,7 @@ StartLimitIntervalSec=0
 
 [Service]
 Type=notify
-ExecStart={program} guard unit {}
+ExecStart={program} guard unit {} -- {services}
 {kill}{clear}SuccessExitStatus=SIGKILL
 TimeoutStopSec=10
 Nice=-15

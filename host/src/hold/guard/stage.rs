@@ -61,7 +61,11 @@ enum Stage {
         task: TaskArguments,
     },
     /// The guard, as the main process of a systemd unit.
-    Unit { fifo: PathBuf },
+    Unit {
+        fifo: PathBuf,
+        #[arg(last = true)]
+        units: Vec<String>,
+    },
     /// The first process.
     First {
         orders: i32,
@@ -142,7 +146,7 @@ impl Stage {
             }
             Self::Clean { marker, task } => reaper::clean(&task.task()?, open(marker).as_ref()),
             Self::Watch { link, task } => watch::run(&task.task()?, link),
-            Self::Unit { fifo } => watch::run_as_unit(fifo),
+            Self::Unit { fifo, units } => watch::run_as_unit(fifo, units),
             Self::First { orders, reports, hook, numbering, task } => {
                 first::run(&task.task()?, *hook, *numbering, *orders, *reports)
             }

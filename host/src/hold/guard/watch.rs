@@ -56,8 +56,8 @@ pub fn run(task: &Task, link: &Link) -> io::Result<u8> {
     guard.supervise(task, Some(numbering))
 }
 
-/// Lives only as long as the deadlines from this FIFO allow. systemd acts on its end.
-pub fn run_as_unit(fifo: &Path) -> io::Result<u8> {
+/// Lives only as long as the deadlines from this FIFO allow, and then kills the units.
+pub fn run_as_unit(fifo: &Path, units: &[String]) -> io::Result<u8> {
     let mut orders =
         File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(fifo)?;
     let deadline = match read(&mut orders)? {
@@ -72,7 +72,7 @@ pub fn run_as_unit(fifo: &Path) -> io::Result<u8> {
     while !guard.is_ending {
         guard.step(None)?;
     }
-    Ok(0)
+    super::units::kill_all(units).map(|()| 0)
 }
 
 /// The timer, and the orders that move it.

@@ -317,9 +317,11 @@ const fn orderly(deadlines: Deadlines) -> Deadline {
 
 /// For a guard that acts only once the agent's own stop has had its time.
 const fn last_resort(deadlines: Deadlines) -> Deadline {
-    Deadline { stop: deadlines.kill, kill: deadlines.kill }
+    Deadline { stop: deadlines.kill.saturating_sub(GUARD_LEAD), kill: deadlines.kill }
 }
 
+/// The time that a guard gets to kill the units itself, before its timer leaves that to systemd.
+const GUARD_LEAD: Duration = Duration::from_millis(50);
 /// As systemd's default.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 const CLEAR_TIMEOUT: Duration = Duration::from_secs(10);
