@@ -196,7 +196,7 @@ pub enum Action {
     Client(ClientArguments),
     /// Fail over systemd units, commands and virtual addresses between machines
     ///
-    ///   coracle service add shop --unit shop.service --address 10.0.0.100/24
+    ///   coracle service add shop --address 10.0.0.100/24 --unit shop.service
     ///   coracle service list
     ///   coracle service move shop
     ///

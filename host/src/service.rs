@@ -43,13 +43,14 @@ pub struct ServiceArguments {
 enum Verb {
     /// Define a service on this machine, and start its agent
     ///
-    ///   coracle service add shop --unit shop.service --address 10.0.0.100/24
+    ///   coracle service add shop --address 10.0.0.100/24 --unit shop.service
     ///   coracle service add worker -- /usr/local/bin/worker --verbose
     ///
     /// Run the same command on each machine that may run the service. Units, addresses and the
-    /// command start in the order given, and stop in reverse. From then on only coracle starts the
-    /// units. Repeating the command changes nothing; with other options it replaces the definition,
-    /// after handing the service over.
+    /// command start in the order given, and stop in reverse. Put addresses first, so that open
+    /// requests can finish during a stop. From then on only coracle starts the units. Repeating the
+    /// command changes nothing; with other options it replaces the definition, after handing the
+    /// service over.
     #[command(verbatim_doc_comment)]
     Add(Box<AddArguments>),
     /// Hand a service over, and delete its definition on this machine

@@ -18,7 +18,8 @@ from machines import until
 
 V4, V6 = "10.0.0.100", "fd00::100"
 UNIT = "nginx.service"
-RESOURCES = ["--unit", UNIT, "--address", f"{V4}/24", "--address", f"{V6}/64"]
+# One address is removed before the unit stops, and one afterwards.
+RESOURCES = ["--address", f"{V4}/24", "--unit", UNIT, "--address", f"{V6}/64"]
 
 
 class Failure(Exception):
@@ -125,9 +126,9 @@ class Shop:
 
 
 @contextlib.contextmanager
-def shop(program: pathlib.Path | None, *packages: str) -> Iterator[Shop]:
+def shop(program: pathlib.Path | None, *init_options: str) -> Iterator[Shop]:
     """A new cluster without services. Fails at the end if the judge has seen an overlap."""
-    with debians(3, "iproute2", "nginx-light", *packages, program=program) as made:
+    with debians(3, "iproute2", "nginx-light", program=program) as made:
         it = Shop(made)
         it.link("address", "add", "10.0.0.200/24", "dev", "switch")
         it.link("address", "add", "fd00::200/64", "dev", "switch", "nodad")
@@ -140,7 +141,7 @@ def shop(program: pathlib.Path | None, *packages: str) -> Iterator[Shop]:
             if not program:
                 done(machine, "sh", "-c", "dpkg --install /home/pi/coracle_*.deb")
             if machine is made[0]:
-                invitation = done(machine, "coracle", "init").strip()
+                invitation = done(machine, "coracle", "init", *init_options).strip()
             else:
                 join = "coracle join" if machine in it.servers else "coracle join --witness"
                 done(machine, "sh", "-c", f"echo {invitation} | {join}")
