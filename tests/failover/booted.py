@@ -99,7 +99,7 @@ class Terminals:
         if command.startswith("export "):
             self.exported[place] += command
             return
-        is_question = expected and re.match(r"(sudo )?coracle ", command)
+        is_question = bool(expected and re.match(r"(sudo )?coracle ", command))
         if expected.startswith(PROMPT):
             expected, is_question = expected.removeprefix(PROMPT), False
             command = f"echo {self.shown['invitation']} | {command}"

@@ -200,13 +200,13 @@ def machines(count: int, kind: type[AnyMachine]) -> Iterator[list[AnyMachine]]:
         shutil.rmtree(folder)
 
 
-def until(is_so: Callable[[], bool], what: str, seconds: float = 60) -> None:
+def until(is_so: Callable[[], bool], what: str, seconds: float = 60, pause: float = 0.002) -> None:
     """Waits until something is so."""
     deadline = time.monotonic() + seconds
     while not is_so():
         if time.monotonic() > deadline:
             raise TimeoutError(f"no {what} within {seconds:g} s")
-        time.sleep(0.002)
+        time.sleep(pause)
 
 
 def _ip(*arguments: str) -> None:

@@ -52,12 +52,11 @@ class Shop:
         """Waits until one server runs the service and the other is ready. Returns both."""
 
         def is_settled() -> bool:
-            time.sleep(0.2)
             listing = self.listing()
             active = [it for it in self.servers if self.has_unit(it)]
             return ": standby" in listing and any(f"running on {name(it)}" in listing for it in active)
 
-        until(is_settled, "server with the service beside a standby", 120)
+        until(is_settled, "server with the service beside a standby", 120, pause=0.2)
         first, second = self.servers
         return (first, second) if self.has_unit(first) else (second, first)
 
@@ -126,7 +125,7 @@ class Shop:
 
 
 @contextlib.contextmanager
-def shop(program: pathlib.Path | None, *init_options: str) -> Iterator[Shop]:
+def shop(program: pathlib.Path | None, heartbeat: str | None = None) -> Iterator[Shop]:
     """A new cluster without services. Fails at the end if the judge has seen an overlap."""
     with debians(3, "iproute2", "nginx-light", program=program) as made:
         it = Shop(made)
@@ -141,10 +140,13 @@ def shop(program: pathlib.Path | None, *init_options: str) -> Iterator[Shop]:
             if not program:
                 done(machine, "sh", "-c", "dpkg --install /home/pi/coracle_*.deb")
             if machine is made[0]:
-                invitation = done(machine, "coracle", "init", *init_options).strip()
+                invitation = done(machine, "coracle", "init").strip()
             else:
                 join = "coracle join" if machine in it.servers else "coracle join --witness"
                 done(machine, "sh", "-c", f"echo {invitation} | {join}")
+        for machine in made if heartbeat else []:
+            done(machine, "sed", "-i", f'/^.node.$/a heartbeat = "{heartbeat}"', "/etc/coracle/coracle.toml")
+            done(machine, "systemctl", "restart", "coracle")
         threads = [threading.Thread(target=work) for work in (it.judge, it.client)]
         for thread in threads:
             thread.start()
