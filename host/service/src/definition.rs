@@ -207,12 +207,13 @@ impl Definition {
             return Err(format!("{unit} is part of coracle, and cannot fail over"));
         }
         match kind {
-            "service" | "socket" | "timer" | "path" => Ok(()),
+            "service" | "socket" => Ok(()),
             "mount" if self.watchdog.is_some() => Ok(()),
             "mount" => Err(format!(
                 "{unit} cannot be killed, so it needs self-fencing: add --watchdog /dev/watchdog"
             )),
-            _ => Err(format!("{unit} must be a .service, .socket, .timer, .path or .mount unit")),
+            // What a timer, a path or a target starts would outlive the lock.
+            _ => Err(format!("{unit} must be a .service, .socket or .mount unit")),
         }
     }
 }
@@ -331,6 +332,7 @@ mod tests {
             (json!({"resources": [{"command": []}]}), "is empty"),
             (json!({"resources": [{"unit": "srv.mount"}]}), "needs self-fencing"),
             (json!({"resources": [{"unit": "all.target"}]}), "must be a .service"),
+            (json!({"resources": [{"unit": "job.timer"}]}), "must be a .service"),
             (json!({"resources": [{"unit": "../a.service"}]}), "not the name of a unit"),
             (json!({"resources": [{"unit": "coracle.service"}]}), "part of coracle"),
             (json!({"resources": [unit], "ttl": "999ms"}), "1s to 60s"),

@@ -105,7 +105,7 @@ CPUWeight=10000
 
 fn drop_in(site: &Site, unit: &str, earlier: &[&str]) -> String {
     let (guard, fifo) = (guard_unit(&site.service), site.fifo());
-    // At shutdown systemd stops the units, in reverse. Triggers come before their service anyway.
+    // At shutdown systemd stops the units, in reverse. A socket comes before its service anyway.
     let is_ordered = unit.ends_with(".service") || unit.ends_with(".mount");
     let earlier = if is_ordered { earlier } else { &[] };
     let after = [[guard.as_str()].as_slice(), earlier].concat().join(" ");

@@ -43,14 +43,19 @@ impl Units {
 
     /// Checks that all exist, and that a kill ends them unless there is a watchdog.
     pub fn check_suitable(&self, has_watchdog: bool) -> io::Result<()> {
-        for (unit, it) in
-            self.show(&self.names, "Id,LoadState,Type,ExecStart,ExecStartPre,RequiredBy")?
-        {
+        let names = "Id,LoadState,Type,ExecStart,ExecStartPre,RequiredBy,Accept,Triggers";
+        for (unit, it) in self.show(&self.names, names)? {
+            let mut triggered = it.get("Triggers").split_whitespace();
+            let unlisted = triggered.find(|other| !self.names.iter().any(|name| name == other));
             let target = it.get("RequiredBy").split(' ').find(|it| it.ends_with(".target"));
             let problem = if let Some(problem) = it.load_problem(unit) {
                 problem
             } else if it.get("Id") != unit {
                 format!("{unit} is an alias: use {}", it.get("Id"))
+            } else if it.get("Accept") == "yes" {
+                format!("{unit} starts a unit per connection, which would outlive the lock")
+            } else if let Some(other) = unlisted {
+                format!("{unit} starts {other}, which would outlive the lock: add --unit {other}")
             } else if let Some(target) = target {
                 format!(
                     "{target} requires {unit}, and would fail on a standby: remove that \
