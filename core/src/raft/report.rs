@@ -103,7 +103,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             let _room = peers.push(peer);
         }
         sort_by_key(&mut peers, |peer| self.links.get(peer).map(Link::member));
-        peers.into_iter().filter_map(|peer| self.peer(peer))
+        // Dropping the iterator of a `heapless::Vec` has a bounds check, which would link a panic.
+        (0..peers.len()).filter_map(move |place| self.peer(*peers.get(place)?))
     }
 
     #[inline(never)]
