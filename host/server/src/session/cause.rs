@@ -104,7 +104,7 @@ impl Cause {
         Self::of_nodes(statuses).or((!is_led).then_some(Self::NoLeader))
     }
 
-    /// The problem that a node reports of itself, the leader's first.
+    /// The problem that a node reports of itself: the leader's, or else the prevailing kind.
     pub(super) fn of_nodes(statuses: &[Status]) -> Option<Self> {
         let cause = |status: &Status| {
             let node = status.member.id;
@@ -118,8 +118,14 @@ impl Cause {
                 _ => None,
             })
         };
-        let leaders = statuses.iter().filter(|status| status.role == RoleName::Leader);
-        leaders.chain(statuses).find_map(cause)
+        let mut leaders = statuses.iter().filter(|status| status.role == RoleName::Leader);
+        leaders.find_map(cause).or_else(|| {
+            let all: Vec<_> = statuses.iter().filter_map(cause).collect();
+            let is_slow = |it: &&Self| matches!(it, Self::Disk { is_full: false, .. });
+            // A tie goes to slow disks: one that was full and now hangs still reports being full.
+            let are_slow = 2 * all.iter().filter(is_slow).count() >= all.len();
+            all.iter().find(|it| is_slow(it) == are_slow).cloned()
+        })
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use coracle::{Condition, NodeId};
+use coracle::{Condition, NodeId, Ticks};
 use coracle_product::{Sim, Spec};
+use coracle_server::Cause;
 use coracle_store::{Change, Client};
 
-use crate::{get, others, set, trio, until_leader, until_logged, warns};
+use crate::{get, others, set, status, trio, until_leader, until_logged, warns};
 
 fn value() -> String {
     "v".repeat(900)
@@ -112,5 +113,18 @@ fn a_new_leader_whose_followers_are_full_hands_over_so_that_reads_go_on() {
         assert_eq!(until_leader(sim), leader);
         assert_eq!(sim.client(&[1, 2, 3]).value("key").unwrap().unwrap(), b"first");
         until_logged(sim, leader, "the others have no room for its entries");
+    });
+}
+
+#[test]
+fn a_disk_that_was_full_does_not_hide_one_that_hangs() {
+    Sim::test(|sim| {
+        trio(sim);
+        let [mut full, mut hung] = others(until_leader(sim)).map(|id| status(sim, id));
+        full.health.as_mut().unwrap().is_full = true;
+        hung.health.as_mut().unwrap().unwritten_for = Ticks(5_000_000);
+        let disk = |node, is_full| Some(Cause::Disk { node, is_full });
+        assert_eq!(Cause::of(&[], &[full, hung]), disk(hung.member.id, false));
+        assert_eq!(Cause::of(&[], &[hung, full, full]), disk(full.member.id, true));
     });
 }
