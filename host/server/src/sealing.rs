@@ -142,6 +142,11 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         }
     }
 
+    /// Whether a datagram for this receiver is queued until a handshake completes.
+    pub(crate) fn is_waiting(&self, to: Addressee) -> bool {
+        self.waiting.iter().any(|waiting| waiting.to.is(&to.destination()))
+    }
+
     fn seal(&mut self, to: Addressee, datagram: &[u8], transmit: Transmit<'_>) -> bool {
         // The previous content is overwritten.
         self.outgoing.resize(datagram.len() + ENVELOPE_BYTES, 0);

@@ -17,6 +17,8 @@ pub struct Inquiry {
     due_if_refused: Duration,
     /// When the session acts on the current round.
     settles: Duration,
+    /// Whether servers may hold the request, which is then retried slowly.
+    pub is_held: bool,
     pub survey: Survey,
     /// The statuses of the previous round.
     pub earlier: Vec<(SocketAddr, Status)>,
@@ -28,7 +30,7 @@ impl Inquiry {
         let last_due = now.saturating_add(limit - (limit / 3).min(2 * STALL));
         let due_if_refused = now.saturating_add(STALL).min(last_due);
         let due = due_if_refused.saturating_add(held);
-        Self { due, last_due, due_if_refused, ..Self::never() }
+        Self { due, last_due, due_if_refused, is_held: !held.is_zero(), ..Self::never() }
     }
 
     /// No rounds, for a request to one particular node.
@@ -38,6 +40,7 @@ impl Inquiry {
             last_due: NEVER,
             due_if_refused: NEVER,
             settles: NEVER,
+            is_held: false,
             survey: Survey::default(),
             earlier: Vec::new(),
         }

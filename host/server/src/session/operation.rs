@@ -25,6 +25,16 @@ struct Operation {
     is_leaderless: bool,
     /// The addresses at which nothing listened.
     refused: Vec<SocketAddr>,
+    repeat: Option<Repeat>,
+}
+
+/// A query that is sent again shortly after its handshake. It is dropped if it overtakes the
+/// handshake's last datagram, and the client would mistake the silence for a held query.
+struct Repeat {
+    to: SocketAddr,
+    datagram: Vec<u8>,
+    /// `None` until the handshake is complete.
+    due: Option<Duration>,
 }
 
 impl Session {
@@ -53,6 +63,7 @@ impl Session {
             has_heard: false,
             is_leaderless: false,
             refused: Vec::new(),
+            repeat: None,
         };
         loop {
             let now = self.pass_time();
@@ -72,6 +83,9 @@ impl Session {
                 Some(ClientEvent::Send { to, datagram }) => {
                     self.asks = Some(to);
                     self.link.send(to, datagram);
+                    let is_at_risk = operation.inquiry.is_held && self.link.is_shaking_hands(to);
+                    operation.repeat =
+                        is_at_risk.then(|| Repeat { to, datagram: datagram.to_vec(), due: None });
                 }
                 Some(ClientEvent::Finished { from, epoch, outcome }) => {
                     (self.answered_by, self.heard_in) = (Some(from), epoch);
@@ -108,10 +122,25 @@ impl Session {
                 None if now >= deadline => return Err(self.give_up(operation, limit)),
                 None => {
                     let longest = (deadline - now).min(operation.inquiry.next_timeout(now));
+                    let longest = longest.min(self.repeat(&mut operation.repeat, now));
                     self.receive(&mut operation, longest);
                 }
             }
         }
+    }
+
+    /// Sends the repeat if it is due, and otherwise returns the time until then.
+    fn repeat(&mut self, slot: &mut Option<Repeat>, now: Duration) -> Duration {
+        let Some(repeat) = slot.as_mut().filter(|it| !self.link.is_shaking_hands(it.to)) else {
+            return Duration::MAX;
+        };
+        let left = repeat.due.get_or_insert(now + REPEAT_DELAY).saturating_sub(now);
+        if !left.is_zero() {
+            return left;
+        }
+        self.link.send(repeat.to, &repeat.datagram);
+        *slot = None;
+        Duration::MAX
     }
 
     /// Whether nothing has listened at any server for too long.
@@ -240,3 +269,5 @@ fn names_no_leader(datagram: &[u8]) -> bool {
     let decoded = wire::decode(datagram, &FastChecksum);
     matches!(decoded, Ok((_, Message::Reply(reply))) if reply.answer == no_leader)
 }
+
+const REPEAT_DELAY: Duration = Duration::from_millis(20);

@@ -1,10 +1,11 @@
 //! Lossy networks, cut links, and members that pause, die and restart while clients are at work.
 
+use coracle::Key;
 use coracle_product::{FAIR, Load, Sim, Spec};
-use coracle_server::Failure;
+use coracle_server::{Failure, Keyring};
 use coracle_sim::network::{Partition, Weather};
 use coracle_sim::queue::Micros;
-use coracle_store::{Change, StoreError};
+use coracle_store::{Change, Client, StoreError};
 
 use crate::{FOREVER, SECOND, all, get, others, set, status, until_leader, until_voters};
 
@@ -178,4 +179,20 @@ fn minorities_without_disks_restart_again_and_again_and_have_the_data_soon() {
             load.check(&all(sim));
         });
     }
+}
+
+#[test]
+fn a_sealed_watch_starts_at_once_even_if_its_query_overtakes_the_handshake() {
+    Sim::test(|sim| {
+        let keys = Keyring::new(&[Key::Member([1; 32])]);
+        sim.cluster(3, &Spec { keys: Some(keys.clone()), ..Spec::default() });
+        let mut client =
+            Client::new(sim.session_on(sim.add_client_host(), &[1, 2, 3], Some(&keys)));
+        // The usual jitter reorders half of the datagrams that are sent together.
+        for round in 0..20 {
+            let mut watch = client.watch("key", false, None).unwrap();
+            client.change(&Change::new().set("key", round.to_string())).unwrap();
+            assert!(watch.next_within(SECOND / 2).unwrap().is_some(), "round {round}");
+        }
+    });
 }
