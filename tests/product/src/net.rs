@@ -51,6 +51,8 @@ pub(crate) struct Net {
     pub unplugged: Vec<Address>,
     /// Links that lose everything in one direction: the sender and the receiver.
     pub one_way_cuts: Vec<(Address, Address)>,
+    /// When the last datagram that has been sent will have arrived.
+    pub last_arrival: Micros,
     pub clients: Vec<ClientHost>,
     /// The number of each task's current wait.
     pub waits: Vec<u64>,
@@ -107,6 +109,7 @@ impl SharedNet {
             hosts: BTreeMap::new(),
             unplugged: Vec::new(),
             one_way_cuts: Vec::new(),
+            last_arrival: Micros(0),
             clients: Vec::new(),
             waits: Vec::new(),
             hash: 0,
@@ -159,7 +162,9 @@ impl Net {
         if self.one_way_cuts.contains(&(sender, receiver)) {
             return;
         }
+        let now = self.now();
         self.network.send(sender, receiver, datagram, |(delay, bytes)| {
+            self.last_arrival = Micros(self.last_arrival.0.max(now.0 + delay.0));
             self.queue.put_in(delay, Event::Datagram { from, to, bytes });
         });
     }

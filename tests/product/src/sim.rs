@@ -130,6 +130,11 @@ impl Sim {
         Duration::from_micros(self.0.net.lock().now().0)
     }
 
+    /// When all datagrams that are in flight will have arrived.
+    pub(crate) fn last_arrival(&self) -> Duration {
+        Duration::from_micros(self.0.net.lock().last_arrival.0)
+    }
+
     /// The date, since 1970.
     #[must_use]
     pub fn date(&self) -> Duration {

@@ -43,6 +43,7 @@ pub(super) fn majority(run: &Rc<Run>) {
             run.sim.cut(*id);
         }
     }
+    let last_arrival = run.sim.last_arrival();
     run.sim.sleep(run.up_to(run.plan.election()) * run.pick(&[0, 1, 3]));
     let mut client = run.client_of(&run.known(left));
     client.session().limit(Duration::from_millis(run.pick(&[1000, 2000, 5000])));
@@ -50,11 +51,12 @@ pub(super) fn majority(run: &Rc<Run>) {
         Ok(_) => run.sim.fail("a write was acknowledged without a majority"),
         Err(error) => run.expect_cause("a majority is down", &error, &["majority", "out of date"]),
     }
-    run.sim.sleep(3 * run.plan.election() + Duration::from_secs(2));
+    let notice = 3 * run.plan.election() + Duration::from_secs(2);
+    run.sim.sleep(notice);
     let is_silent = |id: &&u32| !run.is_witness(**id) && !run.warns(**id, &["no_leader"]);
     // Heartbeats that an earlier storm has replayed may still arrive.
     if left.iter().any(|id| is_silent(&id)) {
-        run.sim.sleep(LONGEST_REPLAY);
+        run.sim.sleep((last_arrival + notice).saturating_sub(run.sim.now()));
     }
     if let Some(id) = left.iter().find(is_silent) {
         run.sim.fail(format!("a majority is down, but the status of node {id} does not say so"));
@@ -155,7 +157,6 @@ impl Run {
     }
 }
 
-const LONGEST_REPLAY: Duration = Duration::from_secs(8);
 const FOREVER: Duration = Duration::from_secs(3000);
 /// Enough writes to use up what a full disk has allocated.
 const FILLERS: usize = 260;
