@@ -126,7 +126,11 @@ pub fn applied<R: DeserializeOwned>(outcome: Outcome<'_>) -> Result<(EntryId, R)
 /// The failure for an outcome that is not an answer.
 pub fn ended(outcome: &Outcome<'_>) -> Failure {
     match outcome {
-        Outcome::Refused { refusal, fate } => by_fate(*fate, refused(*refusal)),
+        // The refusal has used up the command's sequence number, so it cannot be retried.
+        Outcome::Refused { refusal, fate: Fate::Unknown } => {
+            Effect::MayStill.after(refused(*refusal))
+        }
+        Outcome::Refused { refusal, .. } => Failure::Refused(refused(*refusal)),
         Outcome::SessionExpired => {
             Effect::MayHave.after("the cluster no longer knows this session")
         }

@@ -64,7 +64,7 @@ pub(super) fn commit(
     if was_unknown && run.permille(500) {
         result = client.retry();
         epoch = client.epoch();
-    } else if was_unknown && run.permille(500) && !has_lost_session(&result) {
+    } else if was_unknown && run.permille(500) && !is_final(&result) {
         let token = client
             .token()
             .unwrap_or_else(|| run.sim.fail(format!("there is no retry token after {result:?}")));
@@ -89,10 +89,11 @@ pub(super) fn commit(
     result.map(|applied| applied.version())
 }
 
-/// Whether the command's session has ended, so that there is nothing to retry.
-fn has_lost_session<T>(result: &Result<T, StoreError>) -> bool {
+/// Whether the error says that the command or its session has ended, which leaves nothing to retry.
+fn is_final<T>(result: &Result<T, StoreError>) -> bool {
     let Err(StoreError::Failure(Failure::Unknown(why))) = result else { return false };
-    why.contains("was formed anew") || why.contains("no longer knows this session")
+    let is_refused = why.contains("the request is longer than") && !why.contains("retrying");
+    is_refused || why.contains("was formed anew") || why.contains("no longer knows this session")
 }
 
 /// Reads a key, and returns the write that it saw.
