@@ -200,7 +200,8 @@ impl Timeout {
 impl fmt::Display for Timeout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cause, sent, busy, .. } = self;
-        let within = format_args!("within {} s", self.limit.as_secs_f32());
+        let seconds = self.limit.as_secs_f32();
+        let within = format_args!("within {seconds} s");
         if *cause == Cause::Unreachable {
             let servers: Vec<_> = self.servers.iter().map(ToString::to_string).collect();
             let hint = match (self.is_ignored, self.has_key) {
@@ -208,7 +209,11 @@ impl fmt::Display for Timeout {
                 (true, false) => ": if the nodes are running, they may need a key (--key-file)",
                 (true, true) => ": if the nodes are running, they may use another key",
             };
-            return write!(f, "no server answered {within} ({}){hint}", servers.join(", "));
+            return write!(
+                f,
+                "no server answered within {seconds} s ({}){hint}",
+                servers.join(", ")
+            );
         }
         match (sent, busy) {
             (_, 0) if self.is_leaderless => write!(f, "no answer {within}: {}", Cause::NoLeader),
