@@ -21,7 +21,9 @@ fn all_members_are_replaced_under_load_and_the_new_ones_restart_from_their_disks
             let new = join(sim, 3, true);
             serves_soon();
             until_voters(sim, &all(sim)[old as usize - 1..]);
-            sim.client(&[new]).session().change_members(Change::Remove(NodeId(old))).unwrap();
+            // It is refused until the promotion is committed.
+            let (mut operator, removal) = (sim.client(&[new]), Change::Remove(NodeId(old)));
+            sim.until("it is removed", || operator.session().change_members(removal).is_ok());
             serves_soon();
             sim.until("it has ended", || sim.exit(old) == Some(Exit::Removed));
             // A client refreshes its list at most once a second.
