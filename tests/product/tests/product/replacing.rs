@@ -5,7 +5,7 @@ use coracle_product::{Entry, Exit, FAIR, Load, Sim};
 use coracle_server::Failure;
 use coracle_sim::network::Weather;
 
-use crate::{SECOND, all, join, trio, until_leader, until_voters};
+use crate::{SECOND, all, join, slow_elections, trio, until_leader, until_voters};
 
 #[test]
 fn all_members_are_replaced_under_load_and_the_new_ones_restart_from_their_disks_alone() {
@@ -44,7 +44,8 @@ fn all_members_are_replaced_under_load_and_the_new_ones_restart_from_their_disks
 #[test]
 fn nothing_is_said_to_have_happened_to_a_stranger_when_answers_are_lost() {
     Sim::test(|sim| {
-        trio(sim);
+        // After an election the outcome would rightly be unknown.
+        sim.cluster(3, &slow_elections());
         sim.set_weather(Weather { lost: 250, ..FAIR });
         let refusal = Failure::Refused("no member has this id".to_owned());
         for _ in 0..20 {

@@ -48,7 +48,8 @@ fn a_leader_whose_own_disk_is_slow_stays_and_serves() {
         sim.cluster(3, &Spec::default());
         hand_to(sim, 1);
         let (load, term) = (Load::start(sim, &[1, 2, 3]), status(sim, 1).term);
-        sim.configure(1, |spec| spec.sync = Duration::from_millis(1500));
+        // Longer than an election timeout, but too short for a handover.
+        sim.configure(1, |spec| spec.sync = Duration::from_millis(700));
         load.wait_for(40);
         let busy = status(sim, 1);
         assert!(busy.durable < busy.commit, "the followers commit without its disk");
