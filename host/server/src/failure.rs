@@ -138,7 +138,7 @@ pub fn ended(outcome: &Outcome<'_>) -> Failure {
             "{FORMED_ANEW}: the command can no longer take effect, but may have done so before"
         )),
         Outcome::AnswerTooLong { bytes } => {
-            Failure::Unknown(format!("its answer of {bytes} bytes is too long to be sent"))
+            Failure::Unknown(format!("its answer of {bytes} or more bytes is too long to be sent"))
         }
         Outcome::Applied { .. }
         | Outcome::Answered { .. }

@@ -17,10 +17,10 @@ impl Fault {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Adds the fault, if there is one, to an error that it has caused.
+    /// Replaces an error by the fault that has caused it, if there is one.
     pub fn explain(&self, error: io::Error) -> io::Error {
         match self.get() {
-            Some(why) => io::Error::new(error.kind(), format!("{why} ({error})")),
+            Some(why) => io::Error::new(error.kind(), why),
             None => error,
         }
     }

@@ -177,7 +177,7 @@ impl<M: ThreadMachine> Member<M> {
             followers: Vec::new(),
             followed: (Epoch(0), Index::ZERO),
             describe,
-            journal: Journal::new(&node, describe, settings.timing),
+            journal: Journal::new(&node, describe, &settings),
             membership: Membership::default(),
             paths: Paths::default(),
             leaving: None,
@@ -419,7 +419,7 @@ impl<M: ThreadMachine> Member<M> {
 
     #[cold]
     fn restart_journal(&mut self) {
-        self.journal = Journal::new(&self.node, self.describe, self.settings.timing);
+        self.journal = Journal::new(&self.node, self.describe, &self.settings);
         self.membership = Membership::default();
     }
 }

@@ -229,7 +229,7 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
-    /// The longest command, query, response or answer: 1 MiB and 64 KiB by default, and at most 64 MiB.
+    /// The longest command, query, response or answer: 1,088 KiB by default, and at most 64 MiB.
     /// For commands the leader's setting applies. With zero, this member keeps the whole cluster to
     /// commands that fit one entry, as an older version does.
     pub fn command_bytes(mut self, bytes: usize) -> Self {
@@ -368,6 +368,7 @@ impl<M: ThreadMachine> Server<M> {
         // The node, including its state machine, is built on the stack.
         let stack = STACK_BYTES + 4 * size_of::<HostNode<M>>();
         let thread = thread::Builder::new().name(format!("member {name}")).stack_size(stack);
+        let stop = self.settings.stop.clone();
         thread.spawn(move || {
             let (mut steps, handle) = match self.open() {
                 Ok(steps) => {
@@ -378,8 +379,8 @@ impl<M: ThreadMachine> Server<M> {
                 Err(error) => return drop(tell.send(Err(error))),
             };
             drop(tell.send(Ok((handle, steps.listen()))));
-            if let Err(error) = steps.run() {
-                log::error!("Node {name} has ended: {error}");
+            if let Err(error) = steps.run_on_own_thread() {
+                log::error!("Node {name} has ended: {}", stop.explain(error));
             }
         })?;
         told.recv().unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))

@@ -63,6 +63,8 @@ pub struct Settings {
     pub trusts_snapshots: bool,
     /// Why the last snapshot was discarded, if it was.
     pub bad_snapshot: Fault,
+    /// Why the state machine has stopped the member, if it has.
+    pub stop: Fault,
 }
 
 /// How a member enters its cluster.
@@ -110,6 +112,7 @@ impl Default for Settings {
             verifier: None,
             trusts_snapshots: false,
             bad_snapshot: Fault::default(),
+            stop: Fault::default(),
         }
     }
 }

@@ -16,6 +16,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::SystemTime;
 
 use crate::event_loop::EventLoop;
+use crate::fault::caught;
 use crate::handle::{End, Ending, Handle};
 use crate::member::Member;
 use crate::platform::{HostNode, ThreadMachine};
@@ -108,6 +109,15 @@ impl<M: ThreadMachine> Steps<M> {
                 }
             }
         }
+    }
+
+    /// Like [`run`](Self::run), but tells the handles the message of a panic.
+    pub(crate) fn run_on_own_thread(&mut self) -> io::Result<End> {
+        caught(|| self.run()).unwrap_or_else(|why| {
+            let why = format!("its thread has panicked: {why}");
+            self.ending.tell(Err(why.clone()));
+            Err(io::Error::other(why))
+        })
     }
 
     /// Handles all pending input, sends the output, and then waits. Returns how the member ended, if it

@@ -134,7 +134,11 @@ pub fn check(client: &mut Client, limit: Duration) -> Health {
         // Listing locks would raise the level, and below level 2 there are none.
         let has_locks = leader.upgrade.is_some_and(|upgrade| upgrade.level >= 2);
         if let Err(error) = health.read_store(client, has_locks) {
-            health.problems.push(judge::read_problem(&error, client.session().cause().is_some()));
+            let has_timed_out = client.session().cause().is_some();
+            // A cluster that runs a named state machine has no store.
+            if has_timed_out || client.session().check_name().is_ok() {
+                health.problems.push(judge::read_problem(&error, has_timed_out));
+            }
         }
     }
     health.concluded()

@@ -210,8 +210,8 @@ fn a_product_past_the_limit_is_refused() {
 }
 
 #[test]
-fn a_read_whose_answer_fits_no_datagram_has_no_unknown_outcome() {
-    let trio = Trio::start(&["-i", &"9".repeat(4900)]);
+fn a_read_whose_answer_is_too_long_has_no_unknown_outcome() {
+    let trio = Trio::start(&["-i", &"9".repeat(4900), "--command-bytes", "0"]);
     let ended = trio.client(&["get"]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{ended:?}");
     assert!(ended.errors.starts_with("refused: its answer of "), "{ended:?}");

@@ -12,14 +12,17 @@ mod silence;
 mod tail;
 mod unsaved;
 
-use coracle::{Condition, Counters, Index, NodeId, RoleName, StateMachine, Storage, Ticks, Timing};
-use log::{Level, debug, error, info, log_enabled, warn};
+use coracle::{
+    Condition, Counters, Index, LONG_LEVEL, NodeId, RoleName, StateMachine, Storage, Ticks,
+};
+use log::{Level, debug, error, info, log, log_enabled, warn};
 
 use crate::entries::{Describe, content};
 use crate::filter::Way;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::HostNode;
 use crate::roster::Roster;
+use crate::settings::Settings;
 use alarms::Alarms;
 use copies::Copies;
 use first_election::FirstElection;
@@ -74,7 +77,12 @@ pub struct Journal {
 
 impl Journal {
     /// Creates the journal of a starting node. `describe` formats its commands.
-    pub fn new<M: StateMachine>(node: &HostNode<M>, describe: Describe, timing: Timing) -> Self {
+    pub fn new<M: StateMachine>(
+        node: &HostNode<M>,
+        describe: Describe,
+        settings: &Settings,
+    ) -> Self {
+        let timing = settings.timing;
         Self {
             describe,
             role: None,
@@ -91,7 +99,7 @@ impl Journal {
             unwritten_told: Ticks(0),
             refused: 0,
             refusal_told: None,
-            unsaved: Unsaved::default(),
+            unsaved: Unsaved::new(settings.bad_snapshot.clone()),
             counters: Counters::default(),
             beat_at: None,
             beat_told: None,
@@ -290,19 +298,24 @@ impl Journal {
             self.commit = self.commit.max(base);
             self.applied = base;
         }
+        let tell = |step: &str, index: Index| {
+            let entry = raft.entry(index);
+            // A long command has hundreds of parts.
+            let is_part = entry.is_some_and(|entry| entry.level == LONG_LEVEL);
+            let level = if is_part { Level::Debug } else { Level::Info };
+            log!(level, "Node {id} {step} at index {index}: {}", content(entry, self.describe));
+        };
         while self.commit < commit || self.applied < applied {
             // An entry is committed, then applied, before the next one is logged.
             let is_next = self.commit <= self.applied || self.applied >= applied;
             if self.commit < commit && is_next {
                 self.commit = self.commit.next();
                 if leads {
-                    let what = content(raft.entry(self.commit), self.describe);
-                    info!("Node {id} committing entry at index {}: {what}", self.commit);
+                    tell("committing entry", self.commit);
                 }
             } else {
                 self.applied = self.applied.next();
-                let what = content(raft.entry(self.applied), self.describe);
-                info!("Node {id} applying log entry at index {}: {what}", self.applied);
+                tell("applying log entry", self.applied);
             }
         }
     }

@@ -32,6 +32,7 @@ impl<S: Service> Server<Replica<S>> {
             // A replica verifies its own, and more strictly.
             .trust_snapshots();
         server.settings.bad_snapshot = faults.snapshot.clone();
+        server.settings.stop = faults.stop.clone();
         server.application.checks.gate = Some(open_gate::<S>);
         Builder { server, faults }.compare_every(COMPARE_INTERVAL)
     }

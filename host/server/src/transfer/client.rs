@@ -401,7 +401,7 @@ impl fmt::Display for TooLong {
         write!(f, "the request has {bytes} bytes, and the limit is {limit}")?;
         match by {
             Some(id) => write!(f, " while node {id} runs an older version, is a board or is down"),
-            None => f.write_str(" (the leader's --command-bytes)"),
+            None => f.write_str(" (the leader's --command-bytes or `Server::command_bytes`)"),
         }
     }
 }

@@ -255,7 +255,11 @@ fn a_state_machine_that_panics_ends_its_member_and_says_so() {
     let member = member(&ports::<1>(), 0).start().unwrap();
     let failure = member.command(&Command::Panic).unwrap_err();
     assert!(matches!(failure, Failure::Unknown(_)), "{failure}");
-    assert_eq!(member.wait().unwrap_err().to_string(), "its thread has panicked");
+    let why = member.wait().unwrap_err().to_string();
+    assert!(
+        why.strip_prefix("its thread has panicked: ").is_some_and(|it| it != "no message"),
+        "{why}"
+    );
     assert!(matches!(member.query(&1), Err(Failure::Refused(_))), "a query has no effect");
 }
 

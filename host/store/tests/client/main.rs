@@ -11,14 +11,19 @@ mod old_members;
 mod simulated;
 
 use std::collections::BTreeSet;
+use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, client};
-use coracle_server::Failure;
-use coracle_store::{Change, Content, Cursor, StoreError, Watch, What, lease_index};
+use coracle_machines::Number;
+use coracle_server::address::loopback;
+use coracle_server::{Failure, Server};
+use coracle_store::{
+    Change, Content, Cursor, STANDARD_CAPACITY, Store, StoreError, Watch, What, health, lease_index,
+};
 
 /// Tells another thread that this one is over, also if it has panicked.
 struct Over<'a>(&'a AtomicBool);
@@ -305,4 +310,15 @@ fn a_lease_of_a_cluster_that_is_gone_does_not_release_that_of_somebody_else() {
     let other = epochs::lease_at(&mut client, index);
     lease.release();
     assert!(client.renew(other).unwrap().is_some());
+}
+
+#[test]
+fn the_health_check_expects_no_store_from_a_named_machine() {
+    let address = UdpSocket::bind(loopback(0)).unwrap().local_addr().unwrap();
+    let server = Server::new(Store::new(Number::default(), STANDARD_CAPACITY)).name("jobs");
+    let member = server.id(1).listen(address.to_string()).start().unwrap();
+    member.read(|_| ()).unwrap();
+    let health = health::check(&mut client(&[address]), Duration::from_secs(10));
+    assert!(health.leader.is_some() && health.store.is_none(), "{health:?}");
+    assert!(health.problems.iter().all(|problem| problem.kind != "read_failed"), "{health:?}");
 }

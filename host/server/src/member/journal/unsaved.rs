@@ -4,16 +4,22 @@ use coracle::{Counters, NodeId};
 use log::warn;
 
 use super::HANDS_OVER;
+use crate::fault::Fault;
 
 /// The state of the warning.
-#[derive(Default)]
 pub struct Unsaved {
     refused: u32,
     /// The number of saved snapshots at the time of the warning, until another is saved.
     told: Option<u32>,
+    /// A snapshot that cannot be restored counts as refused too, but has its own alarm.
+    bad_snapshot: Fault,
 }
 
 impl Unsaved {
+    pub const fn new(bad_snapshot: Fault) -> Self {
+        Self { refused: 0, told: None, bad_snapshot }
+    }
+
     /// Warns once, since the node retries constantly, and logs when there is space again.
     pub fn update(&mut self, id: NodeId, counters: &Counters, is_durable: bool) {
         let Counters { snapshots_saved: saved, snapshots_refused: refused, .. } = *counters;
@@ -21,7 +27,10 @@ impl Unsaved {
             let place = if is_durable { "disk" } else { "memory" };
             warn!("Node {id} has saved a snapshot again: its {place} has room");
         }
-        if std::mem::replace(&mut self.refused, refused) != refused && self.told.is_none() {
+        if std::mem::replace(&mut self.refused, refused) != refused
+            && self.told.is_none()
+            && self.bad_snapshot.get().is_none()
+        {
             self.told = Some(saved);
             if !is_durable {
                 return warn!(

@@ -110,7 +110,7 @@ fn a_directory_of_another_service_is_refused_and_stays_usable() {
     jobs.command(push(2)).wait().unwrap();
     jobs.stop().unwrap();
     let why = site.member::<Mail>(1).start().unwrap().wait().unwrap_err().to_string();
-    assert!(why.starts_with("its data belongs to the service \"jobs\", not to \"mail\""), "{why}");
+    assert_eq!(why, "its data belongs to the service \"jobs\", not to \"mail\"");
     let [jobs] = site.start::<Jobs, 1>();
     assert_eq!(jobs.read(|jobs| jobs.queue.len()).wait(), Ok(2));
 }
