@@ -47,7 +47,8 @@ impl<const BYTES: usize, const KEYS: usize> Keys<BYTES, KEYS> {
         let mut reserve = self.reserve.range(from, is_included).peekable();
         core::iter::from_fn(move || {
             let is_first = |(key, ..): &(&[u8], _, _)| main.peek().is_none_or(|next| *key < next.0);
-            reserve.next_if(is_first).or_else(|| main.next())
+            // `next_if` links a panic at opt-level z.
+            if reserve.peek().is_some_and(is_first) { reserve.next() } else { main.next() }
         })
     }
 
