@@ -59,6 +59,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/bench/http --write", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),
     ("tests/failover/profiles --write", BY_HAND),
+    ("tests/failover/services gaps 10", BY_HAND),
     ("tests/firmware/figures --raise", "footprint"),
     ("tests/firmware/figures --write", "footprint"),
     ("tests/run configured", "configured"),
