@@ -45,7 +45,7 @@ impl<M: Memory> Log<M> {
     ///
     /// # Errors
     /// `BadRun` if any part of the run is invalid; nothing has changed.
-    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[inline(never)]
     pub(crate) fn extend(
         &mut self,
         prev: Index,
