@@ -101,6 +101,8 @@ pub struct Witness<A, R, S, const N: usize> {
     number: u64,
     /// The last client to ask. It is told the leader, or the witness's status.
     client: Option<Client<A>>,
+    /// The name of the sealing key, for the status.
+    key: u8,
 }
 
 /// An action for the driver of a [`Witness`].
@@ -205,6 +207,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             round: Round::default(),
             number: 0,
             client: None,
+            key: 0,
         };
         witness.become_blank();
         Ok(witness)
@@ -217,6 +220,11 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// heartbeat. Votes, and commands while both servers are up, are unaffected.
     pub const fn spare_storage(&mut self, pause: Ticks) {
         self.pause = pause;
+    }
+
+    /// See [`Node::name_key`](crate::Node::name_key).
+    pub const fn name_key(&mut self, key: u8) {
+        self.key = key;
     }
 
     /// See [`Raft::set_millisecond`](crate::Raft::set_millisecond).

@@ -97,6 +97,8 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Voter<'c, F, R> {
     ) -> Result<(), Fault> {
         let mut buffer = [0; DATAGRAM as usize + ENVELOPE_BYTES];
         loop {
+            // The keys can change, and so can the witness once it has joined.
+            self.witness.name_key(self.envelope.key_name());
             let (_, text) = buffer.split_at_mut(ENVELOPE_FRONT);
             match self.witness.poll(text) {
                 Ok(Some(WitnessEvent::Store(record))) => {

@@ -209,7 +209,11 @@ pub unsafe extern "C" fn coracle_seal(
 ) -> c_int {
     // SAFETY: as for this function.
     let set = unsafe {
-        NodeMemory::enter(node, |_, it| Ok(it.sealing.set_keys(envelope, size, keys, count)))
+        NodeMemory::enter(node, |member, Auxiliary { sealing, .. }| {
+            let set = sealing.set_keys(envelope, size, keys, count);
+            member.name_key(sealing.key_name());
+            Ok(set)
+        })
     };
     set.map_or_else(Error::code, code)
 }

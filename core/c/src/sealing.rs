@@ -36,6 +36,7 @@ type Deliver<'d> = &'d mut dyn FnMut(&[u8]) -> Result<(), Error>;
 
 trait Seals {
     fn tell_time(&mut self, now: Ticks);
+    fn key_name(&self) -> u8;
     fn replace_keys(&mut self, keys: &[Key]) -> Result<(), ExtendedError>;
     fn open(&mut self, from: Origin, datagram: &[u8], deliver: Deliver<'_>) -> Result<(), Error>;
     /// Returns `None` if the datagram must wait for a handshake.
@@ -87,6 +88,11 @@ impl Sealing {
             has_met: false,
         }));
         Ok(())
+    }
+
+    /// The name of the sealing key, or zero.
+    pub(crate) fn key_name(&self) -> u8 {
+        self.envelope.as_ref().map_or(0, |envelope| envelope.key_name())
     }
 
     pub(crate) fn tell_time(&mut self, now: Ticks) {
@@ -176,6 +182,10 @@ impl Seals for Sealer {
     fn tell_time(&mut self, now: Ticks) {
         self.now = now;
         self.envelope.tell_time(now);
+    }
+
+    fn key_name(&self) -> u8 {
+        self.envelope.key_name()
     }
 
     fn replace_keys(&mut self, keys: &[Key]) -> Result<(), ExtendedError> {

@@ -85,8 +85,10 @@ pub unsafe extern "C" fn coracle_witness_seal(
 ) -> c_int {
     // SAFETY: as for this function.
     let set = unsafe {
-        Memory::enter(witness.cast(), |(_, sealing)| {
-            Ok(sealing.set_keys(envelope, size, keys, count))
+        Memory::enter(witness.cast(), |(voter, sealing)| {
+            let set = sealing.set_keys(envelope, size, keys, count);
+            voter.witness.name_key(sealing.key_name());
+            Ok(set)
         })
     };
     set.map_or_else(Error::code, code)

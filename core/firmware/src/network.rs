@@ -78,6 +78,11 @@ impl Network {
         }
     }
 
+    /// The name of the sealing key, or zero.
+    pub fn key_name(&self) -> u8 {
+        self.envelope.key_name()
+    }
+
     /// Sets the current time.
     pub fn tell_time(&mut self, now: Ticks) {
         self.envelope.tell_time(now);

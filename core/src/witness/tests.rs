@@ -153,6 +153,8 @@ fn a_client_is_told_how_a_witness_is() {
     assert_eq!((told.term, told.leader), (Term(u64::from(u32::MAX)), Some(LEADER.id)));
     assert_eq!((told.witness.unwrap().is_witness, told.health), (true, Some(Health::default())));
     assert_eq!((told.upgrade, told.counters), (None, Counters::default()));
+    witness.name_key(200);
+    assert_eq!(status(&mut witness).health, Some(Health { key: 200, ..Health::default() }));
     answer(&mut witness, Want::Peers { first: 0 }, |answer| {
         assert!(matches!(answer, Answer::Peers { total: 0, .. }), "{answer:?}");
     });

@@ -28,9 +28,10 @@ pub(super) const fn client_answer_max(want: u8) -> usize {
 const STATUS: u8 = 3;
 const PEERS: u8 = 4;
 
-/// The bytes that follow the last entry in a minimal [`Status`](crate::Status). All but two are zero.
+/// The bytes that follow the last entry in a minimal [`Status`](crate::Status). All but three are zero.
 const REST: usize = 74;
 const IS_STORED: usize = 59;
+const KEY: usize = 64;
 const IS_WITNESS: usize = 69;
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
@@ -147,6 +148,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         let (id, leader, epoch) = (self.options.id, self.leader(), self.hard.epoch);
         let route = Route::Client(ClientRoute { epoch, ..client.route });
         let (HardState { incarnation, term, .. }, is_stored) = (self.hard, self.is_stored);
+        let key = self.key;
         // A longer entry id could make the status's length exceed one byte.
         let seen = if term.0 >> 28 == 0 { self.seen } else { EntryId::default() };
         self.seal(route, Kind::Reply, buffer, |writer| {
@@ -183,6 +185,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 let rest = writer.array::<REST>()?;
                 *rest = [0; REST];
                 *rest.get_mut(IS_STORED)? = u8::from(is_stored);
+                *rest.get_mut(KEY)? = key;
                 *rest.get_mut(IS_WITNESS)? = 1;
                 let [bytes, ..] = writer.written().wrapping_sub(from).to_le_bytes();
                 *length = [bytes];

@@ -48,7 +48,7 @@ pub struct SetupArguments {
     /// Form a new cluster with this server, instead of joining one; repeat it for each server
     #[arg(long, value_name = "ID=HOST:PORT", requires = "id", conflicts_with_all = ["replace", "servers"])]
     peer: Vec<String>,
-    /// The servers' timing preset [default: that of the configuration file, or lan]
+    /// The servers' timing preset [default: that of the configuration file, or else the board's, at first lan]
     #[arg(long, value_enum)]
     profile: Option<Profile>,
     /// The servers' heartbeat interval [default: from --profile]
@@ -135,7 +135,9 @@ impl SetupArguments {
         let profile = or_configured(self.profile, "profile", |it| ValueEnum::from_str(it, false))?;
         let heartbeat = or_configured(self.heartbeat, "heartbeat", str::parse)?;
         let election = or_configured(self.election, "election", str::parse)?;
-        if profile.is_some() || heartbeat.is_some() || election.is_some() {
+        // A configuration file without these options means the default timing.
+        let is_known = config_file::adopted().is_some();
+        if is_known || profile.is_some() || heartbeat.is_some() || election.is_some() {
             let profile = profile.unwrap_or_default();
             let timing = TimingArguments { profile, heartbeat, election }.timing()?;
             let spans = [timing.heartbeat, timing.election_min, timing.election_max];
@@ -151,7 +153,7 @@ fn check(board: &Status, arguments: &SetupArguments, has_keys: bool) -> Result<(
         return Err(format!("the board has stopped: {fault} (see `coracle board erase`)"));
     }
     if !has_keys && board.get("keys").is_some_and(|names| names != "plain") {
-        return Err("the board has a key, which it would lose: pass --key-file".to_owned());
+        return Err("the board has a key, which it would lose: pass --key-file, or use the servers of the configuration file".to_owned());
     }
     match (board.has("wifi"), &arguments.wifi) {
         (false, Some(_)) => Err("the board has no Wi-Fi: leave out --wifi".to_owned()),
