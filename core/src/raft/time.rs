@@ -111,7 +111,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             Role::Leader(_) => self.on_leader_time(),
             Role::Blank(_) => {}
         }
-        self.wake = self.deadline();
+        // A follower's timer may start in the future, and a leader's append then moves it back.
+        self.wake = self.deadline().min(self.now.plus(self.timeout));
         self.check_invariants();
     }
 
