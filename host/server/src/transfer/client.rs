@@ -102,8 +102,11 @@ impl LongClient {
         let mut bytes = vec![0; ticket.command().len() + TICKET_OVERHEAD];
         let length = ticket.encode(&mut bytes)?;
         bytes.truncate(length);
-        if self.transfer.upload.is_none() {
-            return Some(bytes);
+        match &self.transfer.upload {
+            None => return Some(bytes),
+            // Some parts were never sent, so nothing has happened.
+            Some(upload) if !upload.is_exposed() => return None,
+            Some(_) => {}
         }
         // The command comes last, and is empty.
         bytes.pop();

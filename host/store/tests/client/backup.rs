@@ -135,7 +135,8 @@ fn backup_under_writes(
     assert_eq!(store.len(), KEYS + 2);
     assert!((0..KEYS).all(|number| value(&store, &format!("key {number}")) == filler(number)));
     let positions = positions.lock().unwrap();
-    positions.windows(2).filter(|pair| pair[1] < pair[0]).count()
+    // A restart after the first chunk repeats its position.
+    positions.windows(2).filter(|pair| pair[1] <= pair[0]).count()
 }
 
 #[test]

@@ -2,24 +2,29 @@
 
 use std::array;
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use coracle::Ticks;
+use coracle::message::Message;
+use coracle::{Checksum, Ticks, wire};
 use coracle_machines::Number;
 use coracle_server::address::{loopback, server};
 use coracle_server::limits::COMMAND_BYTES;
 use coracle_server::{Filter, Handle, Server, Session, Way};
 use coracle_store::{Client, STANDARD_CAPACITY, Store, Watches};
 
+pub type Loss = fn(&Message<'_>) -> bool;
+
 pub struct Cluster {
     pub members: Vec<Handle<Store>>,
     pub addresses: [SocketAddr; 3],
     /// Whether answers to clients are lost.
     pub is_mute: Arc<AtomicBool>,
+    /// Which other messages are lost.
+    pub loses: Arc<Mutex<Option<Loss>>>,
     /// The wall clocks of the members.
     clocks: Option<[fn() -> SystemTime; 3]>,
     /// The longest command of each member. With zero it acts like an earlier version.
@@ -42,8 +47,14 @@ impl Cluster {
     fn new(clocks: Option<[fn() -> SystemTime; 3]>, command_bytes: [usize; 3]) -> Self {
         let sockets: [UdpSocket; 3] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
         let addresses = sockets.map(|socket| socket.local_addr().unwrap());
-        let mut cluster =
-            Self { members: Vec::new(), addresses, is_mute: Arc::default(), clocks, command_bytes };
+        let mut cluster = Self {
+            members: Vec::new(),
+            addresses,
+            is_mute: Arc::default(),
+            loses: Arc::default(),
+            clocks,
+            command_bytes,
+        };
         cluster.members = (0..3).map(|place| cluster.member(place)).collect();
         cluster
     }
@@ -59,7 +70,11 @@ impl Cluster {
             .log(1 << 16, 128)
             .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())
-            .filter(Mute { members: self.addresses, is_mute: Arc::clone(&self.is_mute) });
+            .filter(Mute {
+                members: self.addresses,
+                is_mute: Arc::clone(&self.is_mute),
+                loses: Arc::clone(&self.loses),
+            });
         let others = (0..3).filter(|other| *other != place);
         let member = others.fold(member, |member, other| member.peer(id(other), address(other)));
         let Some(clocks) = self.clocks else { return member.start().unwrap() };
@@ -102,10 +117,16 @@ pub fn client(addresses: &[SocketAddr]) -> Client {
 struct Mute {
     members: [SocketAddr; 3],
     is_mute: Arc<AtomicBool>,
+    loses: Arc<Mutex<Option<Loss>>>,
 }
 
 impl Filter for Mute {
-    fn admits(&mut self, way: Way, other: SocketAddr, _: &[u8], _: Ticks) -> bool {
+    fn admits(&mut self, way: Way, other: SocketAddr, datagram: &[u8], _: Ticks) -> bool {
+        if let Some(loses) = *self.loses.lock().unwrap()
+            && wire::decode(datagram, &Checksum).is_ok_and(|(_, message)| loses(&message))
+        {
+            return false;
+        }
         way == Way::In || self.members.contains(&other) || !self.is_mute.load(Ordering::SeqCst)
     }
 

@@ -1,9 +1,9 @@
 //! Long values, large transactions and deletions by prefix, with and without long commands.
 
-use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
+use coracle::message::{Answer, Message, Reply};
 use coracle_machines::store::MAX_VALUE_BYTES;
 use coracle_server::decode_token;
 use coracle_server::limits::COMMAND_BYTES;
@@ -11,7 +11,7 @@ use coracle_store::{
     Applied, Change, Client, Refusal, STANDARD_CAPACITY, Store, StoreError, What, direct,
 };
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Loss};
 use crate::next;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -96,28 +96,30 @@ fn resume(cluster: &Cluster, token: &str) -> Result<Applied, StoreError> {
 #[test]
 fn the_token_of_a_long_change_tells_whether_it_took_effect() {
     let cluster = Cluster::start();
-    let mut outcomes = Vec::new();
-    // The answers stop either early in the transfer, or at its end.
-    for (name, is_whole) in [("early", false), ("late", true)] {
-        let mut client = cluster.client();
+    let losses: [(&str, Loss); 3] = [
+        ("the grant", |it| matches!(it, Message::Reply(_))),
+        (
+            "the parts",
+            |it| matches!(it, Message::Request(it) if it.padding.starts_with(&[0x40, 1])),
+        ),
+        ("the result", |it| {
+            matches!(it, Message::Reply(Reply { answer: Answer::Applied { .. }, .. }))
+        }),
+    ];
+    let outcomes = losses.map(|(name, loss)| {
+        let mut client = patient(&cluster);
         client.change(&Change::new().set("first", pattern(5000))).unwrap();
-        client.session().limit(Duration::from_millis(700));
-        let is_mute = cluster.is_mute.clone();
-        client.on_progress(move |done, all| {
-            is_mute.fetch_or(!is_whole || done > all / 2, Ordering::SeqCst);
-        });
-        let length = if is_whole { 10_000 } else { MAX_VALUE_BYTES };
-        cluster.is_mute.store(is_whole, Ordering::SeqCst);
-        let lost = client.change(&Change::new().set(name, pattern(length))).unwrap_err();
-        cluster.is_mute.store(false, Ordering::SeqCst);
+        client.session().limit(Duration::from_secs(3));
+        *cluster.loses.lock().unwrap() = Some(loss);
+        let lost = client.change(&Change::new().set(name, pattern(10_000))).unwrap_err();
+        *cluster.loses.lock().unwrap() = None;
         let resumed = client.token().map(|token| resume(&cluster, &token));
-        assert_eq!(lost.is_unknown(), resumed.is_some(), "{lost}");
+        assert_eq!(lost.is_unknown(), resumed.is_some(), "{name}: {lost}");
         let found = patient(&cluster).read(name).unwrap().map(|found| found.version);
-        outcomes
-            .push((resumed.map(|it| it.map(|it| Some(it.version()) == found)), found.is_some()));
-    }
+        (resumed.map(|it| it.map(|it| Some(it.version()) == found)), found.is_some())
+    });
     let missing = Some(Err(StoreError::Refused(Refusal::MissingPieces)));
-    assert_eq!(outcomes, [(missing, false), (Some(Ok(true)), true)]);
+    assert_eq!(outcomes, [(None, false), (missing, false), (Some(Ok(true)), true)]);
 }
 
 #[test]
