@@ -55,7 +55,7 @@ fn an_error_names_its_line_and_what_was_meant() {
         ("never-lead", "first-start", "11: `first-start` works only as a flag"),
         ("never-lead", "witness", "11: `witness` belongs to this machine's entry"),
         ("witness =", "witnes =", "24: unknown key `witnes`; did you mean `witness`?"),
-        ("\"200ms\"", "200", "9: invalid value \"200\" for `heartbeat`: 200 needs a unit"),
+        ("\"200ms\"", "200", "9: invalid value \"200\" for `heartbeat`: \"200\" needs a unit"),
         ("\"200ms\"", "0.2", "9: `heartbeat` must be a string or a whole number"),
         ("\"wan\"", "\"fast\"", "8: invalid value \"fast\" for `profile`: it must be one of lan,"),
         ("\"wan\"", "wan", "8: "),

@@ -72,8 +72,8 @@ fn check_again(arguments: &InitArguments, file: &ConfigFile) -> io::Result<()> {
     complain(format_args!("This machine is already set up as {} at {}.", own.name, own.address));
     if !site::holds_data(&file.data_dir)? {
         complain(format_args!(
-            "warning: its data is gone, so its node waits for the other machines to take it back. \
-             If there are none, see `coracle restore`. {}",
+            "warning: its data is gone, so its node forms no cluster. To go back into the old one, run \
+             `coracle invite` on another member and `coracle join` here. If there is none, see `coracle restore`. {}",
             start_over(file)
         ));
     }

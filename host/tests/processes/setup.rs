@@ -96,6 +96,13 @@ impl Machine {
         assert!(votes, "{}", self.node.as_ref().unwrap().errors());
     }
 
+    /// Waits until its node has stored all that the other one has.
+    #[track_caller]
+    fn await_copy_of(&self, other: &Self) {
+        let durable = |machine: &Self| machine.json(&["status"])["durable"].as_u64();
+        assert!(eventually(|| durable(self).is_some_and(|own| Some(own) == durable(other))));
+    }
+
     /// Waits until this machine knows exactly these members, as `id name`.
     #[track_caller]
     fn await_members(&self, expected: &str) {
@@ -195,15 +202,17 @@ fn the_key_stays_secret() {
 fn the_first_machine_goes_back_into_its_cluster_after_losing_its_data() {
     let ([mut a, b, _w], invitation) = cluster();
     a.done(&["client", "set", "k", "v"]);
+    b.await_copy_of(&a);
     a.lose_data();
     assert_eq!(a.done(&["init"]), invitation);
-    a.start();
-    a.await_vote();
+    assert!(a.run(&["init"], "").errors.contains("`coracle join` here"));
+    a.join(&b.done(&["invite"]), &[]);
     a.await_members("1 a, 2 b, 3 w");
     assert_eq!(a.json(&["status"])["epoch"], b.json(&["status"])["epoch"]);
     assert_eq!(a.done(&["client", "--raw", "get", "k"]), "v");
 
     // Now it has no trace of its cluster.
+    b.await_copy_of(&a);
     a.wipe();
     assert_refused(&a.set_up(&["init"], ""), "seems to belong to a cluster");
     a.join(&b.done(&["invite"]), &[]);
