@@ -55,6 +55,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo sim --seed SEED --shrink", BY_HAND),
     ("cargo sim --seeds 12000", "sim"),
     ("cargo test -p coracle-host --test udp everything_at_once -- --ignored --nocapture", "chaos"),
+    ("cargo test -p coracle-product a_mebibyte -- --nocapture", "test"),
     ("tests/bench/figures --write", BY_HAND),
     ("tests/bench/http --write", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),
