@@ -74,7 +74,12 @@ fn a_long_value_is_read_whole_while_others_replace_it() {
 /// Each change moves a value from one key to another, so each state has all of them.
 #[test]
 fn a_list_is_as_of_one_version_while_keys_change() {
-    let cluster = Cluster::start();
+    list_while_keys_change(&Cluster::start());
+    // Without long answers, the list takes many pages.
+    list_while_keys_change(&Cluster::with_command_bytes([0; 3]));
+}
+
+fn list_while_keys_change(cluster: &Cluster) {
     let mut writer = cluster.client();
     let (left, right) = (|at: u32| format!("left/{at}"), |at: u32| format!("right/{at}"));
     for at in 0..100 {
@@ -98,14 +103,15 @@ fn a_list_is_as_of_one_version_while_keys_change() {
         let _over = Over(&is_over);
         let mut reader = cluster.client();
         let mut versions = BTreeSet::new();
-        for _ in 0..20 {
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while versions.len() < 20 {
+            assert!(Instant::now() < deadline, "hardly anything has changed: {versions:?}");
             let listing = reader.list("", |_| {}).unwrap();
             assert_eq!(listing.items.len(), 100, "at {}", listing.at);
             assert!(listing.items.iter().all(|item| item.value.whole().is_some()));
             assert!(listing.items.iter().all(|item| item.version <= listing.at));
             versions.insert(listing.at);
         }
-        assert!(versions.len() > 10, "hardly anything has changed: {versions:?}");
     });
 }
 
