@@ -24,6 +24,14 @@ struct Told {
     /// none runs in a circle between nodes that take each other for the leader.
     number: u64,
     is_forwarded: bool,
+    /// The number of its first request from this address.
+    first: u64,
+}
+
+impl Told {
+    fn after(self, earlier: &Self) -> Self {
+        if self.address == earlier.address { Self { first: earlier.first, ..self } } else { self }
+    }
 }
 
 impl Forwarder {
@@ -53,16 +61,17 @@ impl Forwarder {
         if !is_for_leader {
             return false;
         }
-        let told = Told { client, address: from, at: now, number, is_forwarded: false };
+        let told =
+            Told { client, address: from, at: now, number, is_forwarded: false, first: number };
         let known = self.clients.iter_mut().find(|known| known.client == client);
         match known {
             Some(known) if number <= known.number => false,
             Some(known) if now.since(known.at) < WINDOW => {
-                *known = Told { at: known.at, is_forwarded: true, ..told };
+                *known = Told { at: known.at, is_forwarded: true, ..told.after(known) };
                 true
             }
             Some(known) => {
-                *known = told;
+                *known = told.after(known);
                 false
             }
             None => {
@@ -83,9 +92,13 @@ impl Forwarder {
         })
     }
 
-    /// Whose answer this is, if its request was passed on.
-    pub fn asker(&self, client: ClientId) -> Option<Endpoint> {
-        self.clients.iter().find(|known| known.client == client).map(|known| known.address)
+    /// Where to send the reply to a client's request with this number.
+    ///
+    /// A process that resumes a token shares its id and its numbers with the one that issued it, which
+    /// would take the other's late reply for the outcome of its own next command.
+    pub fn asker(&self, client: ClientId, number: u64) -> Option<Endpoint> {
+        let known = self.clients.iter().find(|known| known.client == client)?;
+        (number >= known.first).then_some(known.address)
     }
 
     fn remember(&mut self, told: Told) {
@@ -131,11 +144,22 @@ mod tests {
             "it is told first"
         );
         assert!(forwarder.takes(here, &request(9, 2, Want::Open), false, Ticks(1)));
-        assert_eq!(forwarder.asker(ClientId(9)), Some(here));
-        assert_eq!(forwarder.asker(ClientId(8)), None);
+        assert_eq!(forwarder.asker(ClientId(9), 2), Some(here));
+        assert_eq!(forwarder.asker(ClientId(8), 2), None);
         assert!(forwarder.takes(there, &request(9, 3, command), false, Ticks(999_999)));
-        assert_eq!(forwarder.asker(ClientId(9)), Some(there), "it has moved");
+        assert_eq!(forwarder.asker(ClientId(9), 3), Some(there), "it has moved");
         assert!(!forwarder.takes(here, &request(8, 1, command), false, Ticks(1)), "another client");
+    }
+
+    #[test]
+    fn a_reply_does_not_reach_another_process_with_the_same_id() {
+        let mut forwarder = Forwarder::new();
+        let [resumer, issuer] = [1, 2].map(|port| loopback(port).into());
+        for (from, number) in [(resumer, 5), (resumer, 6), (issuer, 6), (issuer, 7), (issuer, 8)] {
+            forwarder.takes(from, &request(9, number, Want::Open), false, Ticks(0));
+        }
+        let askers = [6, 7, 8].map(|number| forwarder.asker(ClientId(9), number));
+        assert_eq!(askers, [None, Some(issuer), Some(issuer)]);
     }
 
     #[test]
@@ -174,7 +198,7 @@ mod tests {
                 assert!(!forwarder.takes(here, &request(9, number, want), false, Ticks(0)));
             }
         }
-        assert_eq!(forwarder.asker(ClientId(9)), None);
+        assert_eq!(forwarder.asker(ClientId(9), 2), None);
     }
 
     #[test]
@@ -183,7 +207,7 @@ mod tests {
         let (here, query) = (loopback(1).into(), Want::Query { query: &[] });
         assert!(!forwarder.takes(here, &request(9, 1, query), true, Ticks(0)), "it is told first");
         assert!(forwarder.takes(here, &request(9, 2, query), true, Ticks(1)));
-        assert_eq!(forwarder.asker(ClientId(9)), Some(here));
+        assert_eq!(forwarder.asker(ClientId(9), 2), Some(here));
     }
 
     #[test]
@@ -195,7 +219,7 @@ mod tests {
             assert!(!forwarder.takes(loopback(1).into(), &request, false, Ticks(client)));
         }
         for client in clients {
-            let is_known = forwarder.asker(ClientId(client)).is_some();
+            let is_known = forwarder.asker(ClientId(client), 1).is_some();
             assert_eq!(is_known, client != 1, "{client}");
         }
     }

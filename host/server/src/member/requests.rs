@@ -31,7 +31,9 @@ impl<M: ThreadMachine> Member<M> {
             return self.is_starting();
         };
         match message {
-            Message::Reply(_) => self.on_reply(route.client, from.remote, datagram, out),
+            Message::Reply(reply) => {
+                self.on_reply(route.client, reply.echo, from.remote, datagram, out)
+            }
             _ if self.is_starting() => true,
             Message::Request(request) => {
                 let request = ClientRequest { route, number, request, length: datagram.len() };
@@ -47,6 +49,7 @@ impl<M: ThreadMachine> Member<M> {
     fn on_reply(
         &mut self,
         client: ClientId,
+        echo: u64,
         from: SocketAddr,
         datagram: &[u8],
         out: &mut dyn Outbox,
@@ -54,7 +57,7 @@ impl<M: ThreadMachine> Member<M> {
         if self.on_own_reply(client, from, datagram) {
             return true;
         }
-        let asker = self.forwarder.asker(client);
+        let asker = self.forwarder.asker(client, echo);
         if let Some(at) = asker {
             self.port.send(Addressee { id: None, at }, datagram, self.now, out);
         }
