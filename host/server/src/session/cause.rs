@@ -83,25 +83,34 @@ impl Cause {
         if members.is_empty() && statuses.iter().all(is_witness) {
             return Some(Self::OnlyWitnesses);
         }
+        let is_unheard = |member: &&Member| statuses.iter().all(|it| it.member != member.member);
         // A member without an address could not be asked, and may be running.
         let is_silent = |member: &&Member| {
             (place(&member.address).is_some() || !member.member.has_incarnation())
-                && statuses.iter().all(|status| status.member != member.member)
+                && is_unheard(member)
         };
-        for half in [Part::is_in_new_half, Part::is_in_old_half] {
-            let voters = members.iter().filter(|member| half(member.part));
-            let silent: Vec<_> = voters.clone().filter(is_silent).map(|it| it.member.id).collect();
-            let voters = voters.count();
-            if !silent.is_empty() && 2 * silent.len() >= voters {
-                return Some(Self::NoMajority { silent, voters });
-            }
+        if let Some(cause) = Self::no_majority(members, is_silent) {
+            return Some(cause);
         }
         let servers = members.iter().filter(|member| !member.is_witness());
         let waits_for: Vec<_> = servers.filter(is_silent).map(|it| it.member.id).collect();
         if !is_led && !waits_for.is_empty() && is_behind {
             return Some(Self::OutOfDate { waits_for });
         }
-        Self::of_nodes(statuses).or((!is_led).then_some(Self::NoLeader))
+        // If nothing else explains the lack of a leader, such a member is missing too.
+        let leaderless = || Self::no_majority(members, is_unheard).unwrap_or(Self::NoLeader);
+        Self::of_nodes(statuses).or_else(|| (!is_led).then(leaderless))
+    }
+
+    fn no_majority(members: &[Member], is_missing: impl Fn(&&Member) -> bool) -> Option<Self> {
+        [Part::is_in_new_half, Part::is_in_old_half].into_iter().find_map(|half| {
+            let voters = members.iter().filter(|member| half(member.part));
+            let silent: Vec<_> =
+                voters.clone().filter(&is_missing).map(|it| it.member.id).collect();
+            let voters = voters.count();
+            (!silent.is_empty() && 2 * silent.len() >= voters)
+                .then_some(Self::NoMajority { silent, voters })
+        })
     }
 
     /// The problem that a node reports of itself: the leader's, or else the prevailing kind.

@@ -193,13 +193,16 @@ impl Session {
             return Cause::Unreachable;
         }
         let statuses: Vec<_> = all.into_iter().map(|(_, status)| status).collect();
-        if is_busy {
-            return Cause::of_nodes(&statuses).unwrap_or(Cause::Busy);
-        }
         let known = self.following.known();
+        let cause = Cause::of(known.as_ref().map_or(&[], |known| &known.list.members), &statuses);
+        if is_busy {
+            // The leader that was busy may have lost its majority since.
+            let is_leaderless = statuses.iter().all(|status| status.leader.is_none());
+            let lost = cause.filter(|it| is_leaderless && matches!(it, Cause::NoMajority { .. }));
+            return lost.or_else(|| Cause::of_nodes(&statuses)).unwrap_or(Cause::Busy);
+        }
         let otherwise = if operation.is_leaderless { Cause::NoLeader } else { Cause::Unanswered };
-        Cause::of(known.as_ref().map_or(&[], |known| &known.list.members), &statuses)
-            .unwrap_or(otherwise)
+        cause.unwrap_or(otherwise)
     }
 
     /// Waits for a datagram until the client's next deadline, or for `longest`.

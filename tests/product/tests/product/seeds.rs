@@ -11,6 +11,14 @@ fn the_first_seeds_keep_every_promise() {
 }
 
 #[test]
+fn seeds_that_have_found_faults_keep_every_promise() {
+    for seed in [2102, 4253, 4393] {
+        let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
+    }
+}
+
+#[test]
 fn a_seed_gives_the_same_run_with_and_without_a_trace() {
     for seed in 12..16 {
         let [one, other] =

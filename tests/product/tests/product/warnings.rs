@@ -1,7 +1,8 @@
 //! What a node logs when it cannot serve: whom it misses, and the remedy for just that case.
 
-use coracle::Condition;
+use coracle::{Address, Condition, NodeId};
 use coracle_product::{Entry, Sim, Spec};
+use coracle_server::Cause;
 
 use crate::{FOREVER, others, set, slow_elections, status, trio, until_leader, until_logged};
 
@@ -15,6 +16,20 @@ fn a_node_without_a_majority_names_the_silent_ones_and_logs_the_end() {
         until_logged(sim, 1, &format!("it reaches no majority, since {silent}"));
         sim.heal();
         until_logged(sim, 1, "can serve again: node ");
+    });
+}
+
+#[test]
+fn a_founder_without_a_listed_address_counts_as_missing_once_nobody_leads() {
+    Sim::test(|sim| {
+        sim.cluster(2, &Spec::default());
+        let mut members = sim.members_at(2);
+        members[0].address = Address::EMPTY;
+        assert_eq!(Cause::of(&members, &[status(sim, 2)]), None);
+        sim.cut(1);
+        sim.until("node 2 has no leader", || status(sim, 2).leader.is_none());
+        let missing = Cause::NoMajority { silent: vec![NodeId(1)], voters: 2 };
+        assert_eq!(Cause::of(&members, &[status(sim, 2)]), Some(missing));
     });
 }
 
