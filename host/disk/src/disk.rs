@@ -229,6 +229,13 @@ impl<F: Files> Disk<F> {
         })
     }
 
+    /// Whether the file system has refused space for the log's next segment. A slow disk can lack
+    /// [`room`](Storage::room) too, until its queued writes are done.
+    #[must_use]
+    pub fn is_out_of_space(&self) -> bool {
+        self.shared.is_out_of_space()
+    }
+
     /// Frees the file and the memory of an abandoned incoming snapshot, without blocking. Call it
     /// only while [`coracle::Raft::is_receiving_snapshot`] is false, as
     /// [`tell_node`](Self::tell_node) does.

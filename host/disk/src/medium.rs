@@ -32,6 +32,8 @@ pub struct Medium<F: Files> {
     end: EndFile<F>,
     /// None until the first hard state.
     written: Option<Written<F>>,
+    /// Whether the last attempt to allocate the next segment found too little space.
+    has_missed: bool,
 }
 
 struct Written<F: Files> {
@@ -57,7 +59,7 @@ impl<F: Files> Medium<F> {
         }
         let reserve = Reserve::new(files.clone(), options);
         let end = EndFile::new(files.clone());
-        let mut medium = Self { files, identity, reserve, end, written: None };
+        let mut medium = Self { files, identity, reserve, end, written: None, has_missed: false };
         clear(&medium.files, &found.void)?;
         let Found { recovered, slot, is_far_trusted, tail, next, .. } = found;
         match slot {
@@ -347,7 +349,14 @@ impl<F: Files> Medium<F> {
     /// # Errors
     /// After any [`DiskError`], the medium must not be used again.
     pub fn prepare(&mut self) -> Result<(), DiskError> {
-        self.reserve.prepare()
+        self.reserve.prepare()?;
+        self.has_missed = !self.is_prepared();
+        Ok(())
+    }
+
+    /// Whether the file system has refused the space that is needed now.
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.has_missed && !self.is_prepared()
     }
 
     /// Whether enough of the next segment is allocated for now.

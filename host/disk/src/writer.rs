@@ -38,6 +38,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             failure: None,
             room: medium.room(),
             room_after_install: medium.room_after_install(),
+            is_out_of_space: medium.is_out_of_space(),
             is_writing: false,
             is_saving: false,
             is_closed: false,
@@ -128,6 +129,10 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
 
     pub(crate) fn room(&self) -> u64 {
         self.queue().room
+    }
+
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.queue().is_out_of_space
     }
 
     /// Waits for all submitted jobs, then runs `act` on the medium. Unreported snapshot results are

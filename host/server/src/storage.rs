@@ -256,6 +256,11 @@ impl HostStorage {
         }
     }
 
+    /// Whether the disk has no space for a command, as opposed to being slow to allocate it.
+    pub(crate) fn is_log_full(&self) -> bool {
+        matches!(self, Self::Disk(timed) if timed.is_log_full())
+    }
+
     /// Frees a leader's snapshot that will not be completed.
     pub(crate) fn discard_staged(&mut self) {
         match self {
@@ -316,6 +321,10 @@ impl Stopwatch {
 }
 
 impl Timed {
+    fn is_log_full(&self) -> bool {
+        self.disk.room() < usize::from(DATAGRAM_BYTES) && self.disk.is_out_of_space()
+    }
+
     /// Reads from the current snapshot, waiting only briefly for the disk.
     fn read_snapshot(
         &mut self,
@@ -353,7 +362,7 @@ impl Timed {
             self.lacks_snapshot = saved == SaveOutcome::NoRoom;
             self.saving.stop(saved, self.clock, "on the disk");
         }
-        let is_full = self.lacks_snapshot || self.disk.room() < usize::from(DATAGRAM_BYTES);
+        let is_full = self.lacks_snapshot || self.is_log_full();
         self.full_since = is_full.then(|| self.full_since.unwrap_or_else(|| self.clock.now()));
         if let Some(durable) = news.durable {
             self.unwritten.on_durable(durable, self.clock);

@@ -22,6 +22,7 @@ pub(super) struct Queue<F: Files, T> {
     pub(super) room: u64,
     /// What `room` would be if a leader's snapshot replaced the log now.
     pub(super) room_after_install: u64,
+    pub(super) is_out_of_space: bool,
     pub(super) is_writing: bool,
     /// Whether the node's own snapshot is being saved. Other snapshots wait until it is in place.
     pub(super) is_saving: bool,
@@ -111,6 +112,7 @@ impl<F: Files, T> Queue<F, T> {
     /// Recomputes `room` from the medium's space, less the queued writes.
     pub(super) fn measure(&mut self, medium: &Medium<F>) {
         self.room_after_install = medium.room_after_install();
+        self.is_out_of_space = medium.is_out_of_space();
         let install = self.jobs.iter().position(|job| matches!(job, Job::Install(..)));
         let at_first = match install {
             None => medium.room(),

@@ -19,7 +19,6 @@ use log::{Level, debug, error, info, log, log_enabled, warn};
 
 use crate::entries::{Describe, content};
 use crate::filter::Way;
-use crate::limits::DATAGRAM_BYTES;
 use crate::platform::HostNode;
 use crate::roster::Roster;
 use crate::settings::Settings;
@@ -152,7 +151,7 @@ impl Journal {
             self.tell_elections(id, raft.counters(), now);
             self.tell_beat(id, node, now);
         }
-        self.tell_room(id, node.storage(), now);
+        self.tell_room(id, node.storage().is_log_full(), now);
         self.tell_wait(id, node.storage().unwritten_for());
         self.tell_refusal(id, raft.counters());
         self.unsaved.update(id, raft.counters(), node.storage().is_durable());
@@ -200,19 +199,15 @@ impl Journal {
         self.outside.deadline().into_iter().chain(full.map(|since| since.plus(FULL_FOR))).min()
     }
 
-    /// Logs a disk that stays full. A brief shortage only means that the next segment is not ready.
-    /// Pending writes also count as used space, so a hung disk is reported as hung, not as full.
-    fn tell_room(&mut self, id: NodeId, storage: &impl Storage, now: Ticks) {
-        if storage.room() >= usize::from(DATAGRAM_BYTES) {
+    /// Logs a disk that stays full.
+    fn tell_room(&mut self, id: NodeId, is_full: bool, now: Ticks) {
+        if !is_full {
             let since = self.full_since.take();
             if std::mem::take(&mut self.full_told) {
                 let span = seconds(since.map_or(Ticks(0), |since| now.since(since)));
                 warn!("Node {id} accepts all commands again: its disk has room, after {span}");
             }
             return;
-        }
-        if !self.full_told && storage.unwritten_for() >= SLOW_FOR {
-            self.full_since = Some(now);
         }
         let since = *self.full_since.get_or_insert(now);
         if !self.full_told && now.since(since) >= FULL_FOR {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use coracle::NodeId;
-use coracle_product::{Load, Sim, Spec};
+use coracle_product::{Load, Sim, Spec, Trace};
 
 use crate::{hand_to, others, status, two_and_a_witness, until_leader, until_settled};
 
@@ -57,4 +57,25 @@ fn a_leader_whose_own_disk_is_slow_stays_and_serves() {
         assert_eq!((sim.leader(), status(sim, 1).term), (Some(1), term));
         load.check(&[1, 2, 3]);
     });
+}
+
+/// Writes queue up faster than the log's next segment is allocated.
+#[test]
+fn a_leader_with_syncs_of_a_second_and_a_half_serves_and_does_not_call_its_disk_full() {
+    for seed in 0..4 {
+        let outcome = Sim::run(seed, Trace::On, |sim| {
+            sim.cluster(3, &Spec::default());
+            hand_to(sim, 1);
+            let load = Load::start(sim, &[1, 2, 3]);
+            sim.configure(1, |spec| spec.sync = Duration::from_millis(1500));
+            load.wait_for(40);
+            let busy = status(sim, 1);
+            assert!(busy.durable < busy.commit, "the followers commit without its disk");
+            load.wait_for(400);
+            sim.until("its disk has caught up", || status(sim, 1).durable >= busy.last.index);
+            assert!(!sim.log(1).contains("disk is full"));
+            load.check(&[1, 2, 3]);
+        });
+        assert_eq!(outcome.verdict, Ok(()), "seed {seed}");
+    }
 }
