@@ -218,6 +218,11 @@ impl<M: ThreadMachine> Member<M> {
         &self.staleness
     }
 
+    /// Replaces an error by the state machine's own reason to stop, if it has one.
+    pub(crate) fn explain(&self, error: io::Error) -> io::Error {
+        self.settings.stop.explain(error)
+    }
+
     pub(crate) const fn set_wall_clock(&mut self, clock: fn() -> SystemTime) {
         self.wall_clock = Some(clock);
     }

@@ -368,7 +368,6 @@ impl<M: ThreadMachine> Server<M> {
         // The node, including its state machine, is built on the stack.
         let stack = STACK_BYTES + 4 * size_of::<HostNode<M>>();
         let thread = thread::Builder::new().name(format!("member {name}")).stack_size(stack);
-        let stop = self.settings.stop.clone();
         thread.spawn(move || {
             let (mut steps, handle) = match self.open() {
                 Ok(steps) => {
@@ -380,7 +379,7 @@ impl<M: ThreadMachine> Server<M> {
             };
             drop(tell.send(Ok((handle, steps.listen()))));
             if let Err(error) = steps.run_on_own_thread() {
-                log::error!("Node {name} has ended: {}", stop.explain(error));
+                log::error!("Node {name} has ended: {error}");
             }
         })?;
         told.recv().unwrap_or_else(|_| Err(io::Error::other("its thread has panicked")))
@@ -399,9 +398,11 @@ impl<M: ThreadMachine> Server<M> {
         let mut event_loop = EventLoop::new(socket)?;
         event_loop.filter = self.filter.take().map(|filter| filter as Box<dyn Filter>);
         self.settings.keys.as_ref().map_or(Ok(()), Keyring::watch)?;
+        let stop = self.settings.stop.clone();
         Steps::new(event_loop, |system| {
             Member::new(roster, self.settings, self.application, Box::new(system), random()?)
         })
+        .map_err(|error| stop.explain(error))
     }
 
     /// Creates the member without I/O, for a simulator. It ignores [`socket`](Self::socket) and

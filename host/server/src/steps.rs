@@ -104,6 +104,7 @@ impl<M: ThreadMachine> Steps<M> {
                 Ok(None) => {}
                 Ok(Some(end)) => return Ok(end),
                 Err(error) => {
+                    let error = self.member.explain(error);
                     self.ending.tell(Err(error.to_string()));
                     return Err(error);
                 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::Service;
 use super::handle::ServiceHandle;
-use super::replica::{Faults, Replica};
+use super::replica::Replica;
 use crate::keyring::Keyring;
 use crate::member::open_gate;
 use crate::server::Server;
@@ -17,7 +17,6 @@ use crate::server::Server;
 #[must_use = "a member runs once it is started"]
 pub struct Builder<S: Service> {
     server: Server<Replica<S>>,
-    faults: Faults,
 }
 
 impl<S: Service> Server<Replica<S>> {
@@ -31,10 +30,10 @@ impl<S: Service> Server<Replica<S>> {
             .constructor(move || Replica::with_faults(initial.clone(), shared.clone()))
             // A replica verifies its own, and more strictly.
             .trust_snapshots();
-        server.settings.bad_snapshot = faults.snapshot.clone();
-        server.settings.stop = faults.stop.clone();
+        server.settings.bad_snapshot = faults.snapshot;
+        server.settings.stop = faults.stop;
         server.application.checks.gate = Some(open_gate::<S>);
-        Builder { server, faults }.compare_every(COMPARE_INTERVAL)
+        Builder { server }.compare_every(COMPARE_INTERVAL)
     }
 }
 
@@ -77,7 +76,7 @@ impl<S: Service> Builder<S> {
 
     /// Sets any other option of a [`Server`].
     pub fn with(self, set: impl FnOnce(Server<Replica<S>>) -> Server<Replica<S>>) -> Self {
-        Self { server: set(self.server), ..self }
+        Self { server: set(self.server) }
     }
 
     /// The underlying builder, for [`Server::open`] and [`Server::member`].
@@ -90,9 +89,9 @@ impl<S: Service> Builder<S> {
     /// # Errors
     /// As [`Server::start`].
     pub fn start(self) -> io::Result<ServiceHandle<S>> {
-        let (keys, stop) = (self.server.settings.keys.clone(), self.faults.stop);
-        let (handle, listen) = self.server.spawn().map_err(|error| stop.explain(error))?;
-        Ok(ServiceHandle::new(handle, listen, keys, stop))
+        let keys = self.server.settings.keys.clone();
+        let (handle, listen) = self.server.spawn()?;
+        Ok(ServiceHandle::new(handle, listen, keys))
     }
 }
 

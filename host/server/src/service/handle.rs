@@ -12,7 +12,6 @@ use super::leadership::{Leadership, Views};
 use super::{Replica, Service};
 use crate::address::{any_address, encode, from_here, place, server};
 use crate::failure::Failure;
-use crate::fault::Fault;
 use crate::handle::{End, Handle};
 use crate::keyring::Keyring;
 use crate::limits::DATAGRAM_BYTES;
@@ -31,7 +30,6 @@ pub struct ServiceHandle<S: Service> {
     views: Views,
     own: SocketAddr,
     keys: Option<Keyring>,
-    stop: Fault,
 }
 
 impl<S: Service> ServiceHandle<S> {
@@ -39,9 +37,8 @@ impl<S: Service> ServiceHandle<S> {
         handle: Handle<Replica<S>>,
         listen: SocketAddr,
         keys: Option<Keyring>,
-        stop: Fault,
     ) -> Self {
-        Self { views: Views::of(&handle), handle, own: from_here(listen), keys, stop }
+        Self { views: Views::of(&handle), handle, own: from_here(listen), keys }
     }
 
     /// Applies a command once on every member, and returns the response. It works on any member, and
@@ -196,7 +193,7 @@ impl<S: Service> ServiceHandle<S> {
     /// # Errors
     /// Why it had ended before.
     pub fn stop(self) -> io::Result<End> {
-        self.handle.stop().map_err(|error| self.stop.explain(error))
+        self.handle.stop()
     }
 
     /// Blocks until the member has ended.
@@ -204,7 +201,7 @@ impl<S: Service> ServiceHandle<S> {
     /// # Errors
     /// Why it could not continue, such as a failed disk or a command of a later version.
     pub fn wait(&self) -> io::Result<End> {
-        self.handle.wait().map_err(|error| self.stop.explain(error))
+        self.handle.wait()
     }
 
     /// The underlying handle, for [`watch`](Handle::watch), [`leave`](Handle::leave) and
