@@ -58,16 +58,20 @@ impl Reorder {
 
     #[cold]
     fn replay<M: StateMachine>(&mut self, node: &mut HostNode<M>, from: Endpoint) {
-        if self.term != node.raft().term() {
-            self.early.clear();
-        }
-        while let Some(first) = self.early.first_entry()
-            && *first.key() <= node.raft().last().index
-        {
-            if let Err(error) = node.receive(from, &first.remove()) {
+        while let Some(datagram) = self.take_ready(node.raft().term(), node.raft().last().index) {
+            if let Err(error) = node.receive(from, &datagram) {
                 log_dropped(from, error);
             }
         }
+    }
+
+    /// Removes the first append that a log ending at `last` can take.
+    fn take_ready(&mut self, term: Term, last: Index) -> Option<Vec<u8>> {
+        if self.term != term {
+            self.early.clear();
+        }
+        let first = self.early.first_entry()?;
+        (*first.key() <= last).then(|| first.remove())
     }
 }
 
@@ -75,3 +79,57 @@ impl Reorder {
 const LARGE_BYTES: usize = 600;
 /// Enough for a window of 1 MiB.
 const MOST_KEPT: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use coracle::EntryId;
+    use coracle::message::Append;
+    use coracle::wire::{Header, Route};
+
+    use super::*;
+
+    fn append(term: u64, prev: u64) -> Vec<u8> {
+        let (term, commit) = (Term(term), Index::ZERO);
+        let prev = EntryId { term, index: Index(prev) };
+        let append = Append { term, prev, commit, everywhere: commit, run: &[7; LARGE_BYTES] };
+        let (header, mut buffer) = (Header { number: 1, route: Route::Tagged(1) }, [0; 1200]);
+        let length = wire::encode(&header, &Message::Append(append), &FastChecksum, &mut buffer);
+        buffer[..length.unwrap()].to_vec()
+    }
+
+    /// Offers appends of term 2 to a log that ends at index 10.
+    fn keeping(prevs: impl IntoIterator<Item = u64>) -> Reorder {
+        let mut reorder = Reorder::default();
+        prevs.into_iter().for_each(|prev| reorder.keep(&append(2, prev), Term(2), Index(10)));
+        reorder
+    }
+
+    fn ready(reorder: &mut Reorder, term: u64, last: u64) -> Vec<Vec<u8>> {
+        std::iter::from_fn(|| reorder.take_ready(Term(term), Index(last))).collect()
+    }
+
+    #[test]
+    fn appends_after_a_gap_are_replayed_once_and_in_order_when_it_is_filled() {
+        let mut reorder = keeping([14, 12, 10, 11, 12, 3]);
+        assert!(ready(&mut reorder, 2, 10).is_empty());
+        assert_eq!(ready(&mut reorder, 2, 13), [append(2, 11), append(2, 12)]);
+        assert_eq!(ready(&mut reorder, 2, 14), [append(2, 14)]);
+    }
+
+    #[test]
+    fn appends_of_another_term_are_dropped() {
+        assert!(ready(&mut keeping([11]), 3, 20).is_empty());
+        let mut reorder = keeping([11]);
+        reorder.keep(&append(2, 12), Term(3), Index(10));
+        reorder.keep(&append(3, 13), Term(3), Index(10));
+        assert_eq!(ready(&mut reorder, 3, 20), [append(3, 13)]);
+    }
+
+    #[test]
+    fn at_the_limit_the_appends_farthest_from_the_gap_are_dropped() {
+        let end = 11 + MOST_KEPT as u64;
+        let mut reorder = keeping((12..end + 5).chain([11]));
+        let nearest: Vec<_> = (11..end).map(|prev| append(2, prev)).collect();
+        assert!(ready(&mut reorder, 2, end + 5) == nearest);
+    }
+}
