@@ -126,11 +126,7 @@ pub fn applied<R: DeserializeOwned>(outcome: Outcome<'_>) -> Result<(EntryId, R)
 /// The failure for an outcome that is not an answer.
 pub fn ended(outcome: &Outcome<'_>) -> Failure {
     match outcome {
-        // The refusal has used up the command's sequence number, so it cannot be retried.
-        Outcome::Refused { refusal, fate: Fate::Unknown } => {
-            Effect::MayStill.after(refused(*refusal))
-        }
-        Outcome::Refused { refusal, .. } => Failure::Refused(refused(*refusal)),
+        Outcome::Refused { refusal, fate } => by_refusal(*fate, refused(*refusal)),
         Outcome::SessionExpired => {
             Effect::MayHave.after("the cluster no longer knows this session")
         }
@@ -161,6 +157,14 @@ pub fn by_fate(fate: Fate, why: impl fmt::Display) -> Failure {
     }
 }
 
+/// The failure of a refused command. It has used up its sequence number, so it cannot be retried.
+pub fn by_refusal(fate: Fate, why: String) -> Failure {
+    match fate {
+        Fate::NothingHappened => Failure::Refused(why),
+        Fate::Unknown => Effect::MayStill.after(why),
+    }
+}
+
 /// The failure of an operation that could not begin.
 pub fn not_started(error: StartError) -> Failure {
     Failure::Refused(match error {
@@ -179,7 +183,8 @@ pub fn not_understood() -> Failure {
     Failure::Refused(refused(Refusal::Malformed))
 }
 
-fn refused(refusal: Refusal) -> String {
+/// The reason for a refusal.
+pub fn refused(refusal: Refusal) -> String {
     match refusal {
         Refusal::Malformed => "the nodes do not understand the request".to_owned(),
         Refusal::TooLarge(limit) => format!("the request is longer than {limit} bytes"),

@@ -221,7 +221,11 @@ impl Session {
     ) -> Result<(EntryId, R), Failure> {
         self.inherited = None;
         self.client.command(command.as_ref()).map_err(not_started)?;
-        self.finish(self.limits.write, applied).map_err(|failure| self.explain(failure))
+        let answer = self.finish(self.limits.write, |outcome| match outcome {
+            Outcome::Refused { fate, .. } if is_not_understood(&outcome) => Ok(Err(fate)),
+            outcome => applied(outcome).map(Ok),
+        })?;
+        answer.map_err(|fate| self.not_understood(fate))
     }
 
     /// Like [`change`](Self::change), but returns `None` if the node does not understand the

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use coracle::Fate;
+use coracle::message::Refusal;
 
 use super::Session;
-use crate::failure::{Failure, by_fate, not_understood};
+use crate::failure::{Failure, by_fate, by_refusal, refused};
 use crate::name::{Called, Name};
 use crate::probe::Probe;
 use crate::report::warnings::old_member;
@@ -42,19 +43,12 @@ impl Session {
         self.check_name().map_err(|failure| by_fate(fate, failure.why()))
     }
 
-    /// Adds the member that holds up new commands to the failure of one that was not understood.
-    pub(super) fn explain(&self, failure: Failure) -> Failure {
-        let vague = not_understood().why();
-        let Some(at) = self.answered_at.filter(|_| failure.to_string().contains(&vague)) else {
-            return failure;
-        };
-        let upgrade = self.statuses_at([at], LIMIT).first().and_then(|(_, status)| status.upgrade);
-        let Some(warning) = upgrade.and_then(old_member) else { return failure };
-        let explain = |why: String| why.replacen(&vague, &format!("{vague}: {warning}"), 1);
-        match failure {
-            Failure::Refused(why) => Failure::Refused(explain(why)),
-            Failure::Unknown(why) => Failure::Unknown(explain(why)),
-        }
+    /// The failure of a command that was not understood. It names the member that holds up new commands.
+    pub(super) fn not_understood(&self, fate: Fate) -> Failure {
+        let upgrade =
+            self.answered_at.and_then(|at| self.statuses_at([at], LIMIT).first()?.1.upgrade);
+        let detail = upgrade.and_then(old_member).map_or_else(String::new, |it| format!(": {it}"));
+        by_refusal(fate, refused(Refusal::Malformed) + &detail)
     }
 
     /// Asks the server that answered last, or else any.
