@@ -127,8 +127,8 @@ impl Definition {
             watchdog: self.watchdog.as_ref().map(|_| PathBuf::new()),
             ..self.clone()
         };
-        // Only a path that is not UTF-8 could fail.
-        format!("{:08x}", crc32fast::hash(&serde_json::to_vec(&shared).unwrap_or_default()))
+        let json = serde_json::to_vec(&shared).expect("its only path is empty, and so is UTF-8");
+        format!("{:08x}", crc32fast::hash(&json))
     }
 
     /// Checks that the parts fit together.

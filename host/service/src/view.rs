@@ -126,8 +126,7 @@ pub mod changes {
     /// Replaces a machine's report.
     #[must_use]
     pub fn report(service: &str, machine: &str, report: &Report) -> Change {
-        // Strings and numbers always serialize.
-        let value = serde_json::to_vec(report).unwrap_or_default();
+        let value = serde_json::to_vec(report).expect("strings and numbers always serialize");
         Change::new().set(key(&[REPORT, service, machine]), value)
     }
 
