@@ -2,7 +2,6 @@
 
 mod broken;
 mod damage;
-mod demonstration;
 mod first_start;
 mod forgotten;
 mod full;
@@ -13,6 +12,7 @@ mod recovery;
 mod rolled_back;
 mod sizes;
 mod transfers;
+mod votes;
 
 use std::fs;
 use std::path::{Path, PathBuf};

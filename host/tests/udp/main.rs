@@ -8,7 +8,6 @@ mod chaos;
 mod cluster;
 mod flood;
 mod hold;
-mod homework;
 mod loss;
 mod moving;
 mod namespace;

@@ -11,6 +11,7 @@ mod network;
 mod recovery;
 mod removal;
 mod replacing;
+mod restarts;
 mod seeds;
 mod services;
 mod slow_disks;

@@ -1,0 +1,33 @@
+//! What a node with a disk logs about its votes.
+
+use serde_json::Value;
+
+use super::Cluster;
+use crate::process::eventually;
+
+/// Section 5.4.1: a voter refuses a candidate that lacks entries, and its log says so.
+#[test]
+fn a_node_that_lacks_entries_is_refused_a_vote_for_that_reason() {
+    let mut nodes = Cluster::form_with::<3>("lacks", &["--log", "debug"]);
+    let behind = (nodes.leader() + 1) % 3;
+    nodes.kill(behind);
+    nodes.done(&["add", "7"]);
+    let voter = nodes.running()[0];
+    nodes.kill_all();
+    nodes.start(behind);
+    nodes.until(behind, "a candidate", stands(1));
+    nodes.start(voter);
+    let refused = |line: &str| {
+        line.contains(&format!("sent to Node {}: pre-vote refused for term ", behind + 1))
+            && line.contains(", since its own log is newer: it ends with ")
+    };
+    let node = nodes.node(voter);
+    assert!(eventually(|| node.errors().lines().any(refused)), "{}", node.errors());
+    nodes.leader();
+    assert_eq!(nodes.done(&["get"]), "7", "any leader has it");
+}
+
+/// Whether a node has asked so often whether it would be elected.
+fn stands(rounds: u64) -> impl Fn(&Value) -> bool {
+    move |status| status["counters"]["pre_elections"].as_u64() >= Some(rounds)
+}
