@@ -82,9 +82,15 @@ fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
         assert!(error.contains("out of room"), "{error}");
         let term = || sim.status(until_leader(sim)).unwrap().term;
         let before = term();
+        let leader = until_leader(sim);
         for _ in 0..5 {
-            client.change(&Change::new().set("more", value())).unwrap_err();
+            let busy = status(sim, leader).counters.busy;
+            let error = client.change(&Change::new().set("more", value())).unwrap_err().to_string();
+            assert!(error.contains("out of room"), "{error}");
+            assert!(error.contains(&format!("the disk of node {leader} is full")), "{error}");
+            assert!(status(sim, leader).counters.busy > busy);
         }
+        assert!(warns(sim, leader, "disk_full"));
         assert_eq!(term(), before);
         let check = |id| {
             (0..count).for_each(|number| {
