@@ -49,6 +49,8 @@ pub fn all(site: &Site, definition: &Definition) -> io::Result<Vec<(String, Stri
 
 fn agent(site: &Site, program: &str, clear: &str) -> io::Result<String> {
     let (service, config) = (&site.service, quoted_path(&site.config.path)?);
+    // The unit outlives a removal of the package, and would be restarted twice a second.
+    let installed = env::current_exe()?.display().to_string().replace('%', "%%");
     Ok(format!(
         "{HEAD}
 [Unit]
@@ -56,6 +58,7 @@ Description=coracle agent of the service {service}
 Documentation=man:coracle-service(1)
 Wants=network-online.target
 After=network-online.target coracle.service
+ConditionFileIsExecutable={installed}
 StartLimitIntervalSec=0
 
 [Service]
