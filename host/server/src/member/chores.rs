@@ -83,6 +83,10 @@ impl<M: ThreadMachine> Member<M> {
             None => {}
         }
         if !is_asking {
+            // A blank node has only the addresses in its options, and the leader may have moved.
+            if let Some((id, address)) = chores.other_cluster.leader() {
+                contacts.try_at(id, address, now);
+            }
             chores.other_cluster.rejoin(node, roster, &mut chores.moving, network, now);
         }
         if !node.raft().is_receiving_snapshot() {

@@ -121,6 +121,15 @@ impl Contacts {
         }
     }
 
+    /// Tries another address for a known member that is silent.
+    pub fn try_at(&mut self, id: NodeId, address: SocketAddr, now: Ticks) {
+        if let Some(contact) = self.all.iter_mut().find(|contact| contact.id == id)
+            && contact.is_silent(now, self.silence)
+        {
+            contact.address = Some(address);
+        }
+    }
+
     /// The known addresses of the others.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + Clone {
         self.all.iter().filter_map(|contact| contact.address)

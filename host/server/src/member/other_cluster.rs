@@ -93,6 +93,11 @@ impl OtherCluster {
         Some((theirs.from.id, length))
     }
 
+    /// The leader that has addressed this blank node since the last [`rejoin`](Self::rejoin).
+    pub const fn leader(&self) -> Option<(NodeId, SocketAddr)> {
+        self.leader
+    }
+
     /// The node was a member a moment ago, so it need not wait for an operator.
     pub const fn allow_rejoining(&mut self) {
         self.ask_at = Ticks(0);

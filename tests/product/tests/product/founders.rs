@@ -2,6 +2,7 @@
 
 use coracle::{Condition, RoleName};
 use coracle_product::{Sim, Spec};
+use coracle_server::address::encode;
 use coracle_store::Change;
 
 use crate::{
@@ -104,4 +105,20 @@ fn a_member_that_is_restored_from_an_earlier_copy_is_replaced_and_says_so() {
             assert_eq!(get(sim, 3, "key").unwrap(), "second");
         });
     }
+}
+
+#[test]
+fn a_founder_without_its_directory_finds_a_leader_that_has_moved() {
+    Sim::test(|sim| {
+        grow(sim, 3, 3);
+        sim.stop(1);
+        sim.relocate(1);
+        sim.start(1);
+        sim.until("it is listed there", || sim.members_at(2)[0].address == encode(sim.address(1)));
+        hand_to(sim, 1);
+        lose_directory(sim, 2);
+        sim.start(2);
+        until_voters(sim, &[1, 2, 3]);
+        assert_eq!(get(sim, 2, "key").unwrap(), "first");
+    });
 }
