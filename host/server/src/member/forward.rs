@@ -24,13 +24,14 @@ struct Told {
     /// none runs in a circle between nodes that take each other for the leader.
     number: u64,
     is_forwarded: bool,
-    /// The number of its first request from this address.
+    /// The number of the request with which it last changed its address, or zero.
     first: u64,
 }
 
 impl Told {
     fn after(self, earlier: &Self) -> Self {
-        if self.address == earlier.address { Self { first: earlier.first, ..self } } else { self }
+        let first = if self.address == earlier.address { earlier.first } else { self.number };
+        Self { first, ..self }
     }
 }
 
@@ -61,8 +62,7 @@ impl Forwarder {
         if !is_for_leader {
             return false;
         }
-        let told =
-            Told { client, address: from, at: now, number, is_forwarded: false, first: number };
+        let told = Told { client, address: from, at: now, number, is_forwarded: false, first: 0 };
         let known = self.clients.iter_mut().find(|known| known.client == client);
         match known {
             Some(known) if number <= known.number => false,
@@ -145,6 +145,11 @@ mod tests {
         );
         assert!(forwarder.takes(here, &request(9, 2, Want::Open), false, Ticks(1)));
         assert_eq!(forwarder.asker(ClientId(9), 2), Some(here));
+        assert_eq!(
+            forwarder.asker(ClientId(9), 0),
+            Some(here),
+            "the leader may echo an earlier copy"
+        );
         assert_eq!(forwarder.asker(ClientId(8), 2), None);
         assert!(forwarder.takes(there, &request(9, 3, command), false, Ticks(999_999)));
         assert_eq!(forwarder.asker(ClientId(9), 3), Some(there), "it has moved");
