@@ -135,6 +135,16 @@ pub enum Refusal {
     TooManyLeaseKeys,
     /// Pieces of the value are missing; upload it again from the start.
     MissingPieces,
+    /// The operation keeps a part of a key that is not set.
+    NoSuchKey,
+    /// A lease with this id exists already.
+    LeaseExists,
+    /// The revision has been compacted.
+    Compacted,
+    /// The revision has not been reached.
+    FutureRevision,
+    /// The body of the command is invalid.
+    Malformed,
 }
 
 /// A query.

@@ -173,6 +173,9 @@ pub enum Command<'a> {
         #[serde(borrow, deserialize_with = "List::unbounded")]
         operations: List<'a, Operation<'a>>,
     },
+    /// A command on key ranges and revisions, as `coracle_store::mvcc` encodes it. Only hosts apply
+    /// it. Level 3.
+    Mvcc(#[serde(serialize_with = "bytes::serialize")] &'a [u8]),
 }
 
 impl Command<'_> {
@@ -190,7 +193,7 @@ impl Command<'_> {
             Self::Change { .. } | Self::Lease { .. } | Self::Release(_) | Self::Piece { .. } => {
                 Some(2)
             }
-            Self::LockLease { .. } | Self::Transaction { .. } => Some(3),
+            Self::LockLease { .. } | Self::Transaction { .. } | Self::Mvcc(_) => Some(3),
             Self::End { .. } | Self::Limit(_) | Self::Doubt | Self::Confirm { .. } => None,
         }
     }
@@ -209,7 +212,8 @@ impl Command<'_> {
             | Self::Sum(..)
             | Self::Set { .. }
             | Self::Release(_)
-            | Self::Piece { .. } => true,
+            | Self::Piece { .. }
+            | Self::Mvcc(_) => true,
             Self::Delete { key } => !is_lock_key(key),
             Self::Change { operations, .. } | Self::Transaction { operations, .. } => {
                 !operations.iter().all(|operation| operation.key().is_some_and(is_lock_key))
@@ -487,6 +491,9 @@ pub enum Query<K = crate::Key> {
         /// The position of the first change to return.
         from: Cursor,
     },
+    /// The time until a lease of [`Command::Mvcc`] expires, which only the leader knows; answered by
+    /// `Lease`. It renews nothing.
+    TimeLeft(LeaseId),
 }
 
 /// The answer to a query, borrowed from the state or from the datagram.

@@ -80,6 +80,7 @@ fn render(command: &Command<'_>, has_values: bool) -> String {
         Command::Limit(capacity) => {
             format!("limit the store to {} keys and {} bytes", capacity.keys, capacity.bytes)
         }
+        Command::Mvcc(body) => format!("etcd request of {} bytes", body.len()),
         Command::LockLease { span } => format!("lease grant {} for a lock", in_words(span)),
         Command::Doubt => "limit all leases until they are renewed".to_owned(),
         Command::Confirm { leases } => {

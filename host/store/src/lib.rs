@@ -26,7 +26,7 @@ pub use client::{
 pub use coracle_machines::Refusal;
 pub use coracle_machines::store::{Cursor, LeaseId, Life};
 pub use local::{CommandError, Committed, LocalClient, LocalWatch};
-pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store};
+pub use machine::{INIT_BYTES, Key, STANDARD_CAPACITY, Store, mvcc};
 pub use numbers::{ParseVersionError, Version, lease_id, lease_index};
 pub use watches::Watches;
 

@@ -7,6 +7,7 @@ mod history;
 mod key;
 mod limits;
 pub(crate) mod map;
+pub mod mvcc;
 mod reading;
 mod records;
 mod renewals;
@@ -31,6 +32,7 @@ pub use reading::{Changes, Recorded, Stored};
 
 use exports::Exports;
 use history::History;
+use mvcc::{Receipts, Tracking};
 use records::Records;
 use renewals::Renewals;
 use snapshot::Frozen;
@@ -64,12 +66,15 @@ pub struct Store {
     origin: u64,
     /// Whether leases can have limits, and locks a reserve.
     has_level_3: bool,
+    /// Set by the first [`mvcc`] command.
+    tracking: Option<Tracking>,
     /// The entry being applied, or else the last one.
     moment: Moment,
     /// This and the fields below are not replicated.
     history: History,
     renewals: Renewals,
     exports: Exports,
+    receipts: Receipts,
     /// The buffer for the lease list in the leader's own commands.
     errand: Vec<u8>,
 }
@@ -89,10 +94,12 @@ impl Store {
             capacity: limits::FIRST_CAPACITY,
             origin: 0,
             has_level_3: false,
+            tracking: None,
             moment: Moment::default(),
             history: History::default(),
             renewals: Renewals::default(),
             exports: Exports::default(),
+            receipts: Receipts::default(),
             errand: Vec::new(),
         }
     }
@@ -132,7 +139,8 @@ impl Store {
         self.origin > 0
     }
 
-    /// Whether a microcontroller may be a member. It has no memory for uploads, and would stop.
+    /// Whether a microcontroller may be a member. It has no memory for uploads or revisions, and
+    /// would stop.
     const fn may_have_small_member(&self) -> bool {
         self.wanted.keys < MAX_LEASE_KEYS as u64 && self.wanted.bytes < MAX_VALUE_BYTES as u64
     }
@@ -150,6 +158,7 @@ impl Store {
             capacity: self.capacity,
             records: self.records.map().clone(),
             has_level_3: self.has_level_3,
+            tracking: self.tracking,
             leases: self.records.leases().iter().map(|(id, lease)| (*id, lease.terms)).collect(),
             uploads: self.uploads.clone(),
         }
@@ -186,6 +195,7 @@ impl StateMachine for Store {
             Command::LockLease { span } => {
                 self.begin_lease(span, self.capacity.lock_reserve().keys)
             }
+            Command::Mvcc(body) => return self.apply_mvcc(body).unwrap_or_else(Response::Refused),
             Command::Doubt => {
                 self.records.doubt(self.moment.time);
                 self.renewals.takeover.finish();
@@ -243,6 +253,7 @@ impl StateMachine for Store {
                 self.changes(key.as_ref(), *is_prefix, *from)
             }
             Query::Renew(lease) => Answer::Lease(self.assured_span(*lease)),
+            Query::TimeLeft(lease) => Answer::Lease(self.renewals.left(*lease, self.era.time())),
             Query::Usage => Answer::Usage {
                 used: Capacity { keys: self.len() as u64, bytes: self.used_bytes() },
                 capacity: self.capacity,
@@ -268,7 +279,8 @@ impl StateMachine for Store {
         history.interrupt();
         let (init, wanted, era) = (self.init, self.wanted, self.era.clone());
         let exports = std::mem::take(&mut self.exports);
-        *self = Self { era, history, exports, ..Self::new(init, wanted) };
+        let receipts = std::mem::take(&mut self.receipts);
+        *self = Self { era, history, exports, receipts, ..Self::new(init, wanted) };
         let thawed = restored?;
         self.function = thawed.function;
         self.records = thawed.records;
@@ -276,6 +288,7 @@ impl StateMachine for Store {
         self.capacity = thawed.capacity;
         self.origin = thawed.origin;
         self.has_level_3 = thawed.has_level_3;
+        self.tracking = thawed.tracking;
         self.lead(Time(0));
         Ok(())
     }
@@ -293,7 +306,7 @@ impl StateMachine for Store {
     }
 
     fn admits(&mut self, command: &Command<'_>) -> bool {
-        if matches!(command, Command::Piece { .. }) {
+        if matches!(command, Command::Piece { .. } | Command::Mvcc(_)) {
             return !self.may_have_small_member();
         }
         command.lock_leases().for_each(|lease| self.renewals.protect(lease));
@@ -334,7 +347,7 @@ impl StateMachine for Store {
     }
 
     fn is_renewal(query: &Query<Key>) -> bool {
-        matches!(query, Query::Renew(_))
+        matches!(query, Query::Renew(_) | Query::TimeLeft(_))
     }
 
     fn renew(&mut self, query: &Query<Key>, now: Time) -> bool {

@@ -199,7 +199,7 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
             Command::Confirm { leases } => leases.iter().for_each(|lease| self.confirm(lease)),
             Command::Release(lease) => return Ok(Response::Deleted(self.end_lease(lease))),
             // Only a host accepts this as the leader.
-            Command::Piece { .. } => return Err(ApplyError::NoRoom),
+            Command::Piece { .. } | Command::Mvcc(_) => return Err(ApplyError::NoRoom),
             Command::End { leases } => {
                 for lease in leases.iter() {
                     self.end_lease(lease);
@@ -259,6 +259,7 @@ where
                 let used = Capacity { keys: wide(size.keys), bytes: wide(size.bytes) };
                 Answer::Usage { used, capacity: self.capacity, leases: wide(self.leases.len()) }
             }
+            Query::TimeLeft(_) => Answer::Lease(None),
             Query::Backup { .. } => Answer::Backup(super::BackupReply::Unable),
         }
     }
@@ -286,8 +287,8 @@ where
     }
 
     fn level_of(command: &Command<'_>) -> Option<u8> {
-        // There is no memory for uploads.
-        command.level().filter(|_| !matches!(command, Command::Piece { .. }))
+        // There is no memory for uploads or revisions.
+        command.level().filter(|_| !matches!(command, Command::Piece { .. } | Command::Mvcc(_)))
     }
 
     fn admits(&mut self, command: &Command<'_>) -> bool {

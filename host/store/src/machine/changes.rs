@@ -15,14 +15,15 @@ use super::{
     history::Fate,
     limits,
     map::Bytes,
+    mvcc::KeyRange,
     records::{End, Record, Terms, record_bytes},
     uploads::Upload,
 };
 
 /// The effect of an operation, with what is needed to undo it.
-struct Effect {
-    key: Bytes,
-    before: Option<Record>,
+pub(super) struct Effect {
+    pub(super) key: Bytes,
+    pub(super) before: Option<Record>,
     fate: Fate,
     /// The upload that it consumed, and its id.
     pieces: Option<(u64, Upload)>,
@@ -86,14 +87,18 @@ impl Store {
         Ok(deleted)
     }
 
-    /// Grants a lease, allowing `extra` more than the capacity does.
+    /// Grants a lease that is named after this entry.
     pub(super) fn begin_lease(&mut self, span: u64, extra: u64) -> Result<(), Refusal> {
+        self.grant(LeaseId(self.moment.index.0), span, extra)
+    }
+
+    /// Grants a lease, allowing `extra` more than the capacity does.
+    pub(super) fn grant(&mut self, lease: LeaseId, span: u64, extra: u64) -> Result<(), Refusal> {
         // Small stores have memory for no more leases than keys.
         let most = self.capacity.keys.min(MAX_LEASES as u64) + extra;
         if self.records.leases().len() as u64 >= most {
             return Err(Refusal::TooManyLeases);
         }
-        let lease = LeaseId(self.moment.index.0);
         self.records.begin_lease(lease, Terms { span, limit: None });
         self.renewals.restart_timer(lease, span, self.moment.time.0);
         Ok(())
@@ -122,8 +127,8 @@ impl Store {
         for _ in 0..MAX_ENDINGS {
             let first = self.records.first_deadline().filter(|(deadline, _)| *deadline <= time);
             let Some((_, key)) = first.cloned() else { break };
-            self.records.delete(&key);
-            self.history.push(self.moment.index.0, key, Fate::Ended);
+            let before = self.records.delete(&key).map(|(_, before)| before);
+            self.record(key, Fate::Ended, before);
         }
     }
 
@@ -134,8 +139,8 @@ impl Store {
     fn end_lease(&mut self, lease: LeaseId, fate: &Fate) -> bool {
         self.renewals.forget(lease);
         let Some(keys) = self.records.end_lease(lease) else { return false };
-        for key in keys {
-            self.history.push(self.moment.index.0, key, fate.clone());
+        for (key, before) in keys {
+            self.record(key, fate.clone(), Some(before));
         }
         true
     }
@@ -168,18 +173,26 @@ impl Store {
             Value::Whole(bytes) => (Bytes::from(bytes), None),
             _ => return Ok(None),
         };
-        let version = if self.has_versions() { self.moment.index.0 } else { 0 };
-        let (key, record) = (Arc::from(key), Record { value, version, end });
-        let before = self.records.set(&key, record.clone());
-        Ok(Some(Effect { key, before, fate: Fate::Set(record), pieces }))
+        Ok(Some(Effect { pieces, ..self.put(key, value, end) }))
     }
 
-    fn remove(&mut self, key: &[u8]) -> Option<Effect> {
+    /// Sets a key whose lengths, room and lease have been checked.
+    pub(super) fn put(&mut self, key: &[u8], value: Bytes, end: End) -> Effect {
+        let version = if self.has_versions() { self.moment.index.0 } else { 0 };
+        let present = self.tracking.and_then(|_| self.records.get(key));
+        let (created, count) =
+            present.map_or((version, 1), |it| (it.created, it.count.saturating_add(1)));
+        let (key, record) = (Arc::from(key), Record { value, version, end, created, count });
+        let before = self.records.set(&key, record.clone());
+        Effect { key, before, fate: Fate::Set(record), pieces: None }
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Effect> {
         let (key, before) = self.records.delete(key)?;
         Some(Effect { key, before: Some(before), fate: Fate::Deleted, pieces: None })
     }
 
-    fn check_lengths(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
+    pub(super) fn check_lengths(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
         let limits = if self.has_versions() { &limits::SECOND } else { &limits::FIRST };
         if key.len() > limits.key {
             return Err(Refusal::KeyTooLong);
@@ -188,7 +201,7 @@ impl Store {
     }
 
     /// The expiry of a key that is set now.
-    fn end_of(&self, key: &[u8], life: Life) -> Result<End, Refusal> {
+    pub(super) fn end_of(&self, key: &[u8], life: Life) -> Result<End, Refusal> {
         match life {
             Life::Forever => Ok(End::Never),
             Life::Span(span) => Ok(End::At(deadline(self.moment.time, span).0)),
@@ -206,7 +219,7 @@ impl Store {
 
     /// Checks the capacity. Only growth is refused, since the capacity may have been lowered below
     /// the contents.
-    fn check_room(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
+    pub(super) fn check_room(&self, key: &[u8], value: usize) -> Result<(), Refusal> {
         let (keys, new) = (self.records.map().len() as u64, record_bytes(key.len(), value));
         let Capacity { keys: most_keys, bytes: most_bytes } = self.capacity;
         if keys < most_keys && self.records.bytes() + new <= most_bytes {
@@ -245,7 +258,7 @@ impl Store {
         self.capacity.check_lock(all, locks)
     }
 
-    fn undo(&mut self, done: Effect) {
+    pub(super) fn undo(&mut self, done: Effect) {
         match done.before {
             Some(before) => {
                 self.records.set(&done.key, before);
@@ -259,11 +272,25 @@ impl Store {
         }
     }
 
-    fn remember(&mut self, all: impl IntoIterator<Item = Effect>) {
+    pub(super) fn remember(&mut self, all: impl IntoIterator<Item = Effect>) {
         if self.has_versions() {
             for done in all {
-                self.history.push(self.moment.index.0, done.key, done.fate);
+                self.record(done.key, done.fate, done.before);
             }
         }
+    }
+
+    /// Adds a change to the history, which keeps the replaced record only for those who can read it.
+    fn record(&mut self, key: Bytes, fate: Fate, before: Option<Record>) {
+        let version = self.moment.index.0;
+        let before = before.filter(|_| KeyRange::ALL.contains(&key));
+        match &mut self.tracking {
+            Some(tracking) if before.is_some() && !matches!(fate, Fate::Set(_)) => {
+                tracking.last_removal = version;
+            }
+            None if before.is_some() => self.history.cannot_undo(version),
+            _ => {}
+        }
+        self.history.push(version, key, fate, self.tracking.and(before).map(Box::new));
     }
 }

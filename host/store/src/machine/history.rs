@@ -26,6 +26,8 @@ pub(crate) struct History {
     newest_size: Size,
     /// The history is complete from this version on; zero while that is unknown.
     from: u64,
+    /// Changes from this version on have the records that they replaced.
+    undoable_from: u64,
     /// The first change of the newer half of the capacity.
     recent: u64,
     recent_size: Size,
@@ -41,6 +43,10 @@ pub(crate) struct Change {
     pub(crate) version: u64,
     pub(crate) key: Bytes,
     pub(crate) to: Fate,
+    /// The record that it replaced, if the store tracks revisions and the key is visible.
+    pub(crate) before: Option<Box<Record>>,
+    /// Whether `before` counts too, because no earlier change in the history has that value.
+    owns_before: bool,
     /// Whether it counts against the capacity.
     is_counted: bool,
 }
@@ -66,6 +72,15 @@ impl History {
         self.from
     }
 
+    pub(crate) const fn undoable_from(&self) -> u64 {
+        self.undoable_from
+    }
+
+    /// Notes that a change of this version lacks the record that it replaced.
+    pub(crate) const fn cannot_undo(&mut self, version: u64) {
+        self.undoable_from = version + 1;
+    }
+
     /// Notes that an entry is applied. The first one starts the history.
     pub(crate) fn begin(&mut self, version: u64) {
         if self.from == 0 {
@@ -88,7 +103,7 @@ impl History {
         *self = Self { first, recent: first, ..Self::default() };
     }
 
-    pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate) {
+    pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Box<Record>>) {
         if version < self.from {
             // One entry alone has exceeded the capacity.
             self.first += 1;
@@ -101,7 +116,8 @@ impl History {
         // Uploads let one entry set far more bytes than it has, so values count regardless.
         let is_counted = self.newest_size.changes < MOST_CHANGES / 4
             && (self.newest_size.bytes < MOST_BYTES / 4 || matches!(to, Fate::Set(_)));
-        let change = Change { version, key, to, is_counted };
+        let owns_before = before.as_ref().is_some_and(|before| before.version < self.from);
+        let change = Change { version, key, to, before, owns_before, is_counted };
         for size in [&mut self.size, &mut self.recent_size, &mut self.newest_size] {
             size.add(change.size());
         }
@@ -234,7 +250,8 @@ impl Change {
             Fate::Set(record) => record.value.len(),
             Fate::Deleted | Fate::Ended => 0,
         };
-        Size { changes: 1, bytes: self.key.len() + value }
+        let before = self.before.as_ref().filter(|_| self.owns_before);
+        Size { changes: 1, bytes: self.key.len() + value + before.map_or(0, |it| it.value.len()) }
     }
 }
 

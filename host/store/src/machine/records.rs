@@ -27,6 +27,10 @@ pub(crate) struct Record {
     /// The entry that set it; zero if that was before level 2.
     pub(super) version: u64,
     pub(super) end: End,
+    /// The entry that created it, and how often it was set since. Unless the store tracks these,
+    /// they are `version` and 1.
+    pub(super) created: u64,
+    pub(super) count: u64,
 }
 
 /// When a key expires.
@@ -127,14 +131,11 @@ impl Records {
         }
     }
 
-    /// Deletes a lease and its keys, and returns the keys in order.
-    pub(super) fn end_lease(&mut self, lease: LeaseId) -> Option<BTreeSet<Bytes>> {
+    /// Deletes a lease and its keys, and returns them in order.
+    pub(super) fn end_lease(&mut self, lease: LeaseId) -> Option<Vec<(Bytes, Record)>> {
         self.lift_limit(lease);
         let Lease { keys, .. } = self.leases.remove(&lease)?;
-        for key in &keys {
-            self.delete(key);
-        }
-        Some(keys)
+        Some(keys.iter().filter_map(|key| self.delete(key)).collect())
     }
 
     fn unlink(&mut self, key: &Bytes, old: &Record) {

@@ -58,6 +58,11 @@ impl Renewals {
         self.takeover.accepts(terms.limit, terms.span, now)
     }
 
+    /// The milliseconds until a lease expires.
+    pub(super) fn left(&self, lease: LeaseId, now: Time) -> Option<u64> {
+        self.ends.get(&lease).map(|end| Time(*end).since(now))
+    }
+
     /// Whether a doubt or a confirmation has to be logged.
     pub(super) fn has_unlogged(&self) -> bool {
         self.takeover.is_pending() || !self.unconfirmed.is_empty()

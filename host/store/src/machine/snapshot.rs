@@ -1,6 +1,7 @@
 //! Snapshot formats, one per level. Level 1 is that of [`Machine`](coracle_machines::Machine). Level 3
-//! is level 2 with each lease's limit, or zero, after its span. Integers are little-endian and of
-//! fixed width.
+//! is level 2 with each lease's limit, or zero, after its span. Format 4 is level 3 after an
+//! [`mvcc`](super::mvcc) command: it adds the last compaction and removal before the keys, and each
+//! key's creation and count after its header. Integers are little-endian and of fixed width.
 
 use std::{iter, sync::Arc};
 
@@ -15,6 +16,7 @@ use coracle_machines::{
 use super::{
     limits::{self, Limits},
     map::{Bytes, Map},
+    mvcc::Tracking,
     records::{End, Record, Records, Terms},
     uploads::{Upload, Uploads},
 };
@@ -27,6 +29,7 @@ pub(super) struct Frozen {
     pub(super) capacity: Capacity,
     pub(super) records: Map<Record>,
     pub(super) has_level_3: bool,
+    pub(super) tracking: Option<Tracking>,
     pub(super) leases: Vec<(LeaseId, Terms)>,
     pub(super) uploads: Uploads,
 }
@@ -37,6 +40,7 @@ pub(super) struct Thawed {
     pub(super) origin: u64,
     pub(super) capacity: Capacity,
     pub(super) has_level_3: bool,
+    pub(super) tracking: Option<Tracking>,
     pub(super) records: Records,
     pub(super) uploads: Uploads,
 }
@@ -60,11 +64,15 @@ impl Frozen {
     }
 
     fn write_second<K: Sink>(&self, sink: &mut K) -> Result<(), Full> {
-        sink.write(&[if self.has_level_3 { 3 } else { 2 }])?;
+        let level = if self.has_level_3 { 3 } else { 2 };
+        sink.write(&[if self.tracking.is_some() { 4 } else { level }])?;
         self.function.snapshot(sink)?;
         let Capacity { keys, bytes } = self.capacity;
         for number in [self.origin, keys, bytes, self.records.len() as u64] {
             sink.write(&number.to_le_bytes())?;
+        }
+        if let Some(Tracking { floor, last_removal }) = self.tracking {
+            sink.write([floor, last_removal].map(u64::to_le_bytes).as_flattened())?;
         }
         for (key, record) in self.records.iter() {
             let (life, end) = match record.end {
@@ -80,6 +88,10 @@ impl Frozen {
             head[14] = life;
             head[15..].copy_from_slice(&end.to_le_bytes());
             sink.write(&head)?;
+            if self.tracking.is_some() {
+                let numbers = [record.created.max(self.origin), record.count];
+                sink.write(numbers.map(u64::to_le_bytes).as_flattened())?;
+            }
             sink.write(key)?;
             sink.write(&record.value)?;
         }
@@ -117,13 +129,14 @@ pub(super) fn read<K: Source>(source: &mut K) -> Result<Thawed, BadSnapshot> {
                 origin: 0,
                 capacity,
                 has_level_3: false,
+                tracking: None,
                 records,
                 uploads: Uploads::default(),
             }
         }
-        2 | 3 => {
+        2..=4 => {
             function.restore(source)?;
-            read_second(source, function, format == 3)?
+            read_second(source, function, format)?
         }
         _ => return Err(BadSnapshot),
     };
@@ -137,7 +150,8 @@ fn read_first<K: Source>(source: &mut K) -> Result<Records, BadSnapshot> {
         let [key] = take(source)?;
         let value = u16::from_le_bytes(take(source)?);
         let (key_bytes, value_bytes) = (usize::from(key), usize::from(value));
-        let header = Header { key_bytes, value_bytes, version: 0, end: End::Never };
+        let header =
+            Header { key_bytes, value_bytes, version: 0, end: End::Never, created: 0, count: 1 };
         read_record(source, &mut records, header, &limits::FIRST)?;
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
         if records.map().len() as u64 > keys || records.bytes() > bytes {
@@ -150,11 +164,14 @@ fn read_first<K: Source>(source: &mut K) -> Result<Records, BadSnapshot> {
 fn read_second<K: Source>(
     source: &mut K,
     function: Affine<LIMIT_BYTES>,
-    has_level_3: bool,
+    format: u8,
 ) -> Result<Thawed, BadSnapshot> {
     let [origin, keys, bytes, count] = [(); 4].map(|()| take(source).map(u64::from_le_bytes));
     let (origin, capacity) = (origin?, Capacity { keys: keys?, bytes: bytes? });
     check(origin > 0)?;
+    let (has_level_3, is_tracking) = (format >= 3, format == 4);
+    let tracking = is_tracking.then(|| take_pair(source)).transpose()?;
+    let tracking = tracking.map(|(floor, last_removal)| Tracking { floor, last_removal });
     let mut records = Records::default();
     for _ in 0..count? {
         let key_bytes = usize::from(u16::from_le_bytes(take(source)?));
@@ -168,13 +185,14 @@ fn read_second<K: Source>(
             (2, lease) => End::With(LeaseId(lease)),
             _ => return Err(BadSnapshot),
         };
-        check(version > 0)?;
-        let header = Header { key_bytes, value_bytes, version, end };
+        let (created, count) = if is_tracking { take_pair(source)? } else { (version, 1) };
+        check(version > 0 && count > 0 && (!is_tracking || (origin..=version).contains(&created)))?;
+        let header = Header { key_bytes, value_bytes, version, end, created, count };
         read_record(source, &mut records, header, &limits::SECOND)?;
     }
     read_leases(source, &mut records, has_level_3)?;
     let uploads = read_uploads(source)?;
-    Ok(Thawed { function, origin, capacity, has_level_3, records, uploads })
+    Ok(Thawed { function, origin, capacity, has_level_3, tracking, records, uploads })
 }
 
 /// The fields that precede a key and its value.
@@ -184,6 +202,8 @@ struct Header {
     value_bytes: usize,
     version: u64,
     end: End,
+    created: u64,
+    count: u64,
 }
 
 /// Reads a key and its value. The key must sort after all earlier ones.
@@ -193,11 +213,11 @@ fn read_record<K: Source>(
     header: Header,
     limits: &Limits,
 ) -> Result<(), BadSnapshot> {
-    let Header { key_bytes: key, value_bytes: value, version, end } = header;
+    let Header { key_bytes: key, value_bytes: value, version, end, created, count } = header;
     check(key <= limits.key && value <= limits.value)?;
     let (key, value) = (read_bytes(source, key)?, read_bytes(source, value)?);
     check(records.map().last().is_none_or(|last| *last < key))?;
-    records.set(&key, Record { value, version, end });
+    records.set(&key, Record { value, version, end, created, count });
     Ok(())
 }
 
@@ -253,6 +273,10 @@ fn take<K: Source, const BYTES: usize>(source: &mut K) -> Result<[u8; BYTES], Ba
     let mut bytes = [0; BYTES];
     source.read(&mut bytes)?;
     Ok(bytes)
+}
+
+fn take_pair<K: Source>(source: &mut K) -> Result<(u64, u64), BadSnapshot> {
+    Ok((u64::from_le_bytes(take(source)?), u64::from_le_bytes(take(source)?)))
 }
 
 fn check(holds: bool) -> Result<(), BadSnapshot> {

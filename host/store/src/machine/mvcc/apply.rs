@@ -1,0 +1,131 @@
+//! Applies the commands.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+
+use coracle_machines::Refusal;
+use coracle_machines::store::{Life, Response};
+
+use super::command::{Command, KeyRange, MIN_SPAN, Step, granted};
+use super::view::{Item, Outcome, Receipt};
+use crate::Store;
+use crate::machine::changes::Effect;
+use crate::machine::map::Bytes;
+
+/// The replicated state that these commands add.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::machine) struct Tracking {
+    /// The revision of the last compaction.
+    pub(in crate::machine) floor: u64,
+    /// No visible key was removed after this revision.
+    pub(in crate::machine) last_removal: u64,
+}
+
+/// The receipts that this member's callers wait for, by tag.
+#[derive(Default)]
+pub(in crate::machine) struct Receipts(Mutex<HashMap<u64, Weak<OnceLock<Vec<Outcome>>>>>);
+
+impl Store {
+    /// Fills `receipt` when this store applies the transaction with this tag, which should be random.
+    /// It stays empty if the store receives a snapshot instead.
+    pub fn expect(&self, tag: u64, receipt: &Receipt) {
+        let mut receipts = self.receipts.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if receipts.len() == receipts.capacity() {
+            receipts.retain(|_, receipt| receipt.strong_count() > 0);
+        }
+        receipts.insert(tag, Arc::downgrade(receipt));
+    }
+
+    pub(in crate::machine) fn apply_mvcc(&mut self, body: &[u8]) -> Result<Response, Refusal> {
+        let Ok((command, [])) = postcard::take_from_bytes(body) else {
+            return Err(Refusal::Malformed);
+        };
+        let now = self.moment.index.0;
+        let tracking = self.tracking.get_or_insert(Tracking { floor: 0, last_removal: now });
+        match command {
+            Command::Run { tag, steps } => return self.run(tag, &steps),
+            Command::Grant { id: ..=0, .. } => return Err(Refusal::Malformed),
+            Command::Grant { span: ..MIN_SPAN, .. } => return Err(Refusal::SpanTooShort),
+            Command::Grant { id, .. } if self.records.leases().contains_key(&granted(id)) => {
+                return Err(Refusal::LeaseExists);
+            }
+            Command::Grant { id, span } => self.grant(granted(id), span, 0)?,
+            Command::Compact(revision) if revision > now => return Err(Refusal::FutureRevision),
+            Command::Compact(revision) if revision <= tracking.floor && tracking.floor > 0 => {
+                return Err(Refusal::Compacted);
+            }
+            Command::Compact(revision) => tracking.floor = revision,
+        }
+        Ok(Response::Done)
+    }
+
+    fn run(&mut self, tag: u64, steps: &[Step<'_>]) -> Result<Response, Refusal> {
+        let receipts = self.receipts.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let receipt = receipts.remove(&tag).and_then(|receipt| receipt.upgrade());
+        let (mut effects, mut outcomes, mut deleted) = (Vec::new(), Vec::new(), 0);
+        let path = self.view().path(steps);
+        for (step, holds) in path {
+            let first = effects.len();
+            match step {
+                Step::Put { key, value, lease } => match self.put_keeping(key, *value, *lease) {
+                    Ok(effect) => effects.push(effect),
+                    Err(refusal) => {
+                        effects.into_iter().rev().for_each(|effect| self.undo(effect));
+                        return Err(refusal);
+                    }
+                },
+                Step::Delete(range) => {
+                    let keys: Vec<Bytes> = self.view().items(range).map(|item| item.key).collect();
+                    effects.extend(keys.iter().filter_map(|key| self.remove(key)));
+                    deleted += keys.len() as u64;
+                }
+                Step::If { .. } | Step::Skip(_) | Step::Read => {}
+            }
+            if receipt.is_some() {
+                outcomes.extend(self.outcome(step, holds, &effects[first..]));
+            }
+        }
+        self.remember(effects);
+        if let Some(receipt) = receipt {
+            receipt.get_or_init(|| outcomes);
+        }
+        Ok(Response::DeletedKeys(deleted))
+    }
+
+    /// Sets a key, and takes what is not given from its present record.
+    fn put_keeping(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        lease: Option<i64>,
+    ) -> Result<Effect, Refusal> {
+        if !KeyRange::ALL.contains(key) {
+            return Err(Refusal::Malformed);
+        }
+        let present = || self.records.get(key).ok_or(Refusal::NoSuchKey);
+        let value = match value {
+            Some(value) => Bytes::from(value),
+            None => present()?.value.clone(),
+        };
+        let end = match lease {
+            Some(0) => self.end_of(key, Life::Forever)?,
+            Some(id) => self.end_of(key, Life::Lease(granted(id)))?,
+            None => present()?.end,
+        };
+        self.check_lengths(key, value.len())?;
+        self.check_room(key, value.len())?;
+        Ok(self.put(key, value, end))
+    }
+
+    fn outcome(&self, step: &Step<'_>, holds: bool, effects: &[Effect]) -> Option<Outcome> {
+        let item = |it: &Effect| Some(Item::new(&it.key, it.before.as_ref()?, self.origin));
+        let mut replaced = effects.iter().filter_map(item);
+        match step {
+            Step::If { .. } => Some(Outcome::Tested(holds)),
+            Step::Put { .. } => Some(Outcome::Put(replaced.next())),
+            Step::Delete(_) => Some(Outcome::Deleted(replaced.collect())),
+            Step::Read => Some(Outcome::Read(self.view())),
+            Step::Skip(_) => None,
+        }
+    }
+}

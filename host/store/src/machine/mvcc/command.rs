@@ -1,0 +1,175 @@
+//! The commands, and their encoding.
+
+use std::cmp::Ordering;
+
+use coracle_machines::store::{self, LeaseId, Query};
+use serde::{Deserialize, Serialize};
+
+use crate::client::encode;
+
+/// The shortest lease that [`Command::Grant`] accepts, in milliseconds.
+pub const MIN_SPAN: u64 = 2000;
+
+/// A command on ranges and revisions. Lease ids are positive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Command<'a> {
+    /// Runs steps atomically; answered by `DeletedKeys`.
+    Run {
+        /// Identifies the [receipt](crate::Store::expect) that gets the outcomes, or zero for none.
+        tag: u64,
+        /// The steps.
+        #[serde(borrow)]
+        steps: Vec<Step<'a>>,
+    },
+    /// Grants a lease; answered by `Done`.
+    Grant {
+        /// Its id.
+        id: i64,
+        /// Its duration in milliseconds, at least [`MIN_SPAN`].
+        span: u64,
+    },
+    /// Makes all revisions before this one unavailable; answered by `Done`.
+    Compact(u64),
+}
+
+/// One step of a transaction. Branches are forward jumps, so nesting needs no recursion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Step<'a> {
+    /// Tests the state from before the transaction.
+    If {
+        /// The conditions, which must all hold.
+        #[serde(borrow)]
+        compares: Vec<Compare<'a>>,
+        /// The number of steps to skip otherwise.
+        skip: usize,
+    },
+    /// Skips this many steps. It has no outcome.
+    Skip(usize),
+    /// Sets a key.
+    Put {
+        /// The key.
+        #[serde(with = "serde_bytes")]
+        key: &'a [u8],
+        /// Its value, or `None` to keep the present one.
+        #[serde(borrow, with = "serde_bytes")]
+        value: Option<&'a [u8]>,
+        /// Its lease, zero for none, or `None` to keep its present lifetime.
+        lease: Option<i64>,
+    },
+    /// Deletes a range.
+    Delete(KeyRange),
+    /// Captures the state, with the writes of earlier steps.
+    Read,
+}
+
+/// A condition on every key of a range. An empty range compares as zero, and fails on values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Compare<'a> {
+    /// The keys.
+    pub range: KeyRange,
+    /// The property, and the operand.
+    #[serde(borrow)]
+    pub target: Target<'a>,
+    /// Whether it holds if the property is less than, equal to or greater than the operand.
+    pub accepts: [bool; 3],
+}
+
+/// A property of an [`Item`](super::Item), with an operand to compare it to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Target<'a> {
+    /// The number of times that it was set.
+    Count(i64),
+    /// The revision of its creation.
+    Created(i64),
+    /// The revision of its last change.
+    Modified(i64),
+    /// Its value.
+    Value(#[serde(with = "serde_bytes")] &'a [u8]),
+    /// Its lease.
+    Lease(i64),
+}
+
+/// A half-open range of visible keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRange {
+    /// The first key.
+    #[serde(with = "serde_bytes")]
+    pub start: Vec<u8>,
+    /// The first key after the range, or `None` for no end.
+    #[serde(with = "serde_bytes")]
+    pub end: Option<Vec<u8>>,
+}
+
+impl Command<'_> {
+    /// Encodes it as a command of the store.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        encode(&store::Command::Mvcc(&encode(self)))
+    }
+}
+
+impl Compare<'_> {
+    pub(super) const fn accepts(&self, ordering: Ordering) -> bool {
+        match ordering {
+            Ordering::Less => self.accepts[0],
+            Ordering::Equal => self.accepts[1],
+            Ordering::Greater => self.accepts[2],
+        }
+    }
+}
+
+impl KeyRange {
+    /// All visible keys.
+    pub const ALL: Self = Self { start: Vec::new(), end: None };
+
+    /// The range of one key.
+    #[must_use]
+    pub fn key(key: &[u8]) -> Self {
+        Self { start: key.to_vec(), end: Some([key, &[0]].concat()) }
+    }
+
+    /// Whether a key is visible and in the range.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.first() <= key && self.end.as_deref().is_none_or(|end| key < end)
+    }
+
+    /// The start, or the first visible key if that is later.
+    pub(super) fn first(&self) -> &[u8] {
+        self.start.as_slice().max(&[1])
+    }
+}
+
+/// Encodes the revocation of a lease; answered by `Deleted`.
+#[must_use]
+pub fn encode_release(id: i64) -> Vec<u8> {
+    encode(&store::Command::Release(granted(id)))
+}
+
+/// Encodes the renewal of a lease; answered by `Lease`.
+#[must_use]
+pub fn encode_renewal(id: i64) -> Vec<u8> {
+    encode(&Query::<&[u8]>::Renew(granted(id)))
+}
+
+/// Encodes the query for the time that a lease has left; answered by `Lease`.
+#[must_use]
+pub fn encode_time_left(id: i64) -> Vec<u8> {
+    encode(&Query::<&[u8]>::TimeLeft(granted(id)))
+}
+
+/// The store's id of a lease from [`Command::Grant`]. The top bit sets it apart from leases that
+/// are named after their entry. An id that is not positive matches no lease.
+pub(super) const fn granted(id: i64) -> LeaseId {
+    LeaseId(GRANTED | if id > 0 { id.unsigned_abs() } else { 0 })
+}
+
+/// The inverse of [`granted`]. Other leases come out negative.
+pub(super) const fn external(lease: LeaseId) -> i64 {
+    (lease.0 ^ GRANTED).cast_signed()
+}
+
+const GRANTED: u64 = 1 << 63;
