@@ -14,7 +14,7 @@ pub struct Budget {
     exempt: usize,
 }
 
-/// A share of a budget, which is returned when it is dropped.
+/// A share of a memory budget, which is returned when it is dropped.
 #[derive(Debug, Default)]
 pub struct Reservation(Option<OwnedSemaphorePermit>);
 
@@ -53,12 +53,12 @@ impl Budget {
 }
 
 impl Reservation {
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
     /// Returns the excess over `bytes` to the budget.
-    pub fn shrink_to(&mut self, bytes: usize) {
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
         if let Some(permit) = &mut self.0 {
             drop(permit.split(permit.num_permits().saturating_sub(bytes)));
         }

@@ -7,13 +7,16 @@ mod connection;
 mod files;
 mod frontend;
 mod listener;
+mod protocol;
 mod settings;
 mod slots;
 mod write_timeout;
 
 pub use access::{operator_token, token};
 pub use certificate::Expiry;
+pub use protocol::{Busy, Peer, Protocol};
 pub use settings::{Certificate, Settings, Tokens};
+pub use write_timeout::Stream;
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener};
@@ -57,10 +60,23 @@ impl Gateway {
             routes::all(Arc::clone(&clients), Arc::clone(&failovers), settings.connections);
         let routes = Dispatcher::with_store(routes, Arc::clone(&clients));
         let gateway = Self::serve(settings, Limits::default(), routes)?;
-        if let Some(runtime) = &gateway.runtime {
-            runtime.spawn(failovers.record(clients));
-        }
+        gateway.spawn(failovers.record(clients));
         Ok(gateway)
+    }
+
+    /// Like `start`, but hands each connection to another protocol.
+    ///
+    /// # Errors
+    /// As for [`start`](Self::start).
+    pub fn with_protocol(settings: &Settings, protocol: Arc<dyn Protocol>) -> io::Result<Self> {
+        Self::listen(settings, Limits::default(), Router::new().into(), Some(protocol))
+    }
+
+    /// Runs a task on the gateway's thread, until the gateway stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        if let Some(runtime) = &self.runtime {
+            runtime.spawn(task);
+        }
     }
 
     /// Like `start`, but serves other routes.
@@ -69,6 +85,16 @@ impl Gateway {
     }
 
     fn serve(settings: &Settings, limits: Limits, routes: Dispatcher) -> io::Result<Self> {
+        Self::listen(settings, limits, routes, None)
+    }
+
+    fn listen(
+        settings: &Settings,
+        limits: Limits,
+        routes: Dispatcher,
+        protocol: Option<Arc<dyn Protocol>>,
+    ) -> io::Result<Self> {
+        let (name, alpn) = protocol.as_ref().map_or(("HTTP", HTTP_1), |it| (it.name(), it.alpn()));
         let failed = |error: io::Error| {
             io::Error::new(error.kind(), format!("{}: {error}", settings.listen))
         };
@@ -78,19 +104,20 @@ impl Gateway {
             return Err(failed(io::Error::new(ErrorKind::PermissionDenied, why)));
         }
         let access = Access::new(settings, is_local)?;
-        let certificate = settings.certificate.as_ref().map(certificate::open).transpose()?;
+        let certificate = settings.certificate.as_ref().map(|it| certificate::open(it, alpn));
+        let certificate = certificate.transpose()?;
         let listener = TcpListener::bind(settings.listen).map_err(failed)?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let scheme = if certificate.is_some() { "https" } else { "http" };
         let link = access.link(&format!("{scheme}://{address}/"));
         info!(
-            "HTTP at {scheme}://{address}/{}",
+            "{name} at {scheme}://{address}/{}",
             if access.is_open() { "" } else { ", with a token" }
         );
         if !is_local && certificate.is_none() {
             warn!(
-                "HTTP at {address} is not encrypted: others may read the token on its way; a certificate or a \
+                "{name} at {address} is not encrypted: others may read the token on its way; a certificate or a \
                  proxy in front of it protects it"
             );
         }
@@ -111,7 +138,7 @@ impl Gateway {
         let slots = Arc::new(Slots::new(settings.connections));
         let ending = Ending { wanted: Arc::new(watch::Sender::new(false)), slots };
         let frontend =
-            Frontend::new(routes, access, limits, certificate, ending.wanted.subscribe());
+            Frontend::new(routes, protocol, access, limits, certificate, ending.wanted.subscribe());
         runtime.spawn(accept(listener, Arc::clone(&ending.slots), Arc::new(frontend)));
         Ok(Self { runtime: Some(runtime), address, ending, link })
     }
@@ -162,6 +189,7 @@ impl Ending {
     }
 }
 
+const HTTP_1: &[&str] = &["http/1.1"];
 /// How long requests in progress may take during shutdown.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// How long blocking tasks may take after that.

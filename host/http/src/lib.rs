@@ -17,5 +17,9 @@ mod reply;
 mod routes;
 
 pub use backend::Backend;
-pub use gateway::{Certificate, Ending, Gateway, Settings, Tokens, operator_token, token};
+pub use budget::Reservation;
+pub use gateway::{
+    Busy, Certificate, Ending, Gateway, Peer, Protocol, Settings, Stream, Tokens, operator_token,
+    token,
+};
 pub use live::{Actor, Fate, Report, Scene, Sightings, Tap};

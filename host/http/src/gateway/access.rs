@@ -88,19 +88,13 @@ impl Access {
     /// Returns the error response if the request is not allowed.
     pub fn refusal<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         let refused = |why: &str| Some(Problem::new(StatusCode::FORBIDDEN, why).into_response());
-        let (headers, host) = (request.headers(), host(request));
-        if self.is_local && !host.iter().all(|host| self.is_known(host.host())) {
-            return refused(
-                "the request is for another host than this machine; --http-host NAME allows a name",
-            );
-        }
-        if !self.is_same_site(request.method(), headers, host.first()) {
-            return refused("the request comes from a page of another site");
+        if let Some(why) = self.foreign(request) {
+            return refused(why);
         }
         if self.is_open() || is_public(request) {
             return None;
         }
-        let given = headers.get(header::AUTHORIZATION);
+        let given = request.headers().get(header::AUTHORIZATION);
         match given.and_then(bearer).and_then(|given| self.role(given)) {
             Some(Role::Client) if request.uri().path() == "/v1/backup" => {
                 return refused(
@@ -120,6 +114,23 @@ impl Access {
         let challenge = HeaderValue::from_static(challenge);
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         Some(response)
+    }
+
+    /// Why the request may come from a hostile page in a browser, if it may.
+    pub fn foreign<B>(&self, request: &Request<B>) -> Option<&'static str> {
+        let host = host(request);
+        if self.is_local && !host.iter().all(|host| self.is_known(host.host())) {
+            return Some(
+                "the request is for another host than this machine; --http-host NAME allows a name",
+            );
+        }
+        let is_same_site = self.is_same_site(request.method(), request.headers(), host.first());
+        (!is_same_site).then_some("the request comes from a page of another site")
+    }
+
+    /// Whether this token is valid.
+    pub fn accepts(&self, token: &str) -> bool {
+        self.role(token).is_some()
     }
 
     fn is_known(&self, host: &str) -> bool {

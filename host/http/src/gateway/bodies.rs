@@ -79,6 +79,14 @@ impl Bodies {
         Ok((bytes.into(), reservation))
     }
 
+    /// Waits for the memory of a response. `None` if none becomes free.
+    pub async fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        if self.responses.is_exempt(bytes) {
+            return Some(Reservation::default());
+        }
+        timeout(self.limits.queue, self.responses.reserve(bytes)).await.ok()
+    }
+
     /// Runs a read, and counts its response until the client has received it.
     ///
     /// A response that does not fit is dropped, and the read is repeated once there is memory.

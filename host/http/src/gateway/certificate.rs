@@ -58,14 +58,14 @@ pub struct Expiry(pub u64);
 ///
 /// # Errors
 /// If a file cannot be read, or the key does not match the certificate.
-pub fn open(certificate: &Certificate) -> io::Result<Encryption> {
+pub fn open(certificate: &Certificate, alpn: &[&str]) -> io::Result<Encryption> {
     let paths = [certificate.chain.clone(), certificate.key.clone()];
     let files = Arc::new(Watched::open(&paths, read)?);
     let settings = ServerConfig::builder_with_provider(Arc::new(provider()));
     let settings = settings.with_safe_default_protocol_versions().map_err(Error::other)?;
     let latest = Arc::new(Latest(Arc::clone(&files)));
     let mut settings = settings.with_no_client_auth().with_cert_resolver(latest);
-    settings.alpn_protocols = vec![b"http/1.1".to_vec()];
+    settings.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
     Ok(Encryption { acceptor: TlsAcceptor::from(Arc::new(settings)), files })
 }
 

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::GRACE_PERIOD;
 use super::frontend::Frontend;
+use super::protocol::Peer;
 use super::settings::MAX_HEAD_BYTES;
 use super::slots::{Slot, SlotGuard};
 use super::write_timeout::{Stream, WriteTimeout};
@@ -34,6 +35,10 @@ pub async fn serve(stream: TcpStream, claim: SlotGuard, frontend: Arc<Frontend>)
 async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>) {
     let Some(stream) = encrypted(stream, frontend).await else { return };
     let stream = WriteTimeout::new(stream, frontend.limits.answer);
+    if let Some(protocol) = frontend.protocol.clone() {
+        let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot));
+        return protocol.serve(Box::new(stream), peer).await;
+    }
     let service = service_fn(|request| {
         let (frontend, slot) = (Arc::clone(frontend), Arc::clone(slot));
         Box::pin(async move { Ok::<_, hyper::Error>(frontend.answer(request, &slot).await) })

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use super::access::Access;
 use super::bodies::Bodies;
 use super::certificate::Encryption;
+use super::protocol::Protocol;
 use super::settings::{Limits, MAX_BODY_BYTES, MAX_TRANSACTION_BYTES};
 use super::slots::Slot;
 use crate::routes::Dispatcher;
@@ -20,8 +21,10 @@ use crate::routes::Dispatcher;
 /// The state that all connections share.
 pub struct Frontend {
     routes: Dispatcher,
-    access: Access,
-    bodies: Bodies,
+    /// Takes the place of the routes.
+    pub protocol: Option<Arc<dyn Protocol>>,
+    pub access: Access,
+    pub bodies: Bodies,
     pub limits: Limits,
     pub certificate: Option<Encryption>,
     ending: watch::Receiver<bool>,
@@ -30,12 +33,13 @@ pub struct Frontend {
 impl Frontend {
     pub fn new(
         routes: Dispatcher,
+        protocol: Option<Arc<dyn Protocol>>,
         access: Access,
         limits: Limits,
         certificate: Option<Encryption>,
         ending: watch::Receiver<bool>,
     ) -> Self {
-        Self { routes, access, bodies: Bodies::new(limits), limits, certificate, ending }
+        Self { routes, protocol, access, bodies: Bodies::new(limits), limits, certificate, ending }
     }
 
     pub const fn is_encrypted(&self) -> bool {

@@ -41,7 +41,7 @@ impl Files {
 
     #[track_caller]
     fn fail(&self, part: &str) {
-        let error = open(&self.certificate).err().unwrap().to_string();
+        let error = open(&self.certificate, &[]).err().unwrap().to_string();
         assert!(error.contains(part), "{error}");
     }
 }
@@ -132,9 +132,9 @@ fn files_of_other_systems_are_understood_and_wrong_ones_named() {
     let (good_chain, good_key, der) = made();
     fs::write(chain, good_chain.replace('\n', "\r\n")).unwrap();
     fs::write(key, good_key.replace('\n', "\r\n")).unwrap();
-    assert!(open(&files.certificate).is_ok(), "lines may end as on Windows");
+    assert!(open(&files.certificate, &[]).is_ok(), "lines may end as on Windows");
     fs::write(chain, &der).unwrap();
-    assert!(open(&files.certificate).is_ok(), "it may be in DER");
+    assert!(open(&files.certificate, &[]).is_ok(), "it may be in DER");
     fs::write(chain, &der[..99]).unwrap();
     files.fail("cert.pem: it is no certificate");
     fs::write(chain, made().0).unwrap();
@@ -163,7 +163,7 @@ fn a_chain_expires_with_its_first_certificate_and_a_renewal_is_noticed() {
     };
     fs::write(&files.certificate.key, key.serialize_pem()).unwrap();
     fs::write(&files.certificate.chain, until(2060) + &until(2020)).unwrap();
-    let watched = open(&files.certificate).unwrap().files;
+    let watched = open(&files.certificate, &[]).unwrap().files;
     assert_eq!(watched.value().expiry, Some(Expiry(1_577_836_800)));
     // From 2050 on, dates have another encoding.
     fs::write(&files.certificate.chain, until(2060)).unwrap();

@@ -1,0 +1,104 @@
+//! Other protocols behind a gateway's listener, tokens and certificate.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::body::Bytes;
+use axum::http::{Request, StatusCode};
+use hyper::body::Incoming;
+
+use super::frontend::Frontend;
+use super::slots::Slot;
+use super::write_timeout::Stream;
+use crate::budget::Reservation;
+
+/// A protocol for [`Gateway::with_protocol`](crate::Gateway::with_protocol). It checks tokens itself.
+pub trait Protocol: Send + Sync + 'static {
+    /// Its name in the log.
+    fn name(&self) -> &'static str;
+
+    /// The protocols to offer in a TLS handshake, the preferred one first.
+    fn alpn(&self) -> &'static [&'static str];
+
+    /// Serves a connection, after any TLS handshake.
+    fn serve(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        peer: Arc<Peer>,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+}
+
+/// The gateway's access control and limits, for one connection.
+pub struct Peer {
+    frontend: Arc<Frontend>,
+    slot: Arc<Slot>,
+    requests: AtomicUsize,
+}
+
+/// Protects a connection from being evicted as idle.
+pub struct Busy(Arc<Peer>);
+
+impl Peer {
+    pub(super) fn new(frontend: Arc<Frontend>, slot: Arc<Slot>) -> Arc<Self> {
+        Arc::new(Self { frontend, slot, requests: AtomicUsize::new(0) })
+    }
+
+    /// Whether requests need a token.
+    #[must_use]
+    pub fn needs_token(&self) -> bool {
+        !self.frontend.access.is_open()
+    }
+
+    /// Whether a token is valid.
+    #[must_use]
+    pub fn accepts(&self, token: &str) -> bool {
+        self.frontend.access.accepts(token)
+    }
+
+    /// Why a request must be refused because a browser may have sent it for another site.
+    #[must_use]
+    pub fn foreign<B>(&self, request: &Request<B>) -> Option<&'static str> {
+        self.frontend.access.foreign(request)
+    }
+
+    /// Marks a request as in progress, until the result is dropped.
+    #[must_use]
+    pub fn busy(self: &Arc<Self>) -> Busy {
+        if self.requests.fetch_add(1, Ordering::Relaxed) == 0 {
+            self.slot.begin();
+        }
+        Busy(Arc::clone(self))
+    }
+
+    /// Reads a body of at most `limit` bytes. Keep the reservation until it is processed.
+    ///
+    /// # Errors
+    /// A status and a reason if it is too long or too slow, or no memory becomes free for it.
+    pub async fn read(
+        &self,
+        body: Incoming,
+        limit: usize,
+    ) -> Result<(Bytes, Reservation), (StatusCode, String)> {
+        let read = self.frontend.bodies.read(body, limit).await;
+        read.map_err(|problem| (problem.status(), problem.why().to_owned()))
+    }
+
+    /// Waits for the memory of a response. `None` if none becomes free in time.
+    pub async fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        self.frontend.bodies.reserve(bytes).await
+    }
+
+    /// Waits until shutdown begins.
+    pub async fn ended(&self) {
+        self.frontend.ended().await;
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        if self.0.requests.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.0.slot.end();
+        }
+    }
+}
