@@ -133,7 +133,7 @@ impl Cluster {
     #[cfg(feature = "http")]
     fn open_page(&mut self, arguments: &ClusterArguments) -> io::Result<()> {
         let stage = self.stage.clone();
-        self.gateway = arguments.http.start(None, || std::sync::Arc::new(stage))?;
+        self.gateway = arguments.http.start(None, 1, || std::sync::Arc::new(stage))?;
         self.gateway
             .as_ref()
             .map_or(Ok(()), |gateway| print(&format_args!("in a browser: {}", gateway.link())))

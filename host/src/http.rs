@@ -3,9 +3,9 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use coracle::Server;
 use coracle_http::{Backend, Certificate, Ending, Gateway, Settings, Tokens};
 use coracle_server::address::{from_here, listen_address};
@@ -17,22 +17,23 @@ use crate::servers::look_up_one;
 
 /// The gateway's address and access control.
 #[derive(Args)]
+#[command(group(ArgGroup::new(LISTENERS).multiple(true)))]
 pub struct HttpArguments {
     /// Serve the store, members, metrics and the live page at this address
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", group = LISTENERS)]
     http: Option<String>,
     /// Require a bearer token from this file. With a key, the token from `coracle key http` is
     /// required
-    #[arg(long, value_name = "FILE", requires = "http")]
+    #[arg(long, value_name = "FILE", requires = LISTENERS)]
     http_token_file: Option<PathBuf>,
     /// Serve HTTPS with this certificate chain
-    #[arg(long, value_name = "FILE", requires_all = ["http", "http_key"])]
+    #[arg(long, value_name = "FILE", requires_all = [LISTENERS, "http_key"])]
     http_cert: Option<PathBuf>,
     /// Private key for --http-cert
-    #[arg(long, value_name = "FILE", requires_all = ["http", "http_cert"])]
+    #[arg(long, value_name = "FILE", requires_all = [LISTENERS, "http_cert"])]
     http_key: Option<PathBuf>,
     /// Accept requests for this host name too, such as a proxy's
-    #[arg(long, value_name = "NAME", requires = "http")]
+    #[arg(long, value_name = "NAME", requires = LISTENERS)]
     http_host: Vec<String>,
 }
 
@@ -50,12 +51,28 @@ impl HttpArguments {
     pub fn start(
         &self,
         staleness: Option<Staleness>,
+        listeners: usize,
         backend: impl FnOnce() -> Arc<dyn Backend>,
     ) -> io::Result<Option<Gateway>> {
         let Some(address) = &self.http else { return Ok(None) };
+        let settings = self.settings("--http", address, staleness, listeners)?;
+        Ok(Some(ending_with_the_node(Gateway::start(&settings, backend())?)))
+    }
+
+    /// The settings of the listener that `flag` asks for, which is one of `listeners`.
+    ///
+    /// # Errors
+    /// If the address is unusable, or other machines could connect without a token.
+    pub fn settings(
+        &self,
+        flag: &str,
+        address: &str,
+        staleness: Option<Staleness>,
+        listeners: usize,
+    ) -> io::Result<Settings> {
         // As with --listen, a bare port means all interfaces.
         let is_port = address.trim_start().starts_with(':');
-        let listen = if is_port { listen_address(address) } else { look_up_one("--http", address) };
+        let listen = if is_port { listen_address(address) } else { look_up_one(flag, address) };
         let mut settings = Settings::new(listen?);
         settings.allow_readable_secrets = key::allows_readable_secrets();
         settings.tokens = match (&self.http_token_file, key::keys()) {
@@ -65,7 +82,7 @@ impl HttpArguments {
         };
         if settings.lack_a_token() {
             return Err(io::Error::other(format!(
-                "--http {address}: other machines could change the cluster through it. Name a file with a token, \
+                "{flag} {address}: other machines could change the cluster through it. Name a file with a token, \
                  --http-token-file FILE, or the cluster's key, --key-file FILE; or listen on this machine only, \
                  as at 127.0.0.1:{}",
                 settings.listen.port()
@@ -76,18 +93,20 @@ impl HttpArguments {
         if let (Some(chain), Some(key)) = (&self.http_cert, &self.http_key) {
             settings.certificate = Some(Certificate { chain: chain.clone(), key: key.clone() });
         }
-        settings.connections = settings.connections.min(connection_limit(open_files()));
-        let gateway = Gateway::start(&settings, backend())?;
-        let _first = ENDING.set(gateway.ending());
-        Ok(Some(gateway))
+        settings.connections = settings.connections.min(connection_limit(open_files()) / listeners);
+        Ok(settings)
     }
 }
 
-/// Shuts the gateway down gracefully, before its node stops.
+/// Makes [`end`] shut this gateway down.
+pub fn ending_with_the_node(gateway: Gateway) -> Gateway {
+    ENDINGS.lock().unwrap_or_else(PoisonError::into_inner).push(gateway.ending());
+    gateway
+}
+
+/// Shuts the gateways down gracefully, before their node stops.
 pub fn end() {
-    if let Some(ending) = ENDING.get() {
-        ending.end();
-    }
+    ENDINGS.lock().unwrap_or_else(PoisonError::into_inner).iter().for_each(Ending::end);
 }
 
 /// Leaves some file descriptors to the node itself.
@@ -127,4 +146,7 @@ impl Backend for Node {
 const MANY_FILES: u64 = 32_768;
 const NODE_FILES: usize = 2048;
 
-static ENDING: OnceLock<Ending> = OnceLock::new();
+/// The group of the options that open a port with these tokens and certificates.
+pub const LISTENERS: &str = "listeners";
+
+static ENDINGS: Mutex<Vec<Ending>> = Mutex::new(Vec::new());

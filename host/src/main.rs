@@ -14,6 +14,8 @@ mod config_file;
 mod console;
 mod counters;
 mod environment;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod faults;
 mod files;
 mod health;

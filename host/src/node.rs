@@ -80,6 +80,8 @@ pub fn run(arguments: &NodeArguments, timing: Timing) -> io::Result<()> {
     #[cfg(feature = "http")]
     let _gateway = opened.answer_http(arguments, Some(opened.steps.handle()))?;
     let Opened { mut steps, faults, roster, .. } = opened;
+    #[cfg(feature = "etcd")]
+    let _etcd = crate::etcd::start(arguments, &steps, &roster, timing)?;
     if !arguments.is_durable() {
         // At a console that is most often meant.
         let level = if arguments.is_service() { Level::Warn } else { Level::Info };
@@ -139,7 +141,8 @@ impl<M: ThreadMachine> Opened<M> {
     ) -> io::Result<Option<Gateway>> {
         let Self { steps, roster, tap, .. } = self;
         let node = || live::Node::new(roster, member, steps.traffic().clone(), tap.clone());
-        arguments.http.start(Some(steps.staleness().clone()), || Arc::new(node()))
+        let staleness = Some(steps.staleness().clone());
+        arguments.http.start(staleness, arguments.listeners(), || Arc::new(node()))
     }
 }
 

@@ -81,6 +81,10 @@ pub struct NodeArguments {
     #[cfg(feature = "http")]
     #[command(flatten, next_help_heading = "HTTP")]
     pub http: HttpArguments,
+    /// etcd's API.
+    #[cfg(feature = "etcd")]
+    #[command(flatten, next_help_heading = "etcd's API")]
+    pub etcd: crate::etcd::EtcdArguments,
     /// Capacities.
     #[command(flatten)]
     pub limits: LimitArguments,
@@ -156,6 +160,16 @@ impl NodeArguments {
     /// Whether it runs as a service. A witness always does, since it has no state to show.
     pub const fn is_service(&self) -> bool {
         self.no_console || self.is_witness()
+    }
+
+    /// The number of TCP ports that share the limit on open files.
+    #[cfg(feature = "http")]
+    pub const fn listeners(&self) -> usize {
+        #[cfg(feature = "etcd")]
+        if self.http.are_given() && self.etcd.are_given() {
+            return 2;
+        }
+        1
     }
 
     /// The HTTP port of the integer, if there is one.

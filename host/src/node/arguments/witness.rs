@@ -68,7 +68,11 @@ impl Args for WitnessArguments {
 impl FromArgMatches for WitnessArguments {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let words = Words::from_arg_matches(matches)?;
-        let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        // A program without a feature lacks its options.
+        let is_given = |id: &str| {
+            matches.ids().any(|known| known == id)
+                && matches.value_source(id) == Some(ValueSource::CommandLine)
+        };
         let conflict = OF_SERVERS.iter().find(|(id, ..)| words.witness && is_given(id));
         Ok(Self { words, conflict: conflict.map(|(_, option, why)| (*option, *why)) })
     }
@@ -79,7 +83,7 @@ impl FromArgMatches for WitnessArguments {
 }
 
 /// The options that a witness refuses: clap's id, the flag and the reason.
-const OF_SERVERS: [(&str, &str, &str); 17] = [
+const OF_SERVERS: [(&str, &str, &str); 18] = [
     ("init", "--init_value", HOLDS_NOTHING),
     ("log_bytes", "--log-bytes", HAS_NO_LOG),
     ("log_entries", "--log-entries", HAS_NO_LOG),
@@ -96,6 +100,7 @@ const OF_SERVERS: [(&str, &str, &str); 17] = [
     ("copies", "--copies", NEVER_LEADS),
     ("learner", "--learner", "is there to vote"),
     ("on_halt", "--on-halt", HOLDS_NOTHING),
+    ("etcd", "--etcd", HOLDS_NOTHING),
     ("counted", "--counted", "reads no standard input"),
 ];
 const HOLDS_NOTHING: &str = "holds no data";

@@ -1,0 +1,133 @@
+//! The Cluster and Maintenance services.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle::{NodeId, Part};
+use coracle_server::HostNode;
+use coracle_server::address::place;
+use coracle_store::{Change, Store, direct};
+use log::warn;
+use tokio::time::sleep;
+use tonic::Code;
+
+use crate::error::{Error, Result};
+use crate::member::{Member, member_id};
+use crate::messages::{
+    AlarmRequest, ClusterMember, Empty, HeaderResponse, MemberListRequest, MemberListResponse,
+    StatusResponse,
+};
+
+/// The version of etcd that is reported. Clients parse it, so it has digits only.
+pub const VERSION: &str = "3.4.0";
+
+impl Member {
+    /// Works without a majority too, since Patroni replaces its own list with this one.
+    pub async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse> {
+        if request.linearizable {
+            self.read(|_| ()).await?;
+        }
+        let url = self.options.url.clone();
+        let (members, header) = self.look(move |node| members(node, &url)).await?;
+        Ok(MemberListResponse { header: Some(header), members })
+    }
+
+    pub async fn status(&self, _: Empty) -> Result<StatusResponse> {
+        let (status, header) = self.look(status).await?;
+        Ok(StatusResponse { header: Some(header), ..status })
+    }
+
+    /// There are never any alarms: a full store refuses only the writes that do not fit.
+    pub async fn alarm(&self, request: AlarmRequest) -> Result<HeaderResponse> {
+        if request.action == ACTIVATE {
+            return Err(Error::unsupported("alarms cannot be raised; see `coracle health`"));
+        }
+        self.defragment(Empty {}).await
+    }
+
+    /// There is nothing to do.
+    pub async fn defragment(&self, _: Empty) -> Result<HeaderResponse> {
+        Ok(HeaderResponse { header: Some(self.look(|_| ()).await?.1) })
+    }
+
+    /// Keeps this member's URL in a hidden key, for the member lists of the others. A restored
+    /// backup or a new epoch can remove it at any time.
+    pub async fn advertise(self: Arc<Self>) {
+        let mut has_warned = false;
+        while self.handle.is_running() {
+            let pause = match self.store_url().await {
+                Ok(()) => CHECK_INTERVAL,
+                Err(error) if error.code == Code::Unavailable => RETRY_INTERVAL,
+                Err(error) => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        warn!("this node's URL is missing in etcd's member list: {}", error.text);
+                    }
+                    CHECK_INTERVAL
+                }
+            };
+            sleep(pause).await;
+        }
+    }
+
+    async fn store_url(&self) -> Result<()> {
+        let look = |node: &HostNode<Store>| {
+            let id = node.raft().member().id;
+            (id, url_of(node.machine(), id))
+        };
+        let ((id, stored), _) = self.look(look).await?;
+        if stored.as_ref() != Some(&self.options.url) {
+            // Starts the tracking of revisions before any client needs it.
+            self.read(|_| ()).await?;
+            let change = Change::new().set(url_key(id), self.options.url.as_str());
+            self.commit(direct::encode_change(&change, None).map_err(Error::invalid)?).await?;
+        }
+        Ok(())
+    }
+}
+
+fn members(node: &HostNode<Store>, own_url: &str) -> Vec<ClusterMember> {
+    let listed = node.raft().configuration().members.iter().map(|member| {
+        let id = member.member.id;
+        let is_own = id == node.raft().member().id;
+        let url = if is_own { Some(own_url.to_owned()) } else { url_of(node.machine(), id) };
+        ClusterMember {
+            id: member_id(id),
+            name: format!("{}-{id}", if member.is_witness() { "witness" } else { "node" }),
+            peer_urls: Vec::from_iter(place(&member.address).map(|it| format!("udp://{it}"))),
+            client_urls: Vec::from_iter(url.filter(|_| !member.is_witness())),
+            is_learner: matches!(member.part, Part::Learner | Part::Recruit),
+        }
+    });
+    let mut members: Vec<_> = listed.collect();
+    // A member that is being replaced appears twice.
+    members.dedup_by_key(|member| member.id);
+    members
+}
+
+fn status(node: &HostNode<Store>) -> StatusResponse {
+    let (raft, bytes) = (node.raft(), node.machine().used_bytes());
+    let own = raft.configuration().members.iter().find(|it| it.member == raft.member());
+    StatusResponse {
+        header: None,
+        version: VERSION.to_owned(),
+        db_size: bytes,
+        leader: raft.leader().map_or(0, member_id),
+        raft_index: raft.commit().0,
+        status_term: raft.term().0,
+        raft_applied_index: raft.applied().0,
+        db_size_in_use: bytes,
+        is_learner: own.is_some_and(|it| matches!(it.part, Part::Learner | Part::Recruit)),
+    }
+}
+
+fn url_of(store: &Store, id: NodeId) -> Option<String> {
+    store.get(url_key(id).as_bytes(), 0).map(|it| String::from_utf8_lossy(&it.value).into_owned())
+}
+
+fn url_key(id: NodeId) -> String {
+    format!("\0etcd\0url\0{id}")
+}
+
+const ACTIVATE: i32 = 1;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);

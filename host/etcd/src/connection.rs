@@ -1,0 +1,196 @@
+//! Serves one connection: HTTP/1 or HTTP/2, and on it JSON or gRPC.
+
+use std::convert::Infallible;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_http::{Peer, Protocol, Stream};
+use futures_util::StreamExt as _;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::service::service_fn;
+use hyper::{HeaderMap, Request, Response, StatusCode};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use tokio::select;
+use tonic::Code;
+use tonic::body::Body;
+
+use crate::cluster::VERSION;
+use crate::error::{self, Error, Result};
+use crate::member::Member;
+use crate::methods::{Call, Format, Method};
+use crate::{grpc, json};
+
+impl Protocol for Member {
+    fn name(&self) -> &'static str {
+        "etcd's API"
+    }
+
+    fn alpn(&self) -> &'static [&'static str] {
+        &["h2", "http/1.1"]
+    }
+
+    fn serve(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        peer: Arc<Peer>,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            let client = Arc::clone(&peer);
+            let service =
+                service_fn(move |request| answer(Arc::clone(&self), Arc::clone(&client), request));
+            let builder = builder();
+            let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+            let result = select! {
+                result = &mut connection => result,
+                () = peer.ended() => {
+                    connection.as_mut().graceful_shutdown();
+                    connection.await
+                }
+            };
+            if let Err(error) = result {
+                log::debug!("a connection to etcd's API ends: {error}");
+            }
+        })
+    }
+}
+
+fn builder() -> Builder<TokioExecutor> {
+    let mut builder = Builder::new(TokioExecutor::new());
+    // Clients keep idle connections, and do not expect them to close. They are evicted if needed.
+    builder.http1().header_read_timeout(None).max_buf_size(64 << 10);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(WINDOW_BYTES)
+        // Requests that wait for memory must not use up the window of those that have it.
+        .initial_connection_window_size(MAX_STREAMS * WINDOW_BYTES);
+    builder
+}
+
+async fn answer(
+    member: Arc<Member>,
+    peer: Arc<Peer>,
+    request: Request<Incoming>,
+) -> std::result::Result<Response<Body>, Infallible> {
+    let (busy, headers) = (peer.busy(), request.headers());
+    let format = if grpc::is_grpc(headers) { Format::Protobuf } else { Format::Json };
+    let flag = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
+    let call = Call { member, peer, format, needs_leader: flag.is_some_and(|it| it == "true") };
+    Ok(match (route(call, request).await, format) {
+        (Ok(body), _) => {
+            // The body owns the guard, so a connection with a stream is never idle.
+            let body = body.map_err(move |error| {
+                let _busy = &busy;
+                error
+            });
+            respond(StatusCode::OK, format, Body::new(body))
+        }
+        (Err(error), Format::Protobuf) => grpc::refusal(error),
+        (Err(error), Format::Json) => {
+            let (status, body) = json::error(&error);
+            respond(status, format, whole(body))
+        }
+    })
+}
+
+async fn route(call: Call, request: Request<Incoming>) -> Result<Body> {
+    let (path, is_json) = (request.uri().path(), call.format == Format::Json);
+    if is_json && let Some(why) = call.peer.foreign(&request) {
+        return Err(Error::new(Code::PermissionDenied, format!("coracle: {why}")));
+    }
+    match path {
+        "/version" => {
+            let versions = format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{VERSION}"}}"#);
+            return Ok(whole(versions.into()));
+        }
+        "/health" => {
+            call.member.read(|_| ()).await?;
+            return Ok(whole(r#"{"health":"true"}"#.into()));
+        }
+        _ => {}
+    }
+    let versioned = ["/v3/", "/v3beta/", "/v3alpha/"].iter().find_map(|it| path.strip_prefix(it));
+    let method = Method::at(versioned.unwrap_or(path))?;
+    if request.method() != hyper::Method::POST {
+        return Err(Error::unsupported("etcd's methods are called with POST"));
+    }
+    if !method.is_public() {
+        authorize(&call.peer, request.headers())?;
+    }
+    if call.needs_leader && *call.member.is_leaderless.borrow() {
+        return Err(error::NO_LEADER);
+    }
+    let body = request.into_body();
+    match method {
+        Method::Unary(unary) => {
+            let limit = if method.is_public() { MAX_PUBLIC_BYTES } else { MAX_BODY_BYTES };
+            let (mut body, _reservation) = call.peer.read(body, limit).await.map_err(unread)?;
+            if !is_json {
+                body = grpc::message(body).await?;
+            }
+            let (response, reservation) = call.unary(unary, body).await?;
+            if is_json {
+                return Ok(whole(reservation.attach(response)));
+            }
+            let mut reservation = Some(reservation);
+            Ok(Body::new(grpc::single(response).map_frame(move |frame| {
+                frame.map_data(|data| match reservation.take() {
+                    Some(reservation) => reservation.attach(data),
+                    None => data,
+                })
+            })))
+        }
+        Method::Streaming(method) if is_json => {
+            let lines = call.streaming(method, json::objects(body)).map(json::line);
+            Ok(Body::new(StreamBody::new(lines.map(|it| Ok::<_, Infallible>(Frame::data(it))))))
+        }
+        Method::Streaming(method) => Ok(grpc::body(call.streaming(method, grpc::messages(body)))),
+    }
+}
+
+fn authorize(peer: &Peer, headers: &HeaderMap) -> Result<()> {
+    if !peer.needs_token() {
+        return Ok(());
+    }
+    let names = ["token", "authorization", "grpc-metadata-token"];
+    let given = names.iter().find_map(|name| headers.get(*name)).ok_or(error::NO_TOKEN)?;
+    let token = given.to_str().map_err(|_| error::WRONG_TOKEN)?;
+    let is_valid = peer.accepts(token.strip_prefix("Bearer ").unwrap_or(token));
+    if is_valid { Ok(()) } else { Err(error::WRONG_TOKEN) }
+}
+
+fn unread((status, why): (StatusCode, String)) -> Error {
+    match status {
+        StatusCode::PAYLOAD_TOO_LARGE => error::TOO_LARGE,
+        StatusCode::SERVICE_UNAVAILABLE => Error::new(Code::Unavailable, format!("coracle: {why}")),
+        _ => Error::invalid(why),
+    }
+}
+
+fn whole(bytes: Bytes) -> Body {
+    Body::new(Full::new(bytes))
+}
+
+fn respond(status: StatusCode, format: Format, body: Body) -> Response<Body> {
+    let kind = if format == Format::Json { "application/json" } else { grpc::CONTENT_TYPE };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+}
+
+/// Enough for the longest command in base64.
+const MAX_BODY_BYTES: usize = 2 << 20;
+/// Requests without a token must not use the memory for long bodies.
+const MAX_PUBLIC_BYTES: usize = 16 << 10;
+const MAX_STREAMS: u32 = 1024;
+const WINDOW_BYTES: u32 = 64 << 10;
+/// Finds clients that have vanished while they were watching.
+const PING_INTERVAL: Duration = Duration::from_secs(600);

@@ -1,0 +1,102 @@
+//! Errors, with the codes and texts that etcd's clients match.
+
+use std::borrow::Cow;
+
+use coracle_server::Failure;
+use coracle_store::Refusal;
+use coracle_store::mvcc::RevisionError;
+use tonic::Code;
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error {
+    pub code: Code,
+    pub text: Cow<'static, str>,
+}
+
+macro_rules! errors {
+    ($($name:ident: $code:ident, $text:literal;)*) => {$(
+        pub const $name: Error =
+            Error { code: Code::$code, text: Cow::Borrowed(concat!("etcdserver: ", $text)) };
+    )*};
+}
+
+errors! {
+    EMPTY_KEY: InvalidArgument, "key is not provided";
+    NO_SUCH_KEY: InvalidArgument, "key not found";
+    VALUE_PROVIDED: InvalidArgument, "value is provided";
+    LEASE_PROVIDED: InvalidArgument, "lease is provided";
+    DUPLICATE_KEY: InvalidArgument, "duplicate key given in txn request";
+    TOO_MANY_OPERATIONS: InvalidArgument, "too many operations in txn request";
+    TOO_LARGE: InvalidArgument, "request is too large";
+    INVALID_SORT: InvalidArgument, "invalid sort option";
+    NO_TOKEN: InvalidArgument, "user name is empty";
+    WRONG_PASSWORD: InvalidArgument, "authentication failed, invalid user ID or password";
+    NO_SUCH_LEASE: NotFound, "requested lease not found";
+    NO_SPACE: ResourceExhausted, "mvcc: database space exceeded";
+    LEASE_EXISTS: FailedPrecondition, "lease already exists";
+    NO_AUTHENTICATION: FailedPrecondition, "authentication is not enabled";
+    COMPACTED: OutOfRange, "mvcc: required revision has been compacted";
+    FUTURE_REVISION: OutOfRange, "mvcc: required revision is a future revision";
+    LEASE_TOO_LONG: OutOfRange, "too large lease TTL";
+    NO_LEADER: Unavailable, "no leader";
+    TIMED_OUT: Unavailable, "request timed out";
+    STOPPED: Unavailable, "server stopped";
+    WRONG_TOKEN: Unauthenticated, "invalid auth token";
+}
+
+impl Error {
+    pub fn new(code: Code, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { code, text: text.into() }
+    }
+
+    pub fn invalid(why: impl ToString) -> Self {
+        Self::new(Code::InvalidArgument, why.to_string())
+    }
+
+    /// Refuses something that etcd has, and names coracle's way.
+    pub fn unsupported(why: &str) -> Self {
+        Self::new(Code::Unimplemented, format!("coracle: {why}"))
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        log::debug!("a request of etcd's API fails: {failure}");
+        match failure {
+            Failure::Refused(_) => NO_LEADER,
+            Failure::Unknown(_) => TIMED_OUT,
+        }
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::KeyTooLong | Refusal::ValueTooLong => TOO_LARGE,
+            Refusal::TooManyKeys
+            | Refusal::OutOfSpace
+            | Refusal::TooManyLeases
+            | Refusal::TooManyLeaseKeys => NO_SPACE,
+            Refusal::NoSuchLease => NO_SUCH_LEASE,
+            Refusal::NoSuchKey => NO_SUCH_KEY,
+            Refusal::LeaseExists => LEASE_EXISTS,
+            Refusal::Compacted => COMPACTED,
+            Refusal::FutureRevision => FUTURE_REVISION,
+            other => Self::new(Code::Internal, format!("coracle: the store refuses: {other:?}")),
+        }
+    }
+}
+
+impl From<RevisionError> for Error {
+    fn from(error: RevisionError) -> Self {
+        if error == RevisionError::Future { FUTURE_REVISION } else { COMPACTED }
+    }
+}
+
+impl From<Error> for tonic::Status {
+    fn from(error: Error) -> Self {
+        Self::new(error.code, error.text)
+    }
+}

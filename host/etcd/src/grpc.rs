@@ -1,0 +1,85 @@
+//! gRPC's framing and trailers, around messages that are already encoded.
+
+use std::future::{Ready, ready};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hyper::body::Incoming;
+use hyper::{HeaderMap, Response};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder, Streaming};
+
+use crate::error::{Error, Result};
+use crate::methods::{MAX_STREAMED_BYTES, Messages};
+
+/// Whether a request is gRPC.
+pub fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get("content-type").is_some_and(|it| it.as_bytes().starts_with(CONTENT_TYPE.as_bytes()))
+}
+
+/// The only message in a request's body.
+pub async fn message(body: Bytes) -> Result<Bytes> {
+    let body = http_body_util::Full::new(body);
+    let message = Streaming::new_request(Raw, body, None, None).message().await;
+    message.map_err(error)?.ok_or_else(|| Error::invalid("the request has no message"))
+}
+
+/// The messages in a request's body, as they arrive.
+pub fn messages(body: Incoming) -> Messages {
+    Streaming::new_request(Raw, body, None, Some(MAX_STREAMED_BYTES)).map_err(error).boxed()
+}
+
+/// The body of a response with these messages. An error goes into its trailers.
+pub fn body(messages: Messages) -> Body {
+    let messages = messages.map_err(Status::from);
+    Body::new(EncodeBody::new_server(Raw, messages, None, <_>::default(), None))
+}
+
+pub fn single(message: Bytes) -> Body {
+    body(stream::once::<Ready<Result<Bytes>>>(ready(Ok(message))).boxed())
+}
+
+pub fn refusal(error: Error) -> Response<Body> {
+    Status::from(error).into_http()
+}
+
+fn error(status: Status) -> Error {
+    Error::new(status.code(), status.message().to_owned())
+}
+
+/// Leaves messages encoded, so that tonic's generic code is compiled only once.
+struct Raw;
+
+impl Decoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, source: &mut DecodeBuf<'_>) -> std::result::Result<Option<Bytes>, Status> {
+        Ok(Some(source.copy_to_bytes(source.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+impl Encoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, item: Bytes, out: &mut EncodeBuf<'_>) -> std::result::Result<(), Status> {
+        out.put_slice(&item);
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
+    }
+}
+
+pub const CONTENT_TYPE: &str = "application/grpc";
+/// Most messages are short, and each call allocates this.
+const BUFFER_BYTES: usize = 256;
+/// Messages that are ready leave together, up to this size.
+const BATCH_BYTES: usize = 32 << 10;

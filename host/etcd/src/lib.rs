@@ -1,0 +1,61 @@
+//! etcd's v3 API for a coracle cluster: keys, watches, leases and the member list, over gRPC and
+//! JSON on one port.
+//!
+//! This crate only translates. Everything that is replicated is in [`coracle_store::mvcc`].
+#![forbid(unsafe_code)]
+#![deny(missing_docs)]
+
+mod cluster;
+mod connection;
+mod error;
+mod grpc;
+mod json;
+mod kv;
+mod lease;
+mod member;
+mod messages;
+mod methods;
+mod range;
+mod transaction;
+mod watch;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_http::{Gateway, Settings};
+use coracle_server::Handle;
+use coracle_store::Store;
+
+use member::Member;
+
+/// What the API needs to know about its member.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The URL that clients find in the member list.
+    pub url: String,
+    /// The cluster's longest election timeout.
+    pub election_timeout: Duration,
+}
+
+impl Options {
+    /// Creates options with these values.
+    #[must_use]
+    pub const fn new(url: String, election_timeout: Duration) -> Self {
+        Self { url, election_timeout }
+    }
+}
+
+/// Serves the API for a member on a thread of its own, until the result is dropped. This raises the
+/// cluster to level 3.
+///
+/// # Errors
+/// As for [`Gateway::start`].
+pub fn start(settings: &Settings, member: Handle<Store>, options: Options) -> io::Result<Gateway> {
+    let member = Arc::new(Member::new(member, options));
+    let gateway = Gateway::with_protocol(settings, Arc::<Member>::clone(&member))?;
+    gateway.spawn(Arc::clone(&member).track_leader());
+    gateway.spawn(member.advertise());
+    Ok(gateway)
+}

@@ -1,0 +1,136 @@
+//! Commands and reads through the member of this process.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use coracle::Epoch;
+use coracle_machines::store::{MAX_VALUE_BYTES, Response};
+use coracle_server::{Handle, HostNode, Submission, Submitted, View};
+use coracle_store::Store;
+use coracle_store::mvcc::Command;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::Options;
+use crate::error::{self, Error, Result};
+use crate::messages::ResponseHeader;
+use crate::watch::Feed;
+
+/// The state that all connections share.
+pub struct Member {
+    pub handle: Handle<Store>,
+    pub options: Options,
+    /// `None` until the member's loop runs.
+    view: watch::Receiver<Option<View>>,
+    /// Whether no leader has been known for three election timeouts.
+    pub is_leaderless: watch::Sender<bool>,
+    /// Exists while there are watch streams.
+    pub feed: Mutex<Weak<Feed>>,
+}
+
+impl Member {
+    pub fn new(handle: Handle<Store>, options: Options) -> Self {
+        let (views, view) = watch::channel(None);
+        handle.watch(move |view| drop(views.send_replace(Some(view.clone()))));
+        let is_leaderless = watch::Sender::new(false);
+        Self { handle, options, view, is_leaderless, feed: Mutex::default() }
+    }
+
+    /// Keeps `is_leaderless` current until the member stops.
+    pub async fn track_leader(self: Arc<Self>) {
+        let (mut view, patience) = (self.view.clone(), 3 * self.options.election_timeout);
+        while view.wait_for(|view| !has_leader(view.as_ref())).await.is_ok() {
+            if timeout(patience, view.wait_for(|view| has_leader(view.as_ref()))).await.is_err() {
+                self.is_leaderless.send_replace(true);
+            }
+            if view.wait_for(|view| has_leader(view.as_ref())).await.is_err() {
+                break;
+            }
+            self.is_leaderless.send_replace(false);
+        }
+        self.is_leaderless.send_replace(true);
+    }
+
+    pub fn has_leader(&self) -> bool {
+        has_leader(self.view.borrow().as_ref())
+    }
+
+    pub fn header(&self, epoch: Epoch, revision: u64) -> ResponseHeader {
+        let view = self.view.borrow();
+        let (member_id, raft_term) =
+            view.as_ref().map_or((0, 0), |view| (member_id(view.member.id), view.term.0));
+        ResponseHeader { cluster_id: epoch.0, member_id, revision, raft_term }
+    }
+
+    /// Calls a function with the node as it is, without asking the cluster.
+    pub async fn look<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&HostNode<Store>) -> T + Send + 'static,
+    ) -> Result<(T, ResponseHeader)> {
+        let pending = self.handle.begin_look(|node| (look(node), position(node)));
+        let (result, (epoch, revision)) = pending.await.map_err(|_| error::STOPPED)?;
+        Ok((result, self.header(epoch, revision)))
+    }
+
+    /// A linearizable read. A watch can start at the revision in its header, as Patroni's do.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Store) -> T + Clone + Send + 'static,
+    ) -> Result<(T, ResponseHeader)> {
+        for _ in 0..3 {
+            let look = look.clone();
+            let pending = self.handle.begin_read_node_within(TIMEOUT, |node| {
+                node.machine().has_revisions().then(|| (look(node.machine()), position(node)))
+            });
+            if let Some((result, (epoch, revision))) = pending.await? {
+                return Ok((result, self.header(epoch, revision)));
+            }
+            self.commit(Command::Run { tag: 0, steps: Vec::new() }.encode()).await?;
+        }
+        Err(error::NO_LEADER)
+    }
+
+    /// Commits an encoded command. A refusal by the store is an error.
+    pub async fn commit(&self, command: Vec<u8>) -> Result<(Response, ResponseHeader)> {
+        let bytes = command.len();
+        match self.handle.submit(Submission::new(command).within(TIMEOUT)).await? {
+            Submitted::Applied { response: Response::Refused(refusal), .. } => Err(refusal.into()),
+            Submitted::Applied { epoch, entry, response } => {
+                Ok((response, self.header(epoch, entry.index.0)))
+            }
+            Submitted::TooLong { .. } if bytes > MAX_VALUE_BYTES => Err(error::TOO_LARGE),
+            Submitted::TooLong { limit } => Err(Error::invalid(format!(
+                "coracle: the request has {bytes} bytes, and the cluster takes {limit}: see \
+                 --command-bytes and `coracle status`"
+            ))),
+            Submitted::NotUnderstood => Err(Error::new(Code::FailedPrecondition, NOT_CAPABLE)),
+            Submitted::Unknown { failure, .. } => Err(failure.into()),
+            _ => Err(error::TIMED_OUT),
+        }
+    }
+}
+
+/// The epoch and the revision of a node.
+pub fn position(node: &HostNode<Store>) -> (Epoch, u64) {
+    (node.raft().hard_state().epoch, node.machine().version())
+}
+
+/// To etcd's clients, zero means no member.
+pub fn member_id(id: coracle::NodeId) -> u64 {
+    if id.0 == 0 { 1 << 32 } else { id.0.into() }
+}
+
+pub fn random() -> Result<u64> {
+    getrandom::u64().map_err(|error| Error::new(Code::Internal, format!("coracle: {error}")))
+}
+
+fn has_leader(view: Option<&View>) -> bool {
+    view.is_some_and(|view| view.leader.is_some())
+}
+
+/// How long a request waits for the cluster.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
+
+const NOT_CAPABLE: &str = "coracle: etcd's API needs this version on all servers (`coracle status` \
+    names one that lacks it), no board as a full member, and a store of at least 4,096 keys or 1 MiB";

@@ -1,0 +1,246 @@
+//! The methods of the API, independent of the transport.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_http::{Peer, Reservation};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use prost::Message;
+use tokio::select;
+
+use crate::error::{self, Error, Result};
+use crate::json::Json;
+use crate::member::Member;
+use crate::messages::{AuthenticateRequest, AuthenticateResponse, Empty};
+use crate::watch;
+
+/// A stream of encoded messages.
+pub type Messages = BoxStream<'static, Result<Bytes>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Protobuf,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    Unary(Unary),
+    Streaming(Streaming),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unary {
+    Range,
+    Put,
+    DeleteRange,
+    Txn,
+    Compact,
+    Grant,
+    Revoke,
+    TimeToLive,
+    Leases,
+    MemberList,
+    Status,
+    Alarm,
+    Defragment,
+    Authenticate,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Streaming {
+    Watch,
+    KeepAlive,
+}
+
+/// One call of a method.
+#[derive(Clone)]
+pub struct Call {
+    pub member: Arc<Member>,
+    pub peer: Arc<Peer>,
+    pub format: Format,
+    /// Whether the client would rather fail than wait at a member without a leader.
+    pub needs_leader: bool,
+}
+
+impl Method {
+    /// Finds a method by its gRPC path, or by its JSON path after `/v3/`.
+    pub fn at(path: &str) -> Result<Self> {
+        Ok(Self::Unary(match path.strip_prefix("/etcdserverpb.").unwrap_or(path) {
+            "KV/Range" | "kv/range" => Unary::Range,
+            "KV/Put" | "kv/put" => Unary::Put,
+            "KV/DeleteRange" | "kv/deleterange" => Unary::DeleteRange,
+            "KV/Txn" | "kv/txn" => Unary::Txn,
+            "KV/Compact" | "kv/compaction" => Unary::Compact,
+            "Lease/LeaseGrant" | "lease/grant" => Unary::Grant,
+            "Lease/LeaseRevoke" | "lease/revoke" | "kv/lease/revoke" => Unary::Revoke,
+            "Lease/LeaseTimeToLive" | "lease/timetolive" | "kv/lease/timetolive" => {
+                Unary::TimeToLive
+            }
+            "Lease/LeaseLeases" | "lease/leases" | "kv/lease/leases" => Unary::Leases,
+            "Cluster/MemberList" | "cluster/member/list" => Unary::MemberList,
+            "Maintenance/Status" | "maintenance/status" => Unary::Status,
+            "Maintenance/Alarm" | "maintenance/alarm" => Unary::Alarm,
+            "Maintenance/Defragment" | "maintenance/defragment" => Unary::Defragment,
+            "Auth/Authenticate" | "auth/authenticate" => Unary::Authenticate,
+            "Watch/Watch" | "watch" => return Ok(Self::Streaming(Streaming::Watch)),
+            "Lease/LeaseKeepAlive" | "lease/keepalive" => {
+                return Ok(Self::Streaming(Streaming::KeepAlive));
+            }
+            other => return Err(unsupported(other)),
+        }))
+    }
+
+    /// Patroni 3.0 asks for the member list before it authenticates.
+    pub const fn is_public(self) -> bool {
+        matches!(self, Self::Unary(Unary::MemberList | Unary::Authenticate))
+    }
+}
+
+impl Call {
+    /// Returns the response, with the memory that is reserved for it.
+    pub async fn unary(&self, method: Unary, request: Bytes) -> Result<(Bytes, Reservation)> {
+        let (member, format) = (&self.member, self.format);
+        macro_rules! call {
+            ($to:ident.$handler:ident) => {
+                Box::new($to.$handler(format.decode(request)?).await?)
+            };
+        }
+        let response: Box<dyn Encode> = match method {
+            Unary::Range => call!(member.range),
+            Unary::Put => call!(member.put),
+            Unary::DeleteRange => call!(member.delete_range),
+            Unary::Txn => call!(member.txn),
+            Unary::Compact => call!(member.compact),
+            Unary::Grant => call!(member.grant),
+            Unary::Revoke => call!(member.revoke),
+            Unary::TimeToLive => call!(member.time_to_live),
+            Unary::Leases => call!(member.leases),
+            Unary::MemberList => call!(member.member_list),
+            Unary::Status => call!(member.status),
+            Unary::Alarm => call!(member.alarm),
+            Unary::Defragment => call!(member.defragment),
+            Unary::Authenticate => call!(self.authenticate),
+        };
+        // Until it is encoded, a response shares its values with the store.
+        let bytes = response.bytes(format);
+        if bytes > MAX_RESPONSE_BYTES {
+            let why = "coracle: the request took effect, but its response exceeds 1 GiB";
+            return Err(Error::new(tonic::Code::ResourceExhausted, why));
+        }
+        let reservation = self.peer.reserve(bytes).await.ok_or(error::TIMED_OUT)?;
+        Ok((response.encode_as(format), reservation))
+    }
+
+    /// Serves a stream, which ends with an error if the node stops or lacks a needed leader.
+    pub fn streaming(self, method: Streaming, requests: Messages) -> Messages {
+        let (member, format) = (Arc::clone(&self.member), self.format);
+        let responses = match method {
+            Streaming::Watch => {
+                let requests = requests.map(move |request| format.decode(request?));
+                let encode = move |response: crate::messages::WatchResponse| {
+                    // Patroni 3.0 ignores a cancellation, and would keep its stale cache.
+                    let is_last = format == Format::Json && response.compact_revision > 0;
+                    let messages = [Some(Ok(response.encode_as(format)))];
+                    messages.into_iter().chain(is_last.then_some(None)).collect()
+                };
+                let messages = watch::serve(member, requests.boxed()).flat_map(move |response| {
+                    stream::iter(response.map_or_else(|error| vec![Some(Err(error))], encode))
+                });
+                messages.scan((), |(), message| std::future::ready(message)).boxed()
+            }
+            Streaming::KeepAlive => {
+                let renew = move |request: Result<Bytes>| {
+                    let member = Arc::clone(&member);
+                    async move {
+                        Ok(member.keep_alive(format.decode(request?)?).await?.encode_as(format))
+                    }
+                };
+                requests.map(renew).buffered(CONCURRENT_RENEWALS).boxed()
+            }
+        };
+        let next = |(call, mut responses): (Self, Messages)| async move {
+            let mut is_leaderless = call.member.is_leaderless.subscribe();
+            let response = select! {
+                biased;
+                () = call.peer.ended() => Err(error::STOPPED),
+                _ = is_leaderless.wait_for(|it| *it), if call.needs_leader => Err(error::NO_LEADER),
+                response = responses.next() => response.transpose(),
+            };
+            Ok(response?.map(|response| (response, (call, responses))))
+        };
+        stream::try_unfold((self, responses), next).boxed()
+    }
+
+    /// Any user's password is a token of the HTTP API, which then also serves as etcd's token.
+    async fn authenticate(&self, request: AuthenticateRequest) -> Result<AuthenticateResponse> {
+        if !self.peer.needs_token() {
+            return Err(error::NO_AUTHENTICATION);
+        }
+        if !self.peer.accepts(&request.password) {
+            return Err(error::WRONG_PASSWORD);
+        }
+        let header = self.member.status(Empty {}).await?.header;
+        Ok(AuthenticateResponse { header, token: request.password })
+    }
+}
+
+impl Format {
+    fn decode<T: Message + Json + Default>(self, bytes: Bytes) -> Result<T> {
+        match self {
+            Self::Protobuf => T::decode(bytes).map_err(Error::invalid),
+            Self::Json if bytes.trim_ascii().is_empty() => Ok(T::default()),
+            Self::Json => {
+                let value = serde_json::from_slice(&bytes).map_err(Error::invalid)?;
+                T::read(&value, &[]).map_err(Error::invalid)
+            }
+        }
+    }
+}
+
+trait Encode: Send {
+    /// Roughly its encoded size.
+    fn bytes(&self, format: Format) -> usize;
+    fn encode_as(&self, format: Format) -> Bytes;
+}
+
+impl<T: Message + Json> Encode for T {
+    fn bytes(&self, format: Format) -> usize {
+        self.encoded_len() * if format == Format::Json { 2 } else { 1 }
+    }
+
+    fn encode_as(&self, format: Format) -> Bytes {
+        if format == Format::Protobuf {
+            return self.encode_to_vec().into();
+        }
+        let mut out = String::with_capacity(256);
+        self.write(&mut out, &[]);
+        out.into()
+    }
+}
+
+/// Names coracle's way for a method that it lacks.
+fn unsupported(path: &str) -> Error {
+    const WAYS: [(&str, &str); 8] = [
+        (
+            "auth/",
+            "there are no users or roles: use a token of the HTTP API as any user's password",
+        ),
+        ("member", "change members with `coracle member`"),
+        ("snapshot", "take backups with `coracle backup`"),
+        ("hash", "members compare their states themselves: see `coracle status`"),
+        ("leader", "move the leadership with `coracle transfer`"),
+        ("lock", "use your client library's lock, `etcdctl lock` or `coracle hold`"),
+        ("election", "use your client library's election, `etcdctl elect` or `coracle hold`"),
+        ("/v2", "only etcd's v3 API is served: configure the client for it (`etcd3` in Patroni)"),
+    ];
+    let lower = path.to_ascii_lowercase();
+    let way = WAYS.iter().rev().find(|(word, _)| lower.contains(word));
+    let way = way.map_or("etcd's v3 API has no such method here", |(_, way)| way);
+    Error::unsupported(&format!("{} is not supported: {way}", path.escape_debug()))
+}
+
+/// The longest request on a stream.
+pub const MAX_STREAMED_BYTES: usize = 16 << 10;
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
+const CONCURRENT_RENEWALS: usize = 32;

@@ -1,0 +1,77 @@
+//! Serves etcd's API beside a node.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clap::Args;
+use coracle::Timing;
+use coracle_etcd::Options;
+use coracle_http::Gateway;
+use coracle_server::{Roster, Steps};
+use coracle_store::Store;
+
+use crate::http::{LISTENERS, ending_with_the_node};
+use crate::node::NodeArguments;
+
+/// The address of etcd's API.
+#[derive(Args)]
+pub struct EtcdArguments {
+    /// Serve etcd's v3 API, over gRPC and JSON, at this address
+    ///
+    /// It uses the tokens and the certificate of --http: a token is the password of any user. It
+    /// raises the cluster to level 3, so upgrade all members first.
+    #[arg(long, value_name = "HOST:PORT", group = LISTENERS)]
+    etcd: Option<String>,
+    /// The URL that clients find in etcd's member list [default: from --etcd, or the node's address]
+    #[arg(long, value_name = "URL", requires = "etcd", value_parser = parse_url)]
+    etcd_url: Option<String>,
+}
+
+impl EtcdArguments {
+    /// Whether `--etcd` was given.
+    pub const fn are_given(&self) -> bool {
+        self.etcd.is_some()
+    }
+}
+
+/// Starts the API if `--etcd` was given. It runs until it is dropped.
+///
+/// # Errors
+/// As for `--http`, and if the address at which clients reach this node is unknown.
+pub fn start(
+    arguments: &NodeArguments,
+    steps: &Steps<Store>,
+    roster: &Roster,
+    timing: Timing,
+) -> io::Result<Option<Gateway>> {
+    let EtcdArguments { etcd: Some(address), etcd_url } = &arguments.etcd else { return Ok(None) };
+    let staleness = Some(steps.staleness().clone());
+    let settings = arguments.http.settings("--etcd", address, staleness, arguments.listeners())?;
+    let url = if let Some(url) = etcd_url {
+        url.clone()
+    } else {
+        let node = arguments.advertised(roster)?.or_else(|| specific(roster.listen));
+        let named = if specific(settings.listen).is_some() { Some(address.clone()) } else { node };
+        let named = named.ok_or_else(|| {
+            let why = "clients need this node's address: add --etcd-url URL";
+            io::Error::other(format!("--etcd {address}: {why}"))
+        })?;
+        let host = named.trim().rsplit_once(':').map_or(&*named, |(host, _)| host);
+        let scheme = if settings.certificate.is_some() { "https" } else { "http" };
+        format!("{scheme}://{host}:{}", settings.listen.port())
+    };
+    let options = Options::new(url, Duration::from_micros(timing.election_max.0));
+    Ok(Some(ending_with_the_node(coracle_etcd::start(&settings, steps.handle(), options)?)))
+}
+
+fn specific(address: SocketAddr) -> Option<String> {
+    (!address.ip().is_unspecified()).then(|| address.to_string())
+}
+
+fn parse_url(text: &str) -> Result<String, &'static str> {
+    let url = text.trim_end_matches('/');
+    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
+    let is_valid = rest.is_some_and(|it| it.contains(':') && !it.contains(['/', ',', ' ']));
+    is_valid.then(|| url.to_owned()).ok_or("it must be one URL, such as http://db1:2379")
+}
