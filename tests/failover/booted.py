@@ -21,6 +21,8 @@ class Booted(Machine):
     """A machine that systemd runs, with a copy of `files`."""
 
     files: pathlib.Path
+    # Further options of systemd-nspawn, from the next boot on.
+    options = ""
 
     def first_process(self) -> list[str]:
         root, upper, work = (self.folder / name for name in ("root", "upper", "work"))
@@ -35,7 +37,7 @@ class Booted(Machine):
             for group in {groups}; do mkdir $group && echo $$ >$group/cgroup.procs || exit; done
             exec systemd-nspawn --directory={root} --machine=machine-{self.place} \\
                 --network-namespace-path=/run/netns/{self.network} --console=pipe \\
-                --capability=CAP_NET_ADMIN --register=no --keep-unit --resolv-conf=off \\
+                --capability=CAP_NET_ADMIN --register=no --keep-unit --resolv-conf=off {self.options} \\
                 --boot -- --unit=multi-user.target"""
         return ["sh", "-c", command]
 

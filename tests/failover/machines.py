@@ -12,7 +12,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
 
@@ -198,6 +198,27 @@ def machines(count: int, kind: type[AnyMachine]) -> Iterator[list[AnyMachine]]:
             machine.remove()
         _ip("netns", "del", f"{network}-switch")
         shutil.rmtree(folder)
+
+
+def memory(processes: Iterable[int]) -> int:
+    """Bytes of memory of these processes. Pages of a file count once, however many use them."""
+    own, files = 0, collections.defaultdict[str, int](int)
+    for process in processes:
+        file, mapped = "", collections.Counter[str]()
+        for line in pathlib.Path(f"/proc/{process}/smaps").read_text().splitlines():
+            words = line.split()
+            if not words[0].endswith(":"):
+                file = words[5] if len(words) > 5 and words[5].startswith("/") else ""
+            elif words[0] == "Rss:":
+                mapped[file] += int(words[1])
+            elif words[0] == "Anonymous:" and file:
+                # What a process has written to is no longer the file's.
+                mapped[file] -= int(words[1])
+                own += int(words[1])
+        own += mapped.pop("", 0)
+        for file, size in mapped.items():
+            files[file] = max(files[file], size)
+    return (own + sum(files.values())) * 1024
 
 
 def until(is_so: Callable[[], bool], what: str, seconds: float = 60, pause: float = 0.002) -> None:

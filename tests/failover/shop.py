@@ -7,11 +7,13 @@ import contextlib
 import ctypes
 import os
 import pathlib
+import random
 import socket
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import TypeVar
 
 from booted import Booted, debians
 from machines import until
@@ -29,16 +31,28 @@ class Failure(Exception):
 class Shop:
     """The machines, and what is active on them."""
 
+    unit = UNIT
+    slice = "system.slice"
+    packages: tuple[str, ...] = ("nginx-light",)
+
     def __init__(self, made: list[Booted]) -> None:
         self.machines, self.servers = made, made[:2]
         self.switch = made[0].network.rpartition("-")[0] + "-switch"
         self.overlaps: list[str] = []
         self.samples = 0
+        # The server whose systemd the last fault has stopped.
+        self.hung: Booted | None = None
         # The time of each answer that the client got, and the server that gave it.
         self.answers: list[tuple[float, str]] = []
         self.is_asking = threading.Event()
         self.is_over = threading.Event()
         self._groups: dict[int, pathlib.Path] = {}
+
+    def prepare(self, machine: Booted) -> None:
+        """Makes the service answer with its machine's name."""
+        site = "server { listen 80; listen [::]:80; return 200 $hostname; }\n"
+        machine.write("/etc/nginx/sites-available/default", site)
+        done(machine, "systemctl", "stop", UNIT)
 
     def add(self, *options: str) -> None:
         for server in self.servers:
@@ -61,13 +75,17 @@ class Shop:
         return (first, second) if self.has_unit(first) else (second, first)
 
     def has_unit(self, server: Booted) -> bool:
+        return bool(self.members(server))
+
+    def members(self, server: Booted) -> list[str]:
+        """The ids of the unit's processes."""
         if server.place not in self._groups:
             tops = [top for top in server.groups() if top.exists()]
-            found = [it for top in tops for it in top.glob("**/system.slice")]
+            found = [it for top in tops for it in top.glob(f"**/{self.slice}")]
             if not found:
-                return False
-            self._groups[server.place] = found[0] / UNIT / "cgroup.procs"
-        return read(self._groups[server.place]) != ""
+                return []
+            self._groups[server.place] = found[0] / self.unit / "cgroup.procs"
+        return read(self._groups[server.place]).split()
 
     def addresses(self, server: Booted) -> list[str]:
         """The virtual addresses of a server that is switched on."""
@@ -77,7 +95,7 @@ class Shop:
         return [V4] * v4 + [V6] * v6
 
     def active(self, server: Booted) -> list[str]:
-        return [UNIT] * self.has_unit(server) + self.addresses(server)
+        return [self.unit] * self.has_unit(server) + self.addresses(server)
 
     def judge(self) -> None:
         """Looks at one server, the other, and the first again: a handover is no overlap."""
@@ -111,6 +129,29 @@ class Shop:
             finally:
                 enter(own.fileno())
 
+    def gap(self, holder: Booted, standby: Booted, fault: Callable[[], object]) -> float:
+        """The time between the last answer of one server and the first of the other."""
+        self.answers.clear()
+        self.is_asking.set()
+        until(lambda: bool(self.answers), "answer")
+        time.sleep(random.random())
+        fault()
+        until(lambda: self.answers[-1][1] == name(standby), "answer from the standby", pause=0.05)
+        self.is_asking.clear()
+        first = min(at for at, server in self.answers if server == name(standby))
+        return first - max(at for at, server in self.answers if server == name(holder) and at < first)
+
+    def forget_failures(self) -> None:
+        """Ends the backoff, which otherwise grows to a minute."""
+        for server in self.servers:
+            if f"{name(server)}: failed" in self.listing():
+                done(server, "systemctl", "restart", "coracle-service@shop")
+
+    def partition(self, server: Booted) -> Callable[[], object]:
+        """Cuts a server off, although it keeps its carrier. Returns what ends that."""
+        self.link("link", "set", f"m{server.place}", "nomaster")
+        return lambda: self.link("link", "set", f"m{server.place}", "master", "switch")
+
     def link(self, *words: str) -> None:
         subprocess.run(["ip", "-n", self.switch, *words], check=True)
 
@@ -124,39 +165,45 @@ class Shop:
         server.join()
 
 
+AnyShop = TypeVar("AnyShop", bound=Shop)
+
+
 @contextlib.contextmanager
-def shop(program: pathlib.Path | None, heartbeat: str | None = None) -> Iterator[Shop]:
+def shop(kind: type[AnyShop], program: pathlib.Path | None) -> Iterator[AnyShop]:
     """A new cluster without services. Fails at the end if the judge has seen an overlap."""
-    with debians(3, "iproute2", "nginx-light", program=program) as made:
-        it = Shop(made)
-        it.link("address", "add", "10.0.0.200/24", "dev", "switch")
-        it.link("address", "add", "fd00::200/64", "dev", "switch", "nodad")
+    with watched(kind, program) as it:
         invitation = ""
-        for machine in made:
-            configure_ipv6(machine)
-            site = "server { listen 80; listen [::]:80; return 200 $hostname; }\n"
-            machine.write("/etc/nginx/sites-available/default", site)
-            done(machine, "systemctl", "stop", UNIT)
+        for machine in it.machines:
             if not program:
                 done(machine, "sh", "-c", "dpkg --install /home/pi/coracle_*.deb")
-            if machine is made[0]:
+            if machine is it.machines[0]:
                 invitation = done(machine, "coracle", "init").strip()
             else:
                 join = "coracle join" if machine in it.servers else "coracle join --witness"
                 done(machine, "sh", "-c", f"echo {invitation} | {join}")
-        for machine in made if heartbeat else []:
-            done(machine, "sed", "-i", f'/^.node.$/a heartbeat = "{heartbeat}"', "/etc/coracle/coracle.toml")
-            done(machine, "systemctl", "restart", "coracle")
+        try:
+            yield it
+            want(not it.overlaps, f"active on both servers in {len(it.overlaps)} samples: {it.overlaps[:1]}")
+        except (Failure, TimeoutError):
+            print(it.listing(), *(server.logs() for server in it.servers), sep="\n")
+            raise
+
+
+@contextlib.contextmanager
+def watched(kind: type[AnyShop], program: pathlib.Path | None = None) -> Iterator[AnyShop]:
+    """Machines on which the service is installed and stopped, with the judge and the client."""
+    with debians(3, "iproute2", *kind.packages, program=program) as made:
+        it = kind(made)
+        it.link("address", "add", "10.0.0.200/24", "dev", "switch")
+        it.link("address", "add", "fd00::200/64", "dev", "switch", "nodad")
+        for machine in made:
+            configure_ipv6(machine)
+            it.prepare(machine)
         threads = [threading.Thread(target=work) for work in (it.judge, it.client)]
         for thread in threads:
             thread.start()
         try:
             yield it
-            if it.overlaps:
-                raise Failure(f"active on both servers in {len(it.overlaps)} samples: {it.overlaps[0]}")
-        except (Failure, TimeoutError):
-            print(it.listing(), *(server.logs() for server in it.servers), sep="\n")
-            raise
         finally:
             it.is_over.set()
             for thread in threads:
@@ -175,6 +222,11 @@ def done(machine: Booted, *command: str) -> str:
     if ran.returncode != 0:
         raise Failure(f"{name(machine)}: {' '.join(command)}: {ran.stdout}{ran.stderr}")
     return ran.stdout
+
+
+def want(is_so: bool, otherwise: str) -> None:
+    if not is_so:
+        raise Failure(otherwise)
 
 
 def name(machine: Booted) -> str:

@@ -1,0 +1,74 @@
+"""Upgrades, removes and purges the Debian package while a service runs."""
+
+import itertools
+import time
+
+from booted import Booted
+from machines import until
+from shop import RESOURCES, Shop, done, name, processes, want
+
+# The same files, under a higher version.
+NEWER = """
+    dpkg-deb --raw-extract /home/pi/coracle_*.deb /root/newer &&
+    sed -i 's/^Version: .*/&+1/' /root/newer/DEBIAN/control &&
+    dpkg-deb -Znone --build /root/newer /root/newer.deb"""
+# Well below the lock's timeout.
+PROMPT = 1.5
+
+
+def package(it: Shop) -> None:
+    it.add(*RESOURCES, "--check", "http://localhost/")
+    for server in it.servers:
+        done(server, "coracle", "service", "add", "worker", "--", "sleep", "999")
+    upgrade(it)
+    removed = remove(it)
+    done(removed, "dpkg", "--install", "/root/newer.deb")
+    it.settle()
+    print("a package that is installed again starts its node and agents", flush=True)
+
+    _, standby = it.settle()
+    said = done(standby, "sh", "-c", "dpkg --purge coracle 2>&1")
+    want("systemctl disable nginx.service" in said, f"no warning that nginx may start:\n{said}")
+    left = done(standby, "find", "/etc", "/var/lib", "-name", "*coracle*")
+    want(not left, f"purging has left\n{left}")
+    print("a purge leaves nothing, and names the units that are unguarded")
+
+
+def upgrade(it: Shop) -> None:
+    holder, standby = it.settle()
+
+    def running() -> list[int]:
+        return [pid for server in it.servers for pid in processes(server, "nginx: master", "sleep 999")]
+
+    before = running()
+    it.answers.clear()
+    it.is_asking.set()
+    for machine in (it.machines[2], standby, holder):
+        node = processes(machine, "coracle node")
+        done(machine, "sh", "-c", NEWER)
+        done(machine, "dpkg", "--install", "/root/newer.deb")
+        want(processes(machine, "coracle node") not in ([], node), "the node was not restarted")
+    # By then a lock that is not renewed has expired.
+    time.sleep(3)
+    it.is_asking.clear()
+    want(running() == before, "an upgrade has stopped a service")
+    pause = max(b - a for (a, _), (b, _) in itertools.pairwise(it.answers))
+    want(pause < PROMPT, f"no answer for {pause:.2f} s")
+    # The agents' program is deleted now, and they must still start their guards.
+    for service in ("shop", "worker") * 2:
+        done(holder, "coracle", "service", "move", service)
+    print(f"an upgrade keeps the services running; the longest pause was {pause:.2f} s", flush=True)
+
+
+def remove(it: Shop) -> Booted:
+    holder, standby = it.settle()
+    gap = it.gap(holder, standby, lambda: done(holder, "dpkg", "--remove", "coracle"))
+    want(gap < PROMPT, f"the handover took {gap:.2f} s")
+    until(lambda: f"{name(holder)}: shut down" in it.listing(), "reason for the move", pause=0.2)
+    it.power_off(holder)
+    it.power_on(holder)
+    want(not it.active(holder), "the unit has started at boot")
+    said = done(holder, "journalctl", "--no-pager", "--unit=coracle-service@*")
+    want("203/EXEC" not in said, "systemd keeps starting an agent without its program")
+    print(f"a removal hands over in {gap:.2f} s, and the unit stays guarded", flush=True)
+    return holder
