@@ -1,1 +1,215 @@
+use std::collections::BTreeMap;
 
+use coracle::{Full, Index, Moment, Sink, StateMachine, Time};
+use coracle_machines::store::{self, Answer, Capacity, Life, List, Query, Response};
+use coracle_machines::{Number, Refusal};
+use proptest::prelude::*;
+
+use super::*;
+use crate::{Change, STANDARD_CAPACITY, Store, direct};
+
+fn new() -> Store {
+    Store::new(Number::ZERO, STANDARD_CAPACITY)
+}
+
+/// Applies an encoded command as the next entry, one millisecond later.
+fn apply(store: &mut Store, command: &[u8]) -> Response {
+    let index = store.version() + 1;
+    store.advance(Moment { index: Index(index), time: Time(index), level: 3 });
+    store.apply(postcard::from_bytes(command).unwrap())
+}
+
+fn run(store: &mut Store, steps: Vec<Step<'_>>) -> Result<Vec<Outcome>, Refusal> {
+    let receipt = Receipt::default();
+    store.expect(7, &receipt);
+    match apply(store, &Command::Run { tag: 7, steps }.encode()) {
+        Response::Refused(refusal) => Err(refusal),
+        _ => Ok(receipt.get().unwrap().clone()),
+    }
+}
+
+fn native(store: &mut Store, change: &Change) {
+    apply(store, &direct::encode_change(change, None).unwrap());
+}
+
+fn put<'a>(key: &'a str, value: &'a str, lease: i64) -> Step<'a> {
+    Step::Put { key: key.as_bytes(), value: Some(value.as_bytes()), lease: Some(lease) }
+}
+
+fn all(view: &View) -> Vec<Item> {
+    view.items(&KeyRange::ALL).collect()
+}
+
+fn snapshot(store: &Store) -> Vec<u8> {
+    struct Buffer(Vec<u8>);
+    impl Sink for Buffer {
+        fn write(&mut self, bytes: &[u8]) -> Result<(), Full> {
+            self.0.extend(bytes);
+            Ok(())
+        }
+    }
+    let mut buffer = Buffer(Vec::new());
+    store.snapshot(&mut buffer).unwrap();
+    buffer.0
+}
+
+fn restored(store: &Store) -> Store {
+    let mut other = new();
+    other.era_mut().unwrap().resume(store.now());
+    other.restore(&mut &snapshot(store)[..]).unwrap();
+    other
+}
+
+proptest! {
+    #![proptest_config(crate::seeded(48))]
+
+    /// Native commands, expiry and leases are mixed in, since they share the keys.
+    #[test]
+    fn earlier_revisions_and_events_agree_with_what_was_seen(
+        script in prop::collection::vec((0..9_u8, "[a-d]", "[a-e]"), 1..60),
+    ) {
+        let mut store = new();
+        run(&mut store, Vec::new()).unwrap();
+        let mut seen = vec![Vec::new(), Vec::new()];
+        for (kind, key, other) in &script {
+            let range = KeyRange { start: key.clone().into(), end: Some(other.clone().into()) };
+            match kind {
+                0 | 1 => drop(run(&mut store, vec![put(key, other, i64::from(*kind))])),
+                2 => drop(run(&mut store, vec![Step::Delete(range), put(other, key, 0)])),
+                3 => drop(apply(&mut store, &Command::Grant { id: 1, span: MIN_SPAN }.encode())),
+                4 => drop(apply(&mut store, &encode_release(1))),
+                5 => native(&mut store, &Change::new().set(&**key, "x").set(&**other, "y")),
+                6 => native(&mut store, &Change::new().set("\0hidden", &**key)),
+                7 => {
+                    let set = direct::encode_set(key.as_bytes(), b"t", Life::Span(1), &[], None);
+                    apply(&mut store, &set.unwrap());
+                }
+                _ => drop(run(&mut store, vec![put(key, "undone", 0), put(other, "", 99)])),
+            }
+            seen.push(all(&store.view()));
+        }
+        prop_assert!(seen.iter().flatten().all(|item| *item.value != *b"undone" && item.key[0] != 0));
+        let (mut copy, mut from) = (BTreeMap::new(), 1);
+        while from <= store.version() {
+            let (revisions, next) = store.revisions(&KeyRange::ALL, (from, u64::MAX), 300).unwrap();
+            for Revision { number, updates } in revisions {
+                for Update { key, before, after } in updates {
+                    prop_assert_eq!(copy.remove(&key), before);
+                    copy.extend(after.map(|item| (key, item)));
+                }
+                prop_assert!(copy.values().eq(&seen[usize::try_from(number).unwrap()]));
+            }
+            from = next;
+        }
+        prop_assert!(copy.values().eq(seen.last().unwrap()));
+        for (revision, items) in (0..).zip(&seen).skip(1) {
+            prop_assert_eq!(&all(&store.past(&KeyRange::ALL, revision).unwrap().view()), items);
+        }
+        prop_assert_eq!(all(&restored(&store).view()), all(&store.view()));
+        prop_assert_eq!(snapshot(&restored(&store)), snapshot(&store));
+    }
+
+    #[test]
+    fn any_body_is_applied_or_refused(body in prop::collection::vec(0..6_u8, 0..24)) {
+        let mut store = new();
+        run(&mut store, vec![put("\u{1}", "", 0)]).unwrap();
+        let before = all(&store.view());
+        let response = apply(&mut store, &crate::client::encode(&store::Command::Mvcc(&body)));
+        prop_assert!(!matches!(response, Response::Refused(_)) || all(&store.view()) == before);
+        prop_assert_eq!(snapshot(&restored(&store)), snapshot(&store));
+    }
+}
+
+#[test]
+fn keys_are_tracked_from_the_first_command_on_every_member_alike() {
+    let mut store = new();
+    (0..3).for_each(|_| native(&mut store, &Change::new().set("a", "old")));
+    assert_eq!((snapshot(&store)[0], store.has_revisions()), (3, false));
+    let mut other = restored(&store);
+    for store in [&mut store, &mut other] {
+        run(store, vec![put("a", "new", 0)]).unwrap();
+        native(store, &Change::new().set("a", "newer"));
+        let [Item { created, modified, count, .. }] = all(&store.view())[..] else { panic!() };
+        assert_eq!((created, modified, count, store.has_revisions()), (3, 5, 3, true));
+        assert_eq!(store.past(&KeyRange::ALL, 2).err(), Some(RevisionError::Compacted(4)));
+    }
+    let bytes = snapshot(&store);
+    assert_eq!((bytes[0], &bytes), (4, &snapshot(&other)));
+    assert!((0..bytes.len()).all(|length| new().restore(&mut &bytes[..length]).is_err()));
+}
+
+#[test]
+fn conditions_see_the_state_before_and_reads_see_earlier_writes() {
+    let mut store = new();
+    let (range, accepts) = (KeyRange::key(b"a"), [false, true, false]);
+    let compares = vec![Compare { range, target: Target::Count(0), accepts }];
+    let steps = vec![put("a", "1", 0), Step::If { compares, skip: usize::MAX }, Step::Read];
+    let outcomes = run(&mut store, steps.clone()).unwrap();
+    let [Outcome::Put(None), Outcome::Tested(true), Outcome::Read(view)] = &outcomes[..] else {
+        panic!("{outcomes:?}");
+    };
+    let outcomes = run(&mut store, steps).unwrap();
+    assert!(matches!(outcomes[..], [Outcome::Put(Some(_)), Outcome::Tested(false)]));
+    assert_eq!(all(view)[0].count, 1);
+}
+
+#[test]
+fn a_forgotten_revision_serves_only_if_its_range_has_not_changed() {
+    let mut store = new();
+    for key in ["quiet", "busy", "busy"] {
+        run(&mut store, vec![put(key, "", 0)]).unwrap();
+    }
+    let since = |store: &Store, key: &str| {
+        let found = store.revisions(&KeyRange::key(key.as_bytes()), (2, u64::MAX), usize::MAX);
+        found.map(|(revisions, _)| revisions.iter().map(|it| it.number).collect::<Vec<_>>())
+    };
+    let mut other = restored(&store);
+    assert!(!other.has_revisions());
+    run(&mut other, vec![put("quiet", "", 0), put("busy", "", 0)]).unwrap();
+    assert_eq!(since(&other, "quiet"), Ok(vec![4]));
+    assert_eq!(since(&other, "busy"), Err(RevisionError::Compacted(4)));
+    run(&mut store, vec![Step::Delete(KeyRange::key(b"quiet"))]).unwrap();
+    assert_eq!(since(&restored(&store), "quiet"), Err(RevisionError::Compacted(5)));
+}
+
+#[test]
+fn a_compaction_is_replicated_and_only_moves_forward() {
+    let mut store = new();
+    (0..3).for_each(|_| drop(run(&mut store, vec![put("a", "", 0)])));
+    let responses = [9, 2, 2].map(|it| apply(&mut store, &Command::Compact(it).encode()));
+    let refused = [Refusal::FutureRevision, Refusal::Compacted].map(Response::Refused);
+    assert_eq!(responses, [refused[0], Response::Done, refused[1]]);
+    let errors = [1, 2, 9].map(|revision| store.past(&KeyRange::ALL, revision).err());
+    assert_eq!(errors, [Some(RevisionError::Compacted(2)), None, Some(RevisionError::Future)]);
+    assert_eq!(apply(&mut restored(&store), &Command::Compact(1).encode()), refused[1]);
+}
+
+#[test]
+fn a_granted_lease_never_meets_one_that_is_named_after_its_entry() {
+    let mut store = new();
+    let grant = Command::Grant { id: 2, span: 5000 }.encode();
+    assert_eq!(apply(&mut store, &grant), Response::Done);
+    assert_eq!(
+        apply(&mut store, &direct::encode_lease(std::time::Duration::from_secs(9))),
+        Response::Done
+    );
+    assert_eq!(apply(&mut store, &grant), Response::Refused(Refusal::LeaseExists));
+    assert_eq!(apply(&mut store, &encode_release(i64::MIN + 2)), Response::Deleted(false));
+    let query: Query<crate::Key> = postcard::from_bytes(&encode_time_left(2)).unwrap();
+    assert!(Store::is_renewal(&query) && store.renew(&query, Time(4000)));
+    assert_eq!(store.query(&query), Answer::Lease(Some(5001)));
+    assert_eq!(apply(&mut store, &encode_release(2)), Response::Deleted(true));
+    assert_eq!((store.granted_leases().len(), store.records.leases().len()), (0, 1));
+}
+
+#[test]
+fn hidden_keys_are_out_of_reach_and_small_stores_refuse_everything() {
+    let mut store = new();
+    native(&mut store, &Change::new().set("\0lock\0a", "").set("a", ""));
+    assert_eq!(run(&mut store, vec![put("\0lock\0a", "", 0)]).err(), Some(Refusal::Malformed));
+    run(&mut store, vec![Step::Delete(KeyRange::ALL)]).unwrap();
+    assert_eq!(store.len(), 1);
+    let mut small = Store::new(Number::ZERO, Capacity { keys: 64, bytes: 4096 });
+    assert!(store.admits(&store::Command::Mvcc(&[])) && !small.admits(&store::Command::Mvcc(&[])));
+    assert!(small.admits(&store::Command::Confirm { leases: List::EMPTY }));
+}
