@@ -195,9 +195,10 @@ impl Stream {
         }
         match page {
             Ok((revisions, next)) => {
-                for revision in revisions {
-                    self.send(id, revision.number, &mut revision.updates.iter());
-                }
+                let mut updates = revisions
+                    .iter()
+                    .flat_map(|it| it.updates.iter().map(|update| (it.number, update)));
+                self.send(id, &mut updates);
                 self.behind = (next <= through).then_some((id, next, through));
             }
             Err(error) => {
@@ -222,30 +223,31 @@ impl Stream {
             return;
         }
         if let Some(updates) = updates {
-            return self.send(to.id, revision, &mut updates.iter().map(AsRef::as_ref));
+            return self.send(to.id, &mut updates.iter().map(|update| (revision, &**update)));
         }
         let subscription = self.subscribe(to.id, to.range.clone(), revision);
         self.watches.entry(to.id).and_modify(|watch| watch.subscription = subscription);
     }
 
-    /// Queues the events of one revision.
-    fn send(&mut self, id: i64, revision: u64, updates: &mut dyn Iterator<Item = &Update>) {
+    /// Queues the events of whole revisions as one response, or as its fragments.
+    fn send(&mut self, id: i64, updates: &mut dyn Iterator<Item = (u64, &Update)>) {
         let Some(Watch { request, .. }) = self.watches.get(&id) else { return };
-        let events = updates.map(|update| event(update, revision, request.prev_kv));
-        let (mut response, mut bytes) = (self.response(id, revision), 0);
+        let events = updates.map(|(revision, update)| event(update, revision, request.prev_kv));
         // Filters have the numbers of the events that they remove.
-        for event in events.filter(|event| !request.filters.contains(&event.kind)) {
+        let events: Vec<_> = events.filter(|it| !request.filters.contains(&it.kind)).collect();
+        let Some(last) = events.last().and_then(|event| event.kv.as_ref()) else { return };
+        let empty = self.response(id, last.mod_revision);
+        let (mut response, mut bytes) = (empty.clone(), 0);
+        for event in events {
             bytes += event.encoded_len();
             if request.fragment && bytes > PAGE_BYTES && !response.events.is_empty() {
-                let part = std::mem::replace(&mut response, self.response(id, revision));
+                let part = std::mem::replace(&mut response, empty.clone());
                 self.output.push_back(WatchResponse { fragment: true, ..part });
                 bytes = event.encoded_len();
             }
             response.events.push(event);
         }
-        if !response.events.is_empty() {
-            self.output.push_back(response);
-        }
+        self.output.push_back(response);
     }
 
     /// Returns whether any progress was due.
