@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coracle_server::{Failure, decode_token};
+use coracle_store::mvcc::{Command, Compare, KeyRange, Step, Target};
 use coracle_store::{Change, Client, StoreError, What, direct};
 
 use super::history::{Outcome, Read, Watched, WriteId};
@@ -48,6 +49,45 @@ pub(crate) fn write(
     }
     let result = commit(run, client, id, &change);
     run.sim.say(format_args!("write {id} to key {key}, expecting {expects:?}: {result:?}"));
+    result.map(|_| id)
+}
+
+/// Like [`write`], with the command that etcd's API uses.
+pub(crate) fn write_revision(
+    run: &Run,
+    client: &mut Client,
+    key: u8,
+    expects: Option<WriteId>,
+) -> Result<WriteId, StoreError> {
+    let id = run.history.borrow_mut().begin_write(key, expects);
+    let (name, expected, value) = (name(key), expects.map(value), value(id));
+    let (range, accepts) = (KeyRange::key(name.as_bytes()), [false, true, false]);
+    let compare =
+        expected.as_deref().map(|it| Compare { range, target: Target::Value(it), accepts });
+    let steps = vec![
+        Step::If { compares: Vec::from_iter(compare), skip: 2 },
+        Step::Put { key: name.as_bytes(), value: Some(&value), lease: Some(0) },
+        Step::Skip(1),
+        // A remote client has no receipt, so a refusal tells it that the condition failed.
+        Step::Put { key: b"missing", value: None, lease: None },
+    ];
+    let sent = client.session().change(&Command::Run { tag: 0, steps }.encode());
+    let result = sent
+        .map_err(StoreError::from)
+        .and_then(|(entry, response)| direct::applied(entry, response));
+    let outcome = match &result {
+        Ok(applied) => {
+            let (epoch, returned) = (client.epoch(), run.history.borrow_mut().moment());
+            Outcome::Applied {
+                epoch: epoch.expect("an answer has one"),
+                version: applied.version(),
+                returned,
+            }
+        }
+        Err(error) if error.is_unknown() => Outcome::Unknown,
+        Err(_) => Outcome::NothingHappened,
+    };
+    run.history.borrow_mut().end_write(id, outcome);
     result.map(|_| id)
 }
 
