@@ -19,6 +19,7 @@ use tokio::select;
 use tonic::Code;
 use tonic::body::Body;
 
+use crate::authority::Repaired;
 use crate::cluster::VERSION;
 use crate::error::{self, Error, Result};
 use crate::member::Member;
@@ -44,7 +45,8 @@ impl Protocol for Member {
             let service =
                 service_fn(move |request| answer(Arc::clone(&self), Arc::clone(&client), request));
             let builder = builder();
-            let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+            let mut connection =
+                pin!(builder.serve_connection(TokioIo::new(Repaired::new(stream)), service));
             let result = select! {
                 result = &mut connection => result,
                 () = peer.ended() => {

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
+mod authority;
 mod cluster;
 mod connection;
 mod error;
