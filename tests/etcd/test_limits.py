@@ -50,6 +50,7 @@ def test_a_stalled_watcher_catches_up(cluster):
         assert next(stalled).created
         put = rpc.KVStub(grpc.insecure_channel(f"{server.host}:{server.port}")).Put
         written = [put(rpc.PutRequest(key=b"k%d" % it, value=bytes(MIB // 4))).header.revision for it in range(52)]
-        assert [it.events[0].kv.mod_revision for it in islice(stalled, len(written))] == written
+        revisions = (event.kv.mod_revision for response in stalled for event in response.events)
+        assert list(islice(revisions, len(written))) == written
         latest = server.put("k")
-        assert next(stalled).events[0].kv.mod_revision == latest
+        assert next(revisions) == latest
