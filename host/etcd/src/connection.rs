@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_http::{Peer, Protocol, Stream};
-use futures_util::StreamExt as _;
-use http_body_util::{BodyExt as _, Full, StreamBody};
+use futures_util::stream::{self, StreamExt as _};
+use http_body_util::{Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::service::service_fn;
@@ -81,19 +81,12 @@ async fn answer(
     peer: Arc<Peer>,
     request: Request<Incoming>,
 ) -> std::result::Result<Response<Body>, Infallible> {
-    let (busy, headers) = (peer.busy(), request.headers());
+    let (_busy, headers) = (peer.busy(), request.headers());
     let format = if grpc::is_grpc(headers) { Format::Protobuf } else { Format::Json };
     let flag = headers.get("hasleader").or_else(|| headers.get("grpc-metadata-hasleader"));
     let call = Call { member, peer, format, needs_leader: flag.is_some_and(|it| it == "true") };
     Ok(match (route(call, request).await, format) {
-        (Ok(body), _) => {
-            // The body owns the guard, so a connection with a stream is never idle.
-            let body = body.map_err(move |error| {
-                let _busy = &busy;
-                error
-            });
-            respond(StatusCode::OK, format, Body::new(body))
-        }
+        (Ok(body), _) => respond(StatusCode::OK, format, body),
         (Err(error), Format::Protobuf) => grpc::refusal(error),
         (Err(error), Format::Json) => {
             let (status, body) = json::error(&error);
@@ -135,25 +128,32 @@ async fn route(call: Call, request: Request<Incoming>) -> Result<Body> {
             let limit = if method.is_public() { MAX_PUBLIC_BYTES } else { MAX_BODY_BYTES };
             let (mut body, _reservation) = call.peer.read(body, limit).await.map_err(unread)?;
             if !is_json {
-                body = grpc::message(body).await?;
+                body = grpc::message(&body)?;
             }
             let (response, reservation) = call.unary(unary, body).await?;
             if is_json {
                 return Ok(whole(reservation.attach(response)));
             }
-            let mut reservation = Some(reservation);
-            Ok(Body::new(grpc::single(response).map_frame(move |frame| {
-                frame.map_data(|data| match reservation.take() {
-                    Some(reservation) => reservation.attach(data),
-                    None => data,
+            let data = Frame::data(reservation.attach(grpc::frame(&response)?));
+            let frames = [data, Frame::trailers(grpc::success())].map(Ok::<_, tonic::Status>);
+            Ok(Body::new(StreamBody::new(stream::iter(frames))))
+        }
+        Method::Streaming(method) => {
+            let requests = if is_json { json::objects(body) } else { grpc::messages(body) };
+            // The stream owns a guard, so that its connection is never idle.
+            let busy = call.peer.busy();
+            let responses = call
+                .streaming(method, requests)
+                .inspect(move |_| {
+                    let _busy = &busy;
                 })
-            })))
+                .boxed();
+            if !is_json {
+                return Ok(grpc::body(responses));
+            }
+            let lines = responses.map(|it| Ok::<_, Infallible>(Frame::data(json::line(it))));
+            Ok(Body::new(StreamBody::new(lines)))
         }
-        Method::Streaming(method) if is_json => {
-            let lines = call.streaming(method, json::objects(body)).map(json::line);
-            Ok(Body::new(StreamBody::new(lines.map(|it| Ok::<_, Infallible>(Frame::data(it))))))
-        }
-        Method::Streaming(method) => Ok(grpc::body(call.streaming(method, grpc::messages(body)))),
     }
 }
 

@@ -1,10 +1,9 @@
 //! gRPC's framing and trailers, around messages that are already encoded.
 
-use std::future::{Ready, ready};
-
 use bytes::{Buf as _, BufMut as _, Bytes};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
+use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Response};
 use tonic::Status;
 use tonic::body::Body;
@@ -18,11 +17,30 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get("content-type").is_some_and(|it| it.as_bytes().starts_with(CONTENT_TYPE.as_bytes()))
 }
 
-/// The only message in a request's body.
-pub async fn message(body: Bytes) -> Result<Bytes> {
-    let body = http_body_util::Full::new(body);
-    let message = Streaming::new_request(Raw, body, None, None).message().await;
-    message.map_err(error)?.ok_or_else(|| Error::invalid("the request has no message"))
+/// The only message in a request's body. Unary calls skip tonic's streams, which cost more than a read.
+pub fn message(body: &Bytes) -> Result<Bytes> {
+    match body.split_first_chunk() {
+        Some((&[0, a, b, c, d], rest))
+            if u32::try_from(rest.len()) == Ok(u32::from_be_bytes([a, b, c, d])) =>
+        {
+            Ok(body.slice_ref(rest))
+        }
+        Some(([1, ..], _)) => Err(Error::unsupported("compression is not supported: turn it off")),
+        _ => Err(Error::invalid("the request must have exactly one message")),
+    }
+}
+
+/// Prefixes a message with its length.
+pub fn frame(message: &[u8]) -> Result<Vec<u8>> {
+    let length = u32::try_from(message.len()).map_err(Error::invalid)?;
+    Ok([&[0], &length.to_be_bytes()[..], message].concat())
+}
+
+/// The trailers of a call that has succeeded.
+pub fn success() -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(1);
+    trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
+    trailers
 }
 
 /// The messages in a request's body, as they arrive.
@@ -34,10 +52,6 @@ pub fn messages(body: Incoming) -> Messages {
 pub fn body(messages: Messages) -> Body {
     let messages = messages.map_err(Status::from);
     Body::new(EncodeBody::new_server(Raw, messages, None, <_>::default(), None))
-}
-
-pub fn single(message: Bytes) -> Body {
-    body(stream::once::<Ready<Result<Bytes>>>(ready(Ok(message))).boxed())
 }
 
 pub fn refusal(error: Error) -> Response<Body> {
@@ -79,7 +93,7 @@ impl Encoder for Raw {
 }
 
 pub const CONTENT_TYPE: &str = "application/grpc";
-/// Most messages are short, and each call allocates this.
+/// Most messages are short, and each stream allocates this.
 const BUFFER_BYTES: usize = 256;
 /// Messages that are ready leave together, up to this size.
 const BATCH_BYTES: usize = 32 << 10;

@@ -103,7 +103,8 @@ impl Call {
         let (member, format) = (&self.member, self.format);
         macro_rules! call {
             ($to:ident.$handler:ident) => {
-                Box::new($to.$handler(format.decode(request)?).await?)
+                // Boxed, since the largest handler would otherwise set the size of every task.
+                Box::new(Box::pin($to.$handler(format.decode(request)?)).await?)
             };
         }
         let response: Box<dyn Encode> = match method {
