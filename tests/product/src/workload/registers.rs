@@ -71,7 +71,7 @@ pub(crate) fn write_revision(
         // A remote client has no receipt, so a refusal tells it that the condition failed.
         Step::Put { key: b"missing", value: None, lease: None },
     ];
-    let sent = client.session().change(&Command::Run { tag: 0, steps }.encode());
+    let sent = client.session().change(Command::Run { tag: 0, steps }.encode());
     let result = sent
         .map_err(StoreError::from)
         .and_then(|(entry, response)| direct::applied(entry, response));
