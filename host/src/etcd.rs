@@ -10,6 +10,7 @@ use coracle_etcd::Options;
 use coracle_http::Gateway;
 use coracle_server::{Roster, Steps};
 use coracle_store::Store;
+use log::warn;
 
 use crate::http::{LISTENERS, ending_with_the_node};
 use crate::node::NodeArguments;
@@ -21,7 +22,7 @@ pub struct EtcdArguments {
     ///
     /// It uses the tokens and the certificate of --http: a token is the password of any user. It
     /// raises the cluster to level 3, so upgrade all members first.
-    #[arg(long, value_name = "HOST:PORT", group = LISTENERS)]
+    #[arg(long, value_name = "HOST:PORT", group = LISTENERS, value_parser = parse_address)]
     etcd: Option<String>,
     /// The URL that clients find in etcd's member list [default: from --etcd, or the node's address]
     #[arg(long, value_name = "URL", requires = "etcd", value_parser = parse_url)]
@@ -61,8 +62,24 @@ pub fn start(
         let scheme = if settings.certificate.is_some() { "https" } else { "http" };
         format!("{scheme}://{host}:{}", settings.listen.port())
     };
+    if etcd_url.is_none() && settings.listen.ip().is_loopback() && !roster.listen.ip().is_loopback()
+    {
+        warn!("etcd's member list names {url}, which clients on other machines cannot reach");
+    }
     let options = Options::new(url, Duration::from_micros(timing.election_max.0));
-    Ok(Some(ending_with_the_node(coracle_etcd::start(&settings, steps.handle(), options)?)))
+    let gateway = coracle_etcd::start(&settings, steps.handle(), options).map_err(|error| {
+        io::Error::new(error.kind(), format!("cannot serve etcd's API: {error}"))
+    })?;
+    Ok(Some(ending_with_the_node(gateway)))
+}
+
+/// Requires a port, since other addresses default to that of the nodes.
+fn parse_address(text: &str) -> Result<String, &'static str> {
+    let port = text.trim().rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    let is_valid = port.is_some_and(|port| port > 0) && !text.contains(['/', ',']);
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("it must be HOST:PORT without a scheme, such as 10.0.0.1:2379")
 }
 
 fn specific(address: SocketAddr) -> Option<String> {
@@ -74,4 +91,19 @@ fn parse_url(text: &str) -> Result<String, &'static str> {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     let is_valid = rest.is_some_and(|it| it.contains(':') && !it.contains(['/', ',', ' ']));
     is_valid.then(|| url.to_owned()).ok_or("it must be one URL, such as http://db1:2379")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_a_port_and_no_scheme() {
+        for good in ["db1:2379", "[::1]:2379", ":2379"] {
+            assert_eq!(parse_address(good).as_deref(), Ok(good));
+        }
+        for bad in ["db1", "[::1]", "db1:0", "http://db1:2379", "db1:2379,db2:2379"] {
+            assert!(parse_address(bad).is_err(), "{bad}");
+        }
+    }
 }
