@@ -68,8 +68,11 @@ pub fn text(summary: &Summary) -> String {
 /// Describes the state of a service on one machine.
 pub fn standing(machine: &Standing) -> String {
     let mut text = machine.state.to_string();
-    let is_hidden = machine.maintenance && machine.state != State::Maintenance;
-    text.extend(is_hidden.then_some(", in maintenance"));
+    text.push_str(match (machine.state == State::Maintenance, machine.maintenance) {
+        (true, false) => " of the service",
+        (false, true) => ", in maintenance",
+        _ => "",
+    });
     text.extend(machine.problem.as_ref().map(|problem| format!(": {problem}")));
     text
 }

@@ -1,5 +1,6 @@
 //! `coracle service maintenance`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Error};
 use std::process::ExitCode;
 use std::thread;
@@ -57,7 +58,23 @@ pub fn run(arguments: &MaintenanceArguments) -> io::Result<ExitCode> {
     {
         return Ok(ExitCode::from(status));
     }
+    if !is_on && let Err(why) = warn_of_others(&mut client) {
+        complain(format_args!("warning: cannot tell what else is in maintenance: {why}"));
+    }
     Ok(give_done(&format_args!("{name}: {} maintenance", if is_on { "in" } else { "out of" })))
+}
+
+/// Names the services and machines that remain in maintenance, since each has its own flag.
+fn warn_of_others(client: &mut Client) -> io::Result<()> {
+    let views = View::read_all(client).map_err(Error::other)?;
+    let services = views.iter().filter(|(_, it)| it.is_paused).map(|(name, _)| ("service", name));
+    let machines = views.values().flat_map(|it| &it.drained).map(|name| ("machine", name));
+    for (kind, name) in services.chain(machines).collect::<BTreeSet<_>>() {
+        complain(format_args!(
+            "{name} is still in maintenance: `coracle service maintenance off --{kind} {name}` ends that"
+        ));
+    }
+    Ok(())
 }
 
 fn check_machine(client: &mut Client, machine: &str) -> io::Result<()> {

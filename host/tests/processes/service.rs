@@ -133,7 +133,8 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
     pair.expect(&["running on b", "a: maintenance\n  last move: a: maintenance"]);
     pair.refused("b", &["move", "shop", "a"], "a is not ready: maintenance");
     assert_eq!(pair.run("b", &["maintenance", "on"]).code, Some(5));
-    pair.done("b", &["maintenance", "off"]);
+    let ended = pair.run("b", &["maintenance", "off"]);
+    assert!(ended.code == Some(0) && ended.errors.contains("off --machine a`"), "{ended:?}");
     pair.done("b", &["maintenance", "off", "--machine", "a"]);
     pair.expect(&["running on b", "a: standby"]);
 
@@ -204,7 +205,9 @@ fn a_failing_check_moves_the_service_unless_that_is_in_maintenance() {
     b.expect_error("the definitions differ");
 
     pair.done("a", &["maintenance", "on", "--service", "shop"]);
-    pair.expect(&["b: maintenance"]);
+    pair.expect(&["b: maintenance of the service"]);
+    let ended = pair.run("a", &["maintenance", "off"]);
+    assert!(ended.errors.contains("shop is still in maintenance"), "{ended:?}");
     fs::write(pair.path("crash"), "").unwrap();
     pair.expect(&["failing, in maintenance", "a: running: the command has ended"]);
     pair.expect_runs("a\n");
