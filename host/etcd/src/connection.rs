@@ -1,8 +1,10 @@
 //! Serves one connection: HTTP/1 or HTTP/2, and on it JSON or gRPC.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -48,7 +50,7 @@ impl Protocol for Member {
             let mut connection =
                 pin!(builder.serve_connection(TokioIo::new(Repaired::new(stream)), service));
             let result = select! {
-                result = &mut connection => result,
+                result = after_others(connection.as_mut()) => result,
                 () = peer.ended() => {
                     connection.as_mut().graceful_shutdown();
                     connection.await
@@ -61,12 +63,28 @@ impl Protocol for Member {
     }
 }
 
+/// Lets the tasks that are ready run before each poll. Otherwise the runtime polls a connection
+/// right after each response, and each takes a system call and a packet of its own.
+async fn after_others<F: Future>(mut connection: Pin<&mut F>) -> F::Output {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        has_yielded = !has_yielded;
+        if has_yielded {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        connection.as_mut().poll(context)
+    })
+    .await
+}
+
 fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     // Clients keep idle connections, and do not expect them to close. They are evicted if needed.
     builder.http1().header_read_timeout(None).max_buf_size(64 << 10);
     builder
         .http2()
+        .auto_date_header(false)
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .max_concurrent_streams(MAX_STREAMS)

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use coracle::Epoch;
 use coracle_server::{Failure, Handle};
 use coracle_store::{Applied, Change, CommandError, Do, Is, LocalClient, Store, StoreError};
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::RequestError;
@@ -52,6 +53,8 @@ impl Member {
     /// Commits a change. A long one first waits for its turn.
     pub async fn change(&self, change: &Arc<Change>) -> Result<(Applied, Epoch), RequestError> {
         let bytes = size(change);
+        // Requests that have arrived together are then submitted together, and share a sync.
+        yield_now().await;
         if self.commands.is_exempt(bytes) {
             return command(self.client.change(change)).await;
         }
