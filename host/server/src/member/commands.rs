@@ -151,6 +151,11 @@ impl Commands {
         true
     }
 
+    /// The long command that one of these clients has offered in the request with this number.
+    pub fn hand_over(&mut self, client: ClientId, number: u64) -> Option<&[u8]> {
+        self.running.iter_mut().find(|it| it.client.id() == client)?.client.hand_over(number)
+    }
+
     /// Reports the commands that have ended, starts queued ones, and passes on their datagrams.
     pub fn poll<M: StateMachine>(&mut self, node: &HostNode<M>, send: &mut dyn FnMut(&[u8])) {
         let is_stale = |client: &LongClient| {

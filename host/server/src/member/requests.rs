@@ -227,7 +227,7 @@ impl<M: ThreadMachine> Member<M> {
         let mut reports = Vec::new();
         let keep =
             &mut |sender, report, bitmap: &[u8]| reports.push((sender, report, bitmap.to_vec()));
-        let has_delivered = self.uploads.poll(&mut self.node, self.now, keep);
+        let has_delivered = self.uploads.poll(&mut self.node, &mut self.commands, self.now, keep);
         let mut buffer = [0; DATAGRAM_BYTES as usize];
         for (sender, report, bitmap) in &reports {
             if let Some(reply) = report.write(self.echo(*sender), bitmap, &mut buffer) {

@@ -7,6 +7,7 @@ use coracle::message::{Request, Want};
 use coracle::wire::ClientRoute;
 use coracle::{ClientId, ClientRequest, LongReadiness, StateMachine, Ticks};
 
+use super::commands::Commands;
 use super::log_dropped;
 use crate::limits::{MAX_UPLOADS, SHORT_BYTES, TRANSFER_BYTES};
 use crate::platform::HostNode;
@@ -158,15 +159,20 @@ impl Uploads {
     pub fn poll<M: StateMachine>(
         &mut self,
         node: &mut HostNode<M>,
+        own: &mut Commands,
         now: Ticks,
         report: Reports<'_>,
     ) -> bool {
         self.all.retain(|upload| now.since(upload.heard_at) < SILENCE);
         let mut has_delivered = false;
-        while self.deliver(node, report) {
-            has_delivered = true;
+        loop {
+            while self.deliver(node, report) {
+                has_delivered = true;
+            }
+            if !self.grant(node, own, report) {
+                break;
+            }
         }
-        self.grant(node, report);
         let granted =
             self.all.iter().filter(|it| matches!(it.state, State::Granted { .. })).count();
         // Together the clients must not overflow the socket's buffer.
@@ -214,13 +220,19 @@ impl Uploads {
     }
 
     /// Grants memory in order of arrival. A command gets none before its predecessor is proposed, or
-    /// the two could wait for each other.
-    fn grant<M: StateMachine>(&mut self, node: &mut HostNode<M>, report: Reports<'_>) {
+    /// the two could wait for each other. The member's own commands need no transfer: returns whether
+    /// any of those became whole.
+    fn grant<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        own: &mut Commands,
+        report: Reports<'_>,
+    ) -> bool {
         let is_granted = |upload: &&Upload| !matches!(upload.state, State::Queued);
         let used: usize =
             self.all.iter().filter(is_granted).map(|it| it.offer.bytes as usize).sum();
         let mut free = TRANSFER_BYTES.max(2 * self.limit).saturating_sub(used);
-        let mut readiness = None;
+        let (mut readiness, mut has_whole) = (None, false);
         self.all.retain_mut(|upload| {
             let (State::Queued, total) = (&upload.state, upload.offer.bytes as usize) else {
                 return true;
@@ -243,9 +255,15 @@ impl Uploads {
             }
             if is_next(&upload.offer, node) {
                 if total <= free {
-                    self.serial = self.serial.wrapping_add(1);
-                    let (bytes, has) = (vec![0; total], vec![false; total.div_ceil(PART_BYTES)]);
-                    upload.state = State::Granted { serial: self.serial, bytes, has, upto: 0 };
+                    let Sender { route, number, .. } = upload.sender;
+                    upload.state = if let Some(bytes) = own.hand_over(route.client, number) {
+                        has_whole = true;
+                        State::Whole(bytes.to_vec())
+                    } else {
+                        self.serial = self.serial.wrapping_add(1);
+                        let has = vec![false; total.div_ceil(PART_BYTES)];
+                        State::Granted { serial: self.serial, bytes: vec![0; total], has, upto: 0 }
+                    };
                     upload.owes_report = true;
                 }
                 // Shorter ones do not pass it.
@@ -253,6 +271,7 @@ impl Uploads {
             }
             true
         });
+        has_whole
     }
 }
 

@@ -123,6 +123,12 @@ impl LongClient {
         self.client.ticket().and(self.transfer.upload.as_ref()).map(Upload::bytes)
     }
 
+    /// The long request that was offered under this number. It may take effect from now on.
+    pub fn hand_over(&mut self, number: u64) -> Option<&[u8]> {
+        let upload = self.transfer.upload.as_mut().filter(|it| it.is_offered_by(number));
+        upload.map(Upload::hand_over)
+    }
+
     /// Makes the leader hold the command until that other one is in its log.
     pub fn order_after(&mut self, after: Option<CommandId>) {
         self.transfer.after = after;

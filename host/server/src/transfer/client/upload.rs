@@ -106,6 +106,13 @@ impl Upload {
         Some((grant.to, step, &self.bytes[part_range(index, self.bytes.len())]))
     }
 
+    /// Gives a leader in the same process all bytes at once, in place of the parts that it has granted.
+    pub fn hand_over(&mut self) -> &[u8] {
+        self.is_exposed = true;
+        self.grants += 1;
+        &self.bytes
+    }
+
     /// Returns whether the request has advanced, or the queue in which it waits.
     pub fn on_report(
         &mut self,
