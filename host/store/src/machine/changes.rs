@@ -179,10 +179,12 @@ impl Store {
     /// Sets a key whose lengths, room and lease have been checked.
     pub(super) fn put(&mut self, key: &[u8], value: Bytes, end: End) -> Effect {
         let version = if self.has_versions() { self.moment.index.0 } else { 0 };
-        let present = self.tracking.and_then(|_| self.records.get(key));
+        let present = self.tracking.and_then(|_| self.records.map().get_key_value(key));
         let (created, count) =
-            present.map_or((version, 1), |it| (it.created, it.count.saturating_add(1)));
-        let (key, record) = (Arc::from(key), Record { value, version, end, created, count });
+            present.map_or((version, 1), |(_, it)| (it.created, it.count.saturating_add(1)));
+        // The changes to a key share its bytes in the history.
+        let key = present.map_or_else(|| Arc::from(key), |(key, _)| Arc::clone(key));
+        let record = Record { value, version, end, created, count };
         let before = self.records.set(&key, record.clone());
         Effect { key, before, fate: Fate::Set(record), pieces: None }
     }

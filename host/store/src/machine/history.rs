@@ -122,6 +122,10 @@ impl History {
             size.add(change.size());
         }
         self.by_key.insert((change.key.clone(), self.end()));
+        if self.changes.len() == self.changes.capacity() && self.changes.len() >= MOST_CHANGES {
+            // A ring touches all its memory, so doubling would waste half of it.
+            self.changes.reserve_exact(self.changes.len() / 16);
+        }
         self.changes.push_back(change);
         while self.recent_size.exceeds(MOST_CHANGES / 2, MOST_BYTES / 2) {
             let Some(size) = self.get(self.recent).map(Change::size) else { break };

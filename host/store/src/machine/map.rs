@@ -36,11 +36,15 @@ impl<V: Clone> Map<V> {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<&V> {
+        self.get_key_value(key).map(|(_, value)| value)
+    }
+
+    pub(crate) fn get_key_value(&self, key: &[u8]) -> Option<&(Bytes, V)> {
         let mut node = &*self.root;
         loop {
             match node {
                 Node::Inner(children) => node = &children[child_of(children, key)].node,
-                Node::Leaf(entries) => return Some(&entries[position(entries, key).ok()?].1),
+                Node::Leaf(entries) => return Some(&entries[position(entries, key).ok()?]),
             }
         }
     }
