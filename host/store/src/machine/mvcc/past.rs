@@ -10,6 +10,7 @@ use super::command::KeyRange;
 use super::view::{Item, View};
 use crate::Store;
 use crate::machine::history::{Change, Fate};
+use crate::numbers::DISTANT;
 
 /// The changes of one revision, with each key at most once.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +116,11 @@ impl Store {
         }
         if from >= oldest {
             return Ok(from);
+        }
+        // A recovery lies between. It starts a new history, which has no record of the gap, and the
+        // caller may have seen changes that are lost. Half, since `from` may lie within the gap.
+        if oldest - from >= DISTANT / 2 {
+            return compacted;
         }
         // The history is short, and begins again with each restart. Nothing is missing if the range
         // did not change in the forgotten part.
