@@ -355,7 +355,8 @@ impl StateMachine for Store {
         if self.renewals.is_ending(*id) {
             return false;
         }
-        self.records.leases().get(id).is_none_or(|lease| self.renewals.renew(*id, lease.terms, now))
+        let terms = self.live_lease(*id).map(|lease| lease.terms);
+        terms.is_none_or(|terms| self.renewals.renew(*id, terms, now))
     }
 
     fn next_errand(&self) -> Option<Time> {

@@ -81,7 +81,7 @@ impl Store {
 
     /// The span of a lease, if it is certain to last that long from now.
     pub(super) fn assured_span(&self, lease: LeaseId) -> Option<u64> {
-        let Terms { span, limit } = self.records.leases().get(&lease)?.terms;
+        let Terms { span, limit, .. } = self.live_lease(lease)?.terms;
         let is_covered = self.renewals.takeover.covers(limit, span, self.era.time());
         (is_covered && !self.renewals.is_ending(lease)).then_some(span)
     }

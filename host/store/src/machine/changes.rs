@@ -15,10 +15,11 @@ use super::{
     history::Fate,
     limits,
     map::Bytes,
-    mvcc::KeyRange,
-    records::{End, Record, Terms, record_bytes},
+    mvcc::{KeyRange, is_granted},
+    records::{End, Lease, Record, Terms, record_bytes},
     uploads::Upload,
 };
+use crate::numbers::DISTANT;
 
 /// The effect of an operation, with what is needed to undo it.
 pub(super) struct Effect {
@@ -99,9 +100,17 @@ impl Store {
         if self.records.leases().len() as u64 >= most {
             return Err(Refusal::TooManyLeases);
         }
-        self.records.begin_lease(lease, Terms { span, limit: None });
+        let began = is_granted(lease).then_some(self.moment.index.0);
+        self.records.begin_lease(lease, Terms { span, limit: None, began });
         self.renewals.restart_timer(lease, span, self.moment.time.0);
         Ok(())
+    }
+
+    /// A lease that can be renewed and take keys. One from before a recovery can only expire: its
+    /// holder may rely on keys that were lost.
+    pub(super) fn live_lease(&self, id: LeaseId) -> Option<&Lease> {
+        let is_stranded = |began| self.version().saturating_sub(began) >= DISTANT;
+        self.records.leases().get(&id).filter(|lease| !lease.terms.began.is_some_and(is_stranded))
     }
 
     /// Lifts the limit of a lease that was renewed.
@@ -208,7 +217,7 @@ impl Store {
             Life::Forever => Ok(End::Never),
             Life::Span(span) => Ok(End::At(deadline(self.moment.time, span).0)),
             Life::Lease(id) => {
-                let lease = self.records.leases().get(&id).ok_or(Refusal::NoSuchLease)?;
+                let lease = self.live_lease(id).ok_or(Refusal::NoSuchLease)?;
                 if lease.keys.len() >= MAX_LEASE_KEYS && !lease.keys.contains(key) {
                     return Err(Refusal::TooManyLeaseKeys);
                 }

@@ -12,6 +12,7 @@ mod past;
 mod view;
 
 pub(super) use apply::{Receipts, Tracking};
+pub(super) use command::is_granted;
 pub use command::{
     Command, Compare, KeyRange, MIN_SPAN, Step, Target, encode_release, encode_renewal,
     encode_time_left,

@@ -57,6 +57,8 @@ pub(super) struct Terms {
     pub(super) span: u64,
     /// The time beyond which a new leader does not extend it.
     pub(super) limit: Option<Time>,
+    /// The entry that granted it, unless its id is that index.
+    pub(super) began: Option<u64>,
 }
 
 impl Records {

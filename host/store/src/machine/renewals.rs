@@ -40,7 +40,7 @@ impl Renewals {
         }
         self.office = now.0;
         self.ending.clear();
-        let ends = leases.map(|(lease, Terms { span, limit })| {
+        let ends = leases.map(|(lease, Terms { span, limit, .. })| {
             let (full, limit) =
                 (now.plus(span), limit.filter(|_| !self.unconfirmed.contains(&lease)));
             (lease, limit.map_or(full, |limit| limit.min(full)).0)

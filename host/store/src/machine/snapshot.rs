@@ -1,7 +1,8 @@
 //! Snapshot formats, one per level. Level 1 is that of [`Machine`](coracle_machines::Machine). Level 3
 //! is level 2 with each lease's limit, or zero, after its span. Format 4 is level 3 after an
 //! [`mvcc`](super::mvcc) command: it adds the last compaction and removal before the keys, and each
-//! key's creation and count after its header. Integers are little-endian and of fixed width.
+//! key's creation and count after its header. A lease from such a command ends with the index of its
+//! grant. Integers are little-endian and of fixed width.
 
 use std::{iter, sync::Arc};
 
@@ -16,7 +17,7 @@ use coracle_machines::{
 use super::{
     limits::{self, Limits},
     map::{Bytes, Map},
-    mvcc::Tracking,
+    mvcc::{Tracking, is_granted},
     records::{End, Record, Records, Terms},
     uploads::{Upload, Uploads},
 };
@@ -96,11 +97,14 @@ impl Frozen {
             sink.write(&record.value)?;
         }
         sink.write(&number::<u32>(self.leases.len())?.to_le_bytes())?;
-        for (lease, Terms { span, limit }) in &self.leases {
+        for (lease, Terms { span, limit, began }) in &self.leases {
             sink.write(&lease.0.to_le_bytes())?;
             sink.write(&span.to_le_bytes())?;
             if self.has_level_3 {
                 sink.write(&limit.map_or(0, |limit| limit.0).to_le_bytes())?;
+            }
+            if let Some(began) = began {
+                sink.write(&began.to_le_bytes())?;
             }
         }
         sink.write(&number::<u8>(self.uploads.all().len())?.to_le_bytes())?;
@@ -244,7 +248,9 @@ fn read_leases<K: Source>(
         check(last < Some(lease) && span >= shortest)?;
         last = Some(lease);
         let limit = if has_level_3 { u64::from_le_bytes(take(source)?) } else { 0 };
-        records.begin_lease(lease, Terms { span, limit: (limit > 0).then_some(Time(limit)) });
+        let limit = (limit > 0).then_some(Time(limit));
+        let began = if is_granted(lease) { Some(u64::from_le_bytes(take(source)?)) } else { None };
+        records.begin_lease(lease, Terms { span, limit, began });
     }
     // A key with an unlisted lease would have added one.
     check(records.leases().len() == count)?;

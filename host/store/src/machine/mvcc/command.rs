@@ -167,6 +167,11 @@ pub(super) const fn granted(id: i64) -> LeaseId {
     LeaseId(GRANTED | if id > 0 { id.unsigned_abs() } else { 0 })
 }
 
+/// Whether a lease comes from [`Command::Grant`].
+pub(in crate::machine) const fn is_granted(lease: LeaseId) -> bool {
+    lease.0 & GRANTED != 0
+}
+
 /// The inverse of [`granted`]. Other leases come out negative.
 pub(super) const fn external(lease: LeaseId) -> i64 {
     (lease.0 ^ GRANTED).cast_signed()
