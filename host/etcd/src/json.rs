@@ -175,6 +175,9 @@ pub fn objects(body: Incoming) -> Messages {
         loop {
             let mut values = Deserializer::from_slice(&buffer).into_iter::<Value>();
             match values.next() {
+                Some(Ok(_)) if values.byte_offset() > MAX_STREAMED_BYTES => {
+                    return Err(error::TOO_LARGE);
+                }
                 Some(Ok(_)) => {
                     let rest = buffer.split_off(values.byte_offset());
                     return Ok(Some((Bytes::from(buffer), (body, rest))));

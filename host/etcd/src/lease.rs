@@ -47,12 +47,13 @@ impl Member {
         &self,
         LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse> {
-        let (left, _) = self.ask_leader(mvcc::encode_time_left(id)).await?;
         let look = move |store: &Store| {
             let (span, all) = store.granted_lease(id)?;
             Some((span, all.take_while(|_| keys).cloned().collect::<Vec<_>>()))
         };
+        // The read comes first, since it explains a leader that is too old for the query.
         let (lease, header) = self.read(look).await?;
+        let (left, _) = self.ask_leader(mvcc::encode_time_left(id)).await?;
         let (ttl, granted_ttl, keys) = match left.zip(lease) {
             Some((left, (span, keys))) => ((left / 1000).cast_signed(), span / 1000, keys),
             None => (-1, 0, Vec::new()),
