@@ -3,12 +3,13 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::{Wake, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::Ticks;
 use log::{debug, warn};
-use mio::{Events, Interest, Poll, Token, Waker};
+use mio::{Events, Interest, Poll, Token};
 
 use crate::clock::Clock;
 use crate::environment::Outbox;
@@ -25,7 +26,7 @@ pub struct EventLoop {
     socket: Socket,
     unsent: Unsent,
     timer: Timer,
-    waker: Arc<Waker>,
+    waker: Waker,
     clock: Clock,
     /// Whether the socket may hold datagrams. Its events are edge-triggered.
     readable: bool,
@@ -43,7 +44,7 @@ impl EventLoop {
         let poll = Poll::new()?;
         poll.registry().register(socket.source(), SOCKET, Interest::READABLE)?;
         let timer = Timer::new(poll.registry(), TIMER)?;
-        let waker = Arc::new(Waker::new(poll.registry(), WAKER)?);
+        let waker = Arc::new(PollWaker(mio::Waker::new(poll.registry(), WAKER)?)).into();
         let events = Events::with_capacity(SOURCES);
         let (clock, readable, filter) = (Clock::start(), true, None);
         let traffic = Traffic::default();
@@ -52,8 +53,8 @@ impl EventLoop {
     }
 
     /// Returns a waker that interrupts a wait from another thread.
-    pub fn waker(&self) -> Arc<Waker> {
-        Arc::clone(&self.waker)
+    pub fn waker(&self) -> Waker {
+        self.waker.clone()
     }
 
     /// The current time.
@@ -192,10 +193,17 @@ const SOURCES: usize = 3;
 const MOST_DROPPED: usize = 1024;
 const BIND_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Interrupts a loop's wait.
-pub fn wake(waker: &Waker) {
-    if let Err(error) = waker.wake() {
-        warn!("the loop cannot be woken: {error}");
+struct PollWaker(mio::Waker);
+
+impl Wake for PollWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if let Err(error) = self.0.wake() {
+            warn!("the loop cannot be woken: {error}");
+        }
     }
 }
 
@@ -243,7 +251,7 @@ mod tests {
         let mut buffer = [0; 16];
         assert!(event_loop.receive(&mut buffer).is_none());
         let waker = event_loop.waker();
-        thread::spawn(move || waker.wake().unwrap());
+        thread::spawn(move || waker.wake());
         event_loop.wait(None).unwrap();
     }
 

@@ -7,13 +7,12 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use coracle::{StateMachine, Status};
-use mio::Waker;
 
-use crate::event_loop::wake;
 use crate::failure::Failure;
 use crate::fault::caught;
 use crate::pending::{OWN_THREAD, Pending, Promise};
@@ -27,7 +26,7 @@ use crate::view::View;
 /// A member that [`Server::start`](crate::Server::start) has started ends with its last handle.
 pub struct Handle<M: ThreadMachine> {
     requests: Sender<Request<M>>,
-    waker: Arc<Waker>,
+    waker: Waker,
     /// Set from a wake-up until the loop reads its requests, so that one wake-up serves many.
     is_woken: Arc<AtomicBool>,
     ending: Arc<Ending>,
@@ -57,13 +56,13 @@ pub struct Ending {
 
 struct Guard<M: ThreadMachine> {
     requests: Sender<Request<M>>,
-    waker: Arc<Waker>,
+    waker: Waker,
 }
 
 impl<M: ThreadMachine> Handle<M> {
     pub(crate) const fn new(
         requests: Sender<Request<M>>,
-        waker: Arc<Waker>,
+        waker: Waker,
         is_woken: Arc<AtomicBool>,
         ending: Arc<Ending>,
     ) -> Self {
@@ -72,7 +71,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// Makes the member end with this handle and its clones.
     pub(crate) fn guarded(self) -> Self {
-        let guard = Guard { requests: self.requests.clone(), waker: Arc::clone(&self.waker) };
+        let guard = Guard { requests: self.requests.clone(), waker: self.waker.clone() };
         Self { _guard: Some(Arc::new(guard)), ..self }
     }
 
@@ -252,7 +251,7 @@ impl<M: ThreadMachine> Handle<M> {
 
     /// Wakes a loop that the program runs itself.
     pub fn wake(&self) {
-        wake(&self.waker);
+        self.waker.wake_by_ref();
     }
 
     /// Ends the member at once, as a crash would.
@@ -300,7 +299,7 @@ impl<M: ThreadMachine> Handle<M> {
     /// A request to a member that has ended is dropped, and its `Pending` fails.
     fn ask(&self, request: Request<M>) {
         if self.requests.send(request).is_ok() && !self.is_woken.swap(true, Ordering::SeqCst) {
-            wake(&self.waker);
+            self.waker.wake_by_ref();
         }
     }
 }
@@ -309,7 +308,7 @@ impl<M: ThreadMachine> Clone for Handle<M> {
     fn clone(&self) -> Self {
         Self {
             requests: self.requests.clone(),
-            waker: Arc::clone(&self.waker),
+            waker: self.waker.clone(),
             is_woken: Arc::clone(&self.is_woken),
             ending: Arc::clone(&self.ending),
             _guard: self._guard.clone(),
@@ -327,7 +326,7 @@ impl<M: ThreadMachine> Drop for Guard<M> {
     fn drop(&mut self) {
         let reason = "its last handle is gone".to_owned();
         if self.requests.send(Request::Leave(reason)).is_ok() {
-            wake(&self.waker);
+            self.waker.wake_by_ref();
         }
     }
 }

@@ -78,7 +78,7 @@ use waiting::Waiting;
 /// Create it with [`Server::member`](crate::Server::member). In each round, call [`tick`](Self::tick), pass
 /// in datagrams and resolved names, and call [`poll`](Self::poll). Start the next round when input arrives, a
 /// write completes, or the [`deadline`](Self::deadline) is reached. Times are microseconds since the member
-/// was created. The same seed and inputs give the same outputs.
+/// was created. The same seed and inputs give the same outputs. An [`Inbox`](crate::Inbox) provides handles.
 pub struct Member<M: ThreadMachine> {
     environment: Box<dyn Environment>,
     random: ChaCha8Rng,

@@ -10,18 +10,15 @@ mod prompt;
 mod told;
 
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::SystemTime;
 
 use crate::event_loop::EventLoop;
 use crate::fault::caught;
-use crate::handle::{End, Ending, Handle};
+use crate::handle::{End, Handle};
+use crate::inbox::Inbox;
 use crate::member::Member;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::reload::Staleness;
-use crate::request::Request;
 use crate::system::System;
 use crate::traffic::Traffic;
 
@@ -33,10 +30,7 @@ use crate::traffic::Traffic;
 pub struct Steps<M: ThreadMachine> {
     event_loop: EventLoop,
     member: Member<M>,
-    requests: Sender<Request<M>>,
-    inbox: Receiver<Request<M>>,
-    is_woken: Arc<AtomicBool>,
-    ending: Arc<Ending>,
+    inbox: Inbox<M>,
     incoming: Box<[u8]>,
 }
 
@@ -46,15 +40,13 @@ impl<M: ThreadMachine> Steps<M> {
         event_loop: EventLoop,
         member: impl FnOnce(System<M>) -> io::Result<Member<M>>,
     ) -> io::Result<Self> {
-        let (requests, inbox) = channel();
-        let system = System::new(requests.clone(), event_loop.waker(), event_loop.traffic.clone());
+        let inbox = Inbox::new(event_loop.waker());
+        let system =
+            System::new(inbox.sender.clone(), event_loop.waker(), event_loop.traffic.clone());
         let mut steps = Self {
             member: member(system)?,
             event_loop,
-            requests,
             inbox,
-            is_woken: Arc::default(),
-            ending: Arc::default(),
             incoming: vec![0; usize::from(u16::MAX)].into_boxed_slice(),
         };
         while steps.member.is_starting() {
@@ -65,8 +57,7 @@ impl<M: ThreadMachine> Steps<M> {
 
     /// Creates a handle for other threads, or for this one between two turns.
     pub fn handle(&self) -> Handle<M> {
-        let (is_woken, ending) = (Arc::clone(&self.is_woken), Arc::clone(&self.ending));
-        Handle::new(self.requests.clone(), self.event_loop.waker(), is_woken, ending)
+        self.inbox.handle()
     }
 
     pub(crate) const fn listen(&self) -> std::net::SocketAddr {
@@ -105,7 +96,7 @@ impl<M: ThreadMachine> Steps<M> {
                 Ok(Some(end)) => return Ok(end),
                 Err(error) => {
                     let error = self.member.explain(error);
-                    self.ending.tell(Err(error.to_string()));
+                    self.inbox.ending.tell(Err(error.to_string()));
                     return Err(error);
                 }
             }
@@ -116,7 +107,7 @@ impl<M: ThreadMachine> Steps<M> {
     pub(crate) fn run_on_own_thread(&mut self) -> io::Result<End> {
         caught(|| self.run()).unwrap_or_else(|why| {
             let why = format!("its thread has panicked: {why}");
-            self.ending.tell(Err(why.clone()));
+            self.inbox.ending.tell(Err(why.clone()));
             Err(io::Error::other(why))
         })
     }
@@ -152,10 +143,7 @@ impl<M: ThreadMachine> Steps<M> {
             let datagram = self.incoming.get_mut(..length).unwrap_or_default();
             self.member.receive(self.event_loop.now(), from, datagram, &mut self.event_loop);
         }
-        self.is_woken.swap(false, Ordering::SeqCst);
-        while let Ok(request) = self.inbox.try_recv() {
-            self.member.on_request(self.event_loop.now(), request);
-        }
+        self.inbox.deliver(&mut self.member, || self.event_loop.now());
     }
 
     /// Does the work that follows from the input so far. Returns how the member ended, if it has.
@@ -164,7 +152,7 @@ impl<M: ThreadMachine> Steps<M> {
     /// When the member cannot continue.
     pub fn poll(&mut self) -> io::Result<Option<End>> {
         let end = self.member.poll(&mut self.event_loop)?;
-        Ok(end.inspect(|end| self.ending.tell(Ok(*end))))
+        Ok(end.inspect(|end| self.inbox.ending.tell(Ok(*end))))
     }
 
     /// Waits for a datagram, a handle, the disk or the next deadline.
@@ -179,7 +167,7 @@ impl<M: ThreadMachine> Steps<M> {
 /// Wakes the threads that wait for the member's end.
 impl<M: ThreadMachine> Drop for Steps<M> {
     fn drop(&mut self) {
-        self.ending.tell(if std::thread::panicking() {
+        self.inbox.ending.tell(if std::thread::panicking() {
             Err("its thread has panicked".to_owned())
         } else {
             Ok(End::Killed)

@@ -3,19 +3,17 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::Sender;
+use std::task::Waker;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use coracle_disk::{Ballot, DiskError, Identity, Recovered};
 use log::warn;
-use mio::Waker;
 use rand_chacha::ChaCha8Rng;
 
 use crate::address::{Lookup, look_up_other};
 use crate::environment::{Environment, Network};
-use crate::event_loop::wake;
 use crate::platform::ThreadMachine;
 use crate::request::Request;
 use crate::storage::HostStorage;
@@ -24,18 +22,18 @@ use crate::traffic::Traffic;
 /// The environment of a member that [`Steps`](crate::Steps) drives.
 pub struct System<M: ThreadMachine> {
     requests: Sender<Request<M>>,
-    waker: Arc<Waker>,
+    waker: Waker,
     traffic: Traffic,
 }
 
 impl<M: ThreadMachine> System<M> {
-    pub const fn new(requests: Sender<Request<M>>, waker: Arc<Waker>, traffic: Traffic) -> Self {
+    pub const fn new(requests: Sender<Request<M>>, waker: Waker, traffic: Traffic) -> Self {
         Self { requests, waker, traffic }
     }
 
     fn wake(&self) -> impl Fn() + Send + Sync + use<M> {
-        let waker = Arc::clone(&self.waker);
-        move || wake(&waker)
+        let waker = self.waker.clone();
+        move || waker.wake_by_ref()
     }
 
     fn reporter(&self, name: &str) -> impl FnOnce(io::Result<Vec<SocketAddr>>) + Send + use<M> {
