@@ -83,7 +83,8 @@ impl Member {
     }
 
     async fn run_with_receipt(&self, steps: Vec<Step<'_>>) -> Result<(Receipt, ResponseHeader)> {
-        let (tag, receipt) = (random()?.max(1), Receipt::default());
+        // Never zero, and always of one length, so that simulations replay exactly.
+        let (tag, receipt) = (random()? | 1 << 63, Receipt::default());
         let expected = Arc::clone(&receipt);
         // The member handles its requests in order, so this needs no waiting.
         drop(self.handle.begin_look(move |node| node.machine().expect(tag, &expected)));

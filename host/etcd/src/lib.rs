@@ -17,6 +17,8 @@ mod member;
 mod messages;
 mod methods;
 mod range;
+#[cfg(test)]
+mod simulation;
 mod transaction;
 mod watch;
 

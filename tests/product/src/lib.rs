@@ -28,3 +28,4 @@ pub use run::{Load, run};
 pub use sim::{Outcome, Sim};
 pub use task::TaskId;
 pub use trace::Trace;
+pub use workload::frontend::{Events, Frontend, Versioned};

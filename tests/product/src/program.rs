@@ -1,10 +1,13 @@
 //! The programs that a machine can run: a real [`Member`] with one of three state machines, or a user's.
 
+use std::any::Any;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Wake;
 
 use coracle::{Buffers, Node, NodeId, Options, Slot, Status, TableLimits, Ticks};
 use coracle_disk::Identity;
@@ -37,6 +40,25 @@ pub(crate) trait Process {
     fn listens_on(&self) -> SocketAddr;
     fn status(&self) -> Status;
     fn members(&self) -> Vec<coracle::Member>;
+    /// A [`Handle`](coracle_server::Handle) for its state machine.
+    fn handle(&self) -> Box<dyn Any>;
+    /// Whether a handle has woken it since the last call.
+    fn take_wake(&self) -> bool;
+}
+
+struct Running<M: ThreadMachine> {
+    member: Member<M>,
+    requests: coracle_server::Inbox<M>,
+    woken: Arc<Woken>,
+}
+
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Starts members of any state machine.
@@ -64,42 +86,51 @@ pub(crate) type Inbox = Vec<(Endpoint, Box<[u8]>)>;
 
 type FirstLevel = coracle_machines::Machine<Box<[u8]>, Box<[coracle_machines::Slot]>>;
 
-impl<M: ThreadMachine> Process for Member<M> {
+impl<M: ThreadMachine> Process for Running<M> {
     fn turn(
         &mut self,
         now: Ticks,
         inbox: &mut Inbox,
         out: &mut dyn Outbox,
     ) -> io::Result<Option<End>> {
-        self.tick(now)?;
+        self.member.tick(now)?;
         for (from, mut datagram) in inbox.drain(..) {
-            self.receive(now, from, &mut datagram, out);
+            self.member.receive(now, from, &mut datagram, out);
         }
-        self.poll(out)
+        self.requests.deliver(&mut self.member, || now);
+        self.member.poll(out)
     }
 
     fn deadline(&self) -> Option<Ticks> {
-        Self::deadline(self)
+        self.member.deadline()
     }
 
     fn resolved(&mut self, name: &str, result: &io::Result<Vec<SocketAddr>>) {
-        Self::resolved(self, name, result);
+        self.member.resolved(name, result);
     }
 
     fn leave(&mut self) {
-        Self::leave(self, "its operator stops it");
+        self.member.leave("its operator stops it");
     }
 
     fn listens_on(&self) -> SocketAddr {
-        self.roster().listen
+        self.member.roster().listen
     }
 
     fn status(&self) -> Status {
-        self.node().status()
+        self.member.node().status()
     }
 
     fn members(&self) -> Vec<coracle::Member> {
-        self.node().raft().configuration().members.to_vec()
+        self.member.node().raft().configuration().members.to_vec()
+    }
+
+    fn handle(&self) -> Box<dyn Any> {
+        Box::new(self.requests.handle())
+    }
+
+    fn take_wake(&self) -> bool {
+        self.woken.0.swap(false, Ordering::Relaxed)
     }
 }
 
@@ -192,7 +223,9 @@ fn place<M: ThreadMachine>(
         server = server.lease(lease);
     }
     let seed = host.net.lock().seed();
-    Ok(Box::new(server.member(Box::new(host), seed)?))
+    let (member, woken) = (server.member(Box::new(host), seed)?, Arc::<Woken>::default());
+    let requests = coracle_server::Inbox::new(Arc::clone(&woken).into());
+    Ok(Box::new(Running { member, requests, woken }))
 }
 
 /// Founds a new cluster in a stopped server's directory, as `coracle recover` does.

@@ -297,6 +297,20 @@ impl Sim {
         self.machine(id).process.as_ref().map(|process| process.status())
     }
 
+    /// A handle of a running store. Call [`serve_handles`](Self::serve_handles) after using it.
+    #[must_use]
+    pub fn handle(&self, id: u32) -> Option<coracle_server::Handle<coracle_store::Store>> {
+        self.machine(id).process.as_ref()?.handle().downcast().ok().map(|handle| *handle)
+    }
+
+    /// Runs a round of a member's loop, if one of its handles has woken it.
+    pub fn serve_handles(&self, id: u32) {
+        let mut machine = self.machine(id);
+        if machine.process.as_ref().is_some_and(|process| process.take_wake()) {
+            machine.turn();
+        }
+    }
+
     /// The members in a running member's latest configuration.
     #[must_use]
     pub fn members_at(&self, id: u32) -> Vec<Member> {

@@ -2,6 +2,7 @@
 
 pub mod bulk;
 pub mod expiry;
+pub(crate) mod frontend;
 pub mod history;
 pub mod locks;
 pub mod registers;

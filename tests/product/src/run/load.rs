@@ -5,12 +5,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use coracle_store::{Refusal, StoreError};
 
 use super::Run;
 use crate::plan::{Choice, Dimension, Plan};
 use crate::sim::Sim;
 use crate::task::TaskId;
+use crate::workload::frontend::{self, Frontend};
 use crate::workload::registers;
 
 /// Three clients without keys that write and read registers until [`check`](Self::check).
@@ -39,11 +39,13 @@ impl Load {
         Self { clients: (0..3).map(start).collect(), run, acknowledged }
     }
 
-    /// Adds a watcher, and two clients that compare and swap with the commands of etcd's API.
+    /// Adds a writer, a reader and a watcher that use another API.
     #[must_use]
-    pub fn with_revisions(mut self) -> Self {
-        let workloads: [fn(&Run); 3] = [swap, swap, registers::watch];
-        self.clients.extend(workloads.map(|work| self.run.spawn(move |run| work(run))));
+    pub fn through(mut self, api: Rc<dyn Frontend>) -> Self {
+        for work in [frontend::work, frontend::observe, frontend::watch] {
+            let api = Rc::clone(&api);
+            self.clients.push(self.run.spawn(move |run| work(run, &*api)));
+        }
         self
     }
 
@@ -94,19 +96,6 @@ fn work(run: &Run, acknowledged: &Cell<u64>) {
         acknowledged.set(acknowledged.get() + 1);
         if let Err(error) = registers::read(run, &mut client, key) {
             run.sim.fail(format!("a read fails: {error}"));
-        }
-        run.sim.sleep(run.up_to(Duration::from_millis(40)));
-    }
-}
-
-fn swap(run: &Run) {
-    let mut client = run.client();
-    client.session().limit(PATIENCE);
-    for key in (0..registers::KEYS).cycle() {
-        let seen = registers::read(run, &mut client, key);
-        match seen.and_then(|seen| registers::write_revision(run, &mut client, key, seen)) {
-            Ok(_) | Err(StoreError::Refused(Refusal::NoSuchKey)) => {}
-            Err(error) => run.sim.fail(format!("a swap fails: {error}")),
         }
         run.sim.sleep(run.up_to(Duration::from_millis(40)));
     }

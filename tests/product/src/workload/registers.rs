@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use coracle_server::{Failure, decode_token};
-use coracle_store::mvcc::{Command, Compare, KeyRange, Step, Target};
 use coracle_store::{Change, Client, StoreError, What, direct};
 
 use super::history::{Outcome, Read, Watched, WriteId};
@@ -49,45 +48,6 @@ pub(crate) fn write(
     }
     let result = commit(run, client, id, &change);
     run.sim.say(format_args!("write {id} to key {key}, expecting {expects:?}: {result:?}"));
-    result.map(|_| id)
-}
-
-/// Like [`write`], with the command that etcd's API uses.
-pub(crate) fn write_revision(
-    run: &Run,
-    client: &mut Client,
-    key: u8,
-    expects: Option<WriteId>,
-) -> Result<WriteId, StoreError> {
-    let id = run.history.borrow_mut().begin_write(key, expects);
-    let (name, expected, value) = (name(key), expects.map(value), value(id));
-    let (range, accepts) = (KeyRange::key(name.as_bytes()), [false, true, false]);
-    let compare =
-        expected.as_deref().map(|it| Compare { range, target: Target::Value(it), accepts });
-    let steps = vec![
-        Step::If { compares: Vec::from_iter(compare), skip: 2 },
-        Step::Put { key: name.as_bytes(), value: Some(&value), lease: Some(0) },
-        Step::Skip(1),
-        // A remote client has no receipt, so a refusal tells it that the condition failed.
-        Step::Put { key: b"missing", value: None, lease: None },
-    ];
-    let sent = client.session().change(Command::Run { tag: 0, steps }.encode());
-    let result = sent
-        .map_err(StoreError::from)
-        .and_then(|(entry, response)| direct::applied(entry, response));
-    let outcome = match &result {
-        Ok(applied) => {
-            let (epoch, returned) = (client.epoch(), run.history.borrow_mut().moment());
-            Outcome::Applied {
-                epoch: epoch.expect("an answer has one"),
-                version: applied.version(),
-                returned,
-            }
-        }
-        Err(error) if error.is_unknown() => Outcome::Unknown,
-        Err(_) => Outcome::NothingHappened,
-    };
-    run.history.borrow_mut().end_write(id, outcome);
     result.map(|_| id)
 }
 
@@ -193,7 +153,7 @@ pub(super) fn value(id: WriteId) -> Vec<u8> {
     format!("{id:08}").repeat(if is_long(id) { 300 } else { 1 + id * 7 % 40 }).into_bytes()
 }
 
-fn writer(run: &Run, found: &[u8]) -> WriteId {
+pub(super) fn writer(run: &Run, found: &[u8]) -> WriteId {
     let id = found.get(..8).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
     id.filter(|id| value(*id) == found).unwrap_or_else(|| {
         run.sim.fail(format!("nobody wrote the value {}", String::from_utf8_lossy(found)))
@@ -201,4 +161,4 @@ fn writer(run: &Run, found: &[u8]) -> WriteId {
 }
 
 pub(crate) const KEYS: u8 = 3;
-const PREFIX: &str = "register/";
+pub(super) const PREFIX: &str = "register/";

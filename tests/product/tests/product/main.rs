@@ -12,7 +12,6 @@ mod recovery;
 mod removal;
 mod replacing;
 mod restarts;
-mod revisions;
 mod seeds;
 mod services;
 mod slow_disks;
