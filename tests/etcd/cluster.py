@@ -95,10 +95,11 @@ class Server:
         return decode(found[0].get("value", "")) if found else None
 
     @contextmanager
-    def watch(self, keys: str, start: int = 0, needs_leader: bool = False) -> Iterator[Iterator[Json]]:
+    def watch(self, keys: str, start: int = 0, needs_leader: bool = False, token: str = "") -> Iterator[Iterator[Json]]:
         """Watches a prefix. Yields the messages after `created`."""
         request = {"create_request": {**prefix(keys), "start_revision": start}}
-        with self.post("watch", request, {"grpc-metadata-hasleader": "true"} if needs_leader else {}) as response:
+        headers = {"grpc-metadata-hasleader": "true"} if needs_leader else {}
+        with self.post("watch", request, headers | ({"authorization": token} if token else {})) as response:
             messages = map(result_of, response)
             created = next(messages, None)
             if created is None:
@@ -128,6 +129,7 @@ class Cluster:
         self.host = "127." + ".".join(str(random.randrange(2, 255)) for _ in range(3))
         self.servers = [Server(self.host, node, None) for node in (1, 2)]
         self.options: Sequence[str] = ()
+        self.key_file: Path | None = None
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def form(self, *options: str, tls: ssl.SSLContext | None = None, token: str = "") -> list[Server]:
@@ -152,16 +154,27 @@ class Cluster:
     def address(self, node: int) -> str:
         return f"{self.host}:{21000 + node}"
 
-    def command(self, node: int) -> list[str]:
-        peers = ",".join(f"{peer}={self.address(peer)}" for peer in (1, 2, WITNESS))
-        # Longer timeouts than the default, so that a loaded machine causes no elections.
-        common = f"node --no-console --log info --heartbeat 50ms --election 700ms..1s --id {node} --peer {peers}"
-        role = ["--witness"] if node == WITNESS else ["--etcd", f"{self.host}:{21100 + node}", *self.options]
-        return [PROGRAM, *common.split(), "--listen", self.address(node), "--data-dir", f"{self.folder}/{node}", *role]
+    def program(self) -> list[str]:
+        return [PROGRAM, "--key-file", str(self.key_file)] if self.key_file else [PROGRAM]
 
-    def start(self, node: int) -> None:
+    def run(self, *arguments: str | Path) -> str:
+        """Runs one of the program's commands, which must succeed, and returns its output."""
+        command = [*self.program(), *arguments]
+        return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=PATIENCE).stdout
+
+    def command(self, node: int, membership: Sequence[str] | None = None) -> list[str]:
+        """`membership` replaces the list of the three founding nodes."""
+        if membership is None:
+            membership = ["--peer", ",".join(f"{peer}={self.address(peer)}" for peer in (1, 2, WITNESS))]
+        # Longer timeouts than the default, so that a loaded machine causes no elections.
+        common = f"node --no-console --log info --heartbeat 50ms --election 700ms..1s --id {node}"
+        role = ["--witness"] if node == WITNESS else ["--etcd", f"{self.host}:{21100 + node}", *self.options]
+        place = ["--listen", self.address(node), "--data-dir", f"{self.folder}/{node}"]
+        return [*self.program(), *common.split(), *membership, *place, *role]
+
+    def start(self, node: int, membership: Sequence[str] | None = None) -> None:
         with open(self.folder / f"{node}.log", "ab") as log:
-            self.processes[node] = subprocess.Popen(self.command(node), stdout=log, stderr=log)
+            self.processes[node] = subprocess.Popen(self.command(node, membership), stdout=log, stderr=log)
 
     def log(self, node: int) -> str:
         return (self.folder / f"{node}.log").read_text()
