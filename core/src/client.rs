@@ -77,8 +77,8 @@ pub struct Client<A, S, R, const SERVERS: usize, const BYTES: usize> {
     /// When the last request was sent, and the round-trip estimate.
     asked_at: Ticks,
     round_trip: RoundTrip,
-    /// The number of the last datagram sent. It never decreases, so an answer identifies one
-    /// request.
+    /// The number of the last datagram sent. It never decreases under one id, so an answer
+    /// identifies one request.
     number: u64,
     session: Option<Session>,
     phase: Phase,

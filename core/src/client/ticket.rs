@@ -72,7 +72,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     }
 
     /// Resends a ticket's command, with the id and session of the client that issued it. This
-    /// client takes over that session.
+    /// client takes over that session. If the issuer may still use it, the issuer must call
+    /// [`Client::skip_numbers`] before its next operation, and this client [`Client::leave_session`].
     ///
     /// # Errors
     /// [`StartError`]: nothing has changed.
@@ -89,10 +90,32 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         let room = self.bytes.get_mut(..command.len()).ok_or(StartError::TooLarge { limit })?;
         copy(room, command);
         self.length = command.len();
+        // Higher numbers from under another id could be those that the issuer uses next.
+        self.number = if self.id == client { self.number.max(number) } else { number };
         self.id = client;
         self.session = Some(Session { id, epoch, sequence });
-        self.number = self.number.max(number);
         self.phase = Phase::Active(Active::new(Kind::Command, first));
         Ok(())
     }
+
+    /// Leaves the next 2^20 request numbers to the clients that resume this one's ticket. They have
+    /// its id, so only the number tells a reply to them from one to its next operation. Does nothing
+    /// during an operation.
+    pub fn skip_numbers(&mut self) {
+        if self.is_idle() {
+            self.number = self.number.saturating_add(RESUMERS_NUMBERS).min(MAX_NUMBER);
+        }
+    }
+
+    /// Draws a new id, so that the next command opens a new session. A cancelled command can no
+    /// longer be retried. Does nothing during an operation.
+    pub fn leave_session(&mut self) {
+        if self.is_idle() {
+            self.phase = Phase::Idle;
+            self.drop_session();
+        }
+    }
 }
+
+/// Enough for hours of retries.
+const RESUMERS_NUMBERS: u64 = 1 << 20;

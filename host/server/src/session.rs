@@ -262,7 +262,8 @@ impl Session {
     }
 
     /// Resumes a ticket's command in its original session, and returns the command with its result.
-    /// It takes effect at most once.
+    /// It takes effect at most once. Later commands open a new session, since the issuer may still use
+    /// that one.
     ///
     /// # Errors
     /// As [`Session::change`].
@@ -383,7 +384,7 @@ impl Session {
         // Each page has at least one peer, so this ends even if nodes come and go.
         for _ in 0..MAX_NODES {
             let first = u8::try_from(known.len()).unwrap_or(u8::MAX);
-            self.client.peers(place, first).map_err(not_started)?;
+            self.client.for_new_operation().peers(place, first).map_err(not_started)?;
             let total = self.finish_directly(self.limits.status, |outcome| match outcome {
                 Outcome::Peers { total, peers, .. } => {
                     known.extend(peers.iter());
@@ -399,7 +400,7 @@ impl Session {
     }
 
     fn status_of(&mut self, place: Option<usize>) -> Result<Status, Failure> {
-        self.client.status(place).map_err(not_started)?;
+        self.client.for_new_operation().status(place).map_err(not_started)?;
         self.finish_directly(self.limits.status, status_in)
     }
 

@@ -94,8 +94,9 @@ impl Forwarder {
 
     /// Where to send the reply to a client's request with this number.
     ///
-    /// A process that resumes a token shares its id and its numbers with the one that issued it, which
-    /// would take the other's late reply for the outcome of its own next command.
+    /// A process that resumes a token shares its id with the one that issued it. An issuer of an earlier
+    /// version shares its numbers too, and would take the other's late reply for the outcome of its own
+    /// next command.
     pub fn asker(&self, client: ClientId, number: u64) -> Option<Endpoint> {
         let known = self.clients.iter().find(|known| known.client == client)?;
         (number >= known.first).then_some(known.address)

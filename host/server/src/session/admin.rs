@@ -224,7 +224,7 @@ impl Session {
         place: Option<usize>,
         limit: Duration,
     ) -> Result<MemberList, Failure> {
-        self.client.admin(place, Admin::Members).map_err(not_started)?;
+        self.client.for_new_operation().admin(place, Admin::Members).map_err(not_started)?;
         match self.finish_directly(limit, settled)? {
             Ok(Done::Members(list)) => Ok(self.noted(list)),
             Ok(Done::Changed(_) | Done::Transferring(_) | Done::Founded(..)) | Err(_) => {
@@ -248,7 +248,10 @@ impl Session {
         loop {
             // Binding it to the term keeps a delayed copy from acting under a later leader.
             let term = self.status(0)?.term;
-            self.client.admin_in_term(Some(0), wish, term).map_err(not_started)?;
+            self.client
+                .for_new_operation()
+                .admin_in_term(Some(0), wish, term)
+                .map_err(not_started)?;
             self.limits.write = deadline.saturating_sub(self.now());
             let answer = self.finish_directly(self.limits.write, settled);
             self.limits = limits;
@@ -318,7 +321,7 @@ impl Session {
     fn admin_in_term(&mut self, admin: Admin, term: Term) -> Result<Done, Failure> {
         self.check_key(admin)?;
         let unanswered = self.client.counters().timeouts;
-        self.client.admin_in_term(None, admin, term).map_err(not_started)?;
+        self.client.for_new_operation().admin_in_term(None, admin, term).map_err(not_started)?;
         let answer = match (self.finish(self.limits.write, settled), &self.timeout) {
             (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
                 return Err(Failure::Refused(timeout.to_string()));

@@ -76,7 +76,7 @@ impl Session {
     pub fn status_of_any_server(&mut self) -> Result<Status, Failure> {
         let deadline = self.now().saturating_add(self.limits.status);
         loop {
-            self.client.status(None).map_err(not_started)?;
+            self.client.for_new_operation().status(None).map_err(not_started)?;
             let status = self.finish(deadline.saturating_sub(self.now()), status_in)?;
             if !status.witness.is_some_and(|it| it.is_witness) {
                 return Ok(status);

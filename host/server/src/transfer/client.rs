@@ -9,6 +9,7 @@ mod upload;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use coracle::message::{Answer, Message, Refusal, Want};
 use coracle::wire::{self, Header};
@@ -25,6 +26,10 @@ use upload::Upload;
 pub struct LongClient {
     client: Box<HostClient>,
     transfer: Box<Transfer>,
+    /// Whether it has issued a ticket for its last command, or resumed that from one. Another client
+    /// may then be using the same id and session.
+    has_issued: AtomicBool,
+    has_resumed: bool,
 }
 
 /// The state beside the core's client.
@@ -60,13 +65,28 @@ pub struct TooLong {
 
 impl LongClient {
     pub fn new(client: Box<HostClient>) -> Self {
-        Self { client, transfer: Box::new(Transfer::new(Ticks(0))) }
+        let transfer = Box::new(Transfer::new(Ticks(0)));
+        Self { client, transfer, has_issued: AtomicBool::new(false), has_resumed: false }
+    }
+
+    /// The core's client, ready to start a new operation. After a ticket, the session stays with the
+    /// issuer, whose new requests get numbers that no resumer uses.
+    pub fn for_new_operation(&mut self) -> &mut HostClient {
+        if self.client.is_idle() {
+            if std::mem::take(self.has_issued.get_mut()) {
+                self.client.skip_numbers();
+            }
+            if std::mem::take(&mut self.has_resumed) {
+                self.client.leave_session();
+            }
+        }
+        &mut self.client
     }
 
     /// Starts a command, given as its postcard bytes.
     pub fn command(&mut self, bytes: impl AsRef<[u8]> + Into<Vec<u8>>) -> Result<(), StartError> {
         let is_long = check_length(bytes.as_ref())? > LONGEST_SINGLE;
-        self.client.command(if is_long { &[] } else { bytes.as_ref() })?;
+        self.for_new_operation().command(if is_long { &[] } else { bytes.as_ref() })?;
         self.restart(is_long.then(|| bytes.into()));
         Ok(())
     }
@@ -74,7 +94,7 @@ impl LongClient {
     /// Starts a query, given as its postcard bytes.
     pub fn query(&mut self, bytes: &[u8]) -> Result<(), StartError> {
         check_length(bytes)?;
-        let is_long = match self.client.query(bytes) {
+        let is_long = match self.for_new_operation().query(bytes) {
             Err(StartError::TooLarge { .. }) => self.client.query(&[]).map(|()| true)?,
             started => started.map(|()| false)?,
         };
@@ -85,6 +105,7 @@ impl LongClient {
     /// Resends a ticket's command in its own session.
     pub fn resume(&mut self, ticket: &Ticket<'_>) -> Result<(), StartError> {
         self.client.resume(ticket)?;
+        self.has_resumed = true;
         self.restart(None);
         Ok(())
     }
@@ -99,6 +120,7 @@ impl LongClient {
     /// a `substitute`, which takes its place unless it has already taken effect.
     pub fn ticket(&self, substitute: Option<&[u8]>) -> Option<Vec<u8>> {
         let ticket = self.client.ticket()?;
+        self.has_issued.store(true, Ordering::Relaxed);
         let mut bytes = vec![0; ticket.command().len() + TICKET_OVERHEAD];
         let length = ticket.encode(&mut bytes)?;
         bytes.truncate(length);
@@ -389,7 +411,7 @@ impl Transfer {
     }
 }
 
-/// For status and operators' requests, servers and counters.
+/// For retries, servers and counters.
 impl Deref for LongClient {
     type Target = HostClient;
 

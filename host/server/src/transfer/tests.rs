@@ -1,8 +1,10 @@
 use coracle::wire::MAX_NUMBER;
-use coracle::{ClientId, ClusterId, Epoch, Ticks};
+use coracle::{ClientDropped, ClientEvent, ClientId, ClusterId, EntryId, Epoch, Ticket, Ticks};
 
 use super::flight::Flight;
 use super::*;
+use crate::address::{loopback, server};
+use crate::platform::client;
 
 const ROUTE: ClientRoute =
     ClientRoute { cluster: ClusterId(1), epoch: Epoch(2), client: ClientId(3) };
@@ -50,4 +52,57 @@ fn a_silent_peer_gets_retries_until_the_flight_stalls() {
     let retry = flight.deadline(Ticks(0));
     assert!(retry < flight.stalls_at());
     assert_eq!((flight.poll(Ticks(retry.0 - 1)), flight.poll(retry)), (None, Some(0)));
+}
+
+fn new_client() -> LongClient {
+    LongClient::new(client(&[server(loopback(1))]).unwrap())
+}
+
+/// Takes a client's request, or its next copy, and returns the addressing of a reply.
+fn request(client: &mut LongClient) -> Echo {
+    client.tick(client.next_timeout().unwrap());
+    let mut buffer = [0; 2000];
+    let Some(ClientEvent::Send { datagram, .. }) = client.poll(&mut buffer) else { panic!() };
+    let (header, _) = wire::decode(datagram, &FastChecksum).unwrap();
+    let Route::Client(route) = header.route else { panic!() };
+    Echo { route: ClientRoute { epoch: Epoch(2), ..route }, number: header.number, from: NodeId(1) }
+}
+
+fn reply(client: &mut LongClient, echo: Echo, answer: Answer<'_>) -> Result<(), ClientDropped> {
+    client.receive(loopback(1), echo.write(answer, &mut [0; 2000]).unwrap())
+}
+
+/// A client that has cancelled its first command, and the ticket for it.
+fn issuer() -> (LongClient, Vec<u8>) {
+    let mut client = new_client();
+    client.command([1]).unwrap();
+    let open = request(&mut client);
+    reply(&mut client, open, Answer::Opened(SessionId(5))).unwrap();
+    request(&mut client);
+    client.cancel();
+    let ticket = client.ticket(None).unwrap();
+    (client, ticket)
+}
+
+/// A forwarding member knows clients by their ids, and may send the reply to either.
+#[test]
+fn a_reply_to_the_resumer_of_a_ticket_does_not_end_the_next_command_of_its_issuer() {
+    let applied = Answer::Applied { entry: EntryId::default(), response: &[] };
+    let mut has_skipped = issuer().0;
+    has_skipped.query(&[]).unwrap();
+    has_skipped.cancel();
+    for mut resumer in [new_client(), has_skipped] {
+        let (mut issuer, ticket) = issuer();
+        resumer.resume(&Ticket::decode(&ticket).unwrap()).unwrap();
+        let resumed = [(); 20].map(|()| request(&mut resumer));
+        issuer.command([2]).unwrap();
+        let own = [(); 20].map(|()| request(&mut issuer));
+        for echo in resumed {
+            assert_eq!(reply(&mut issuer, echo, applied), Err(ClientDropped::Stale));
+        }
+        assert_eq!(issuer.command_id(), Some((SessionId(5), 2)), "it keeps its session");
+        assert_eq!(reply(&mut resumer, own[0], applied), Err(ClientDropped::Stale));
+        assert_eq!(reply(&mut resumer, resumed[0], applied), Ok(()));
+        assert_eq!(reply(&mut issuer, own[0], applied), Ok(()));
+    }
 }

@@ -17,6 +17,7 @@ mod services;
 mod slow_disks;
 mod snapshots;
 mod storage;
+mod tokens;
 mod warnings;
 mod without_disks;
 mod witnesses;
