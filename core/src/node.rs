@@ -546,7 +546,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         status.limits.pending = Gauge::new(self.pending.len(), self.pending.most());
         status.health = Some(Health {
             is_durable: self.storage.is_durable(),
-            is_full: self.raft.is_medium_full() || self.raft.lacks_snapshot(),
+            is_full: self.raft.is_medium_full() && self.storage.is_out_of_space()
+                || self.raft.lacks_snapshot(),
             unwritten_for: self.storage.unwritten_for(),
             leaderless_for: self.raft.leaderless_for(),
             full_for: self.storage.full_for(),

@@ -29,6 +29,12 @@ pub trait Storage {
         usize::MAX
     }
 
+    /// Whether too little [`room`](Self::room) means that the storage is full. Return false if it
+    /// only has to finish its queued writes. Used only for the status.
+    fn is_out_of_space(&self) -> bool {
+        true
+    }
+
     /// The age of the oldest unfinished write, in ticks. Used only for the status; return zero
     /// without a clock.
     fn unwritten_for(&self) -> Ticks {

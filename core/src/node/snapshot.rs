@@ -11,7 +11,7 @@ use crate::raft::{Install, Piece, SendChunk, Submitted};
 use crate::seal::{CRC, Seal};
 use crate::snapshot::{Head, Snapshot, SnapshotName};
 use crate::storage::{Persisted, Place, SaveOutcome, Saving, Staging, Storage};
-use crate::types::EntryId;
+use crate::types::{EntryId, Ticks};
 
 type ErrorOf<P> = <<P as Platform>::Storage as Storage>::Error;
 
@@ -112,6 +112,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         })?;
         self.raft.snapshot_submitted(applied, base);
         Ok(Some(saving))
+    }
+
+    /// Shortens the current delay after a refused snapshot, an election timeout, to at most `longest`.
+    pub fn limit_snapshot_delay(&mut self, longest: Ticks) {
+        self.raft.limit_snapshot_delay(longest);
     }
 
     /// Reports the outcome of a [submitted](Saving::Submitted) snapshot. If it was stored, the

@@ -88,6 +88,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.forget_snapshot(self.options.timing.election_max);
     }
 
+    pub(crate) fn limit_snapshot_delay(&mut self, longest: Ticks) {
+        self.snapshot_retry_at = self.snapshot_retry_at.min(self.now.plus(longest));
+    }
+
     /// Reports that the stored snapshot is unreadable. Followers that were receiving it wait for a
     /// new one.
     #[cold]

@@ -269,6 +269,7 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
         loop {
             match complete.room.fill(&complete.gathered) {
                 Err(error) if error.is_full() && can_wait && !self.queue().is_closed => {
+                    self.queue().is_out_of_space = true;
                     thread::sleep(RESERVE_INTERVAL);
                 }
                 filled => return filled,

@@ -242,6 +242,7 @@ impl<M: ThreadMachine> Member<M> {
         }
         if let Some(outcome) = saved {
             self.node.saved(outcome);
+            self.node.limit_snapshot_delay(full_disk::RETRY_INTERVAL);
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ mod area;
 mod clock;
 mod memory;
 mod metered;
+mod retry;
 mod stored;
 mod unwritten;
 mod witness;
@@ -31,6 +32,7 @@ use crate::verifier::{self, Verifier};
 use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
+use retry::Retry;
 pub use stored::{log_needed, members, restore, stated_log};
 use unwritten::Unwritten;
 use witness::Ballots;
@@ -77,7 +79,7 @@ pub struct Timed {
     is_missing: bool,
     /// Since when it lacks space for commands, or for a snapshot.
     full_since: Option<Ticks>,
-    lacks_snapshot: bool,
+    retry: Retry,
 }
 
 impl HostStorage {
@@ -177,7 +179,7 @@ impl HostStorage {
             unwritten: Unwritten::default(),
             is_missing: false,
             full_since: None,
-            lacks_snapshot: false,
+            retry: Retry::default(),
         };
         Self::Disk(Box::new(timed))
     }
@@ -359,13 +361,17 @@ impl Timed {
     fn take_news(&mut self) -> Result<News, DiskError> {
         let news = self.disk.take_news()?;
         if let Some(saved) = news.saved {
-            self.lacks_snapshot = saved == SaveOutcome::NoRoom;
+            self.retry.on_outcome(saved == SaveOutcome::NoRoom, self.clock);
             self.saving.stop(saved, self.clock, "on the disk");
         }
-        let is_full = self.lacks_snapshot || self.is_log_full();
+        if news.is_installed {
+            self.retry = Retry::default();
+        }
+        let is_full = self.retry.is_refused() || self.is_log_full();
         self.full_since = is_full.then(|| self.full_since.unwrap_or_else(|| self.clock.now()));
         if let Some(durable) = news.durable {
             self.unwritten.on_durable(durable, self.clock);
+            self.retry.on_durable(self.clock);
         }
         if news.is_installed
             && let Some(began) = self.installing.take()
@@ -383,7 +389,12 @@ impl Timed {
     ) -> Result<Saving, DiskError> {
         let contents =
             &|sink: &mut dyn Sink| verifier::write(self.verifier.as_ref(), contents, sink);
-        self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))
+        let saving =
+            self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))?;
+        if matches!(saving, Saving::Submitted) {
+            self.retry.on_submitted(self.clock);
+        }
+        Ok(saving)
     }
 }
 
@@ -407,10 +418,19 @@ impl Storage for HostStorage {
         }
     }
 
+    fn is_out_of_space(&self) -> bool {
+        match self {
+            Self::Memory(_) | Self::Background(_) | Self::Witness(_) => true,
+            Self::Disk(timed) => timed.disk.is_out_of_space(),
+        }
+    }
+
     fn unwritten_for(&self) -> Ticks {
         match self {
             Self::Memory(_) | Self::Background(_) => Ticks(0),
-            Self::Disk(timed) => timed.unwritten.span(timed.clock),
+            Self::Disk(timed) => {
+                timed.unwritten.span(timed.clock).max(timed.retry.overdue_for(timed.clock))
+            }
             Self::Witness(ballots) => ballots.unwritten_for(),
         }
     }
@@ -502,7 +522,11 @@ impl Storage for HostStorage {
                 memory.found(hard, snapshot, contents).map_err(|never| match never {})
             }
             Self::Background(_) | Self::Witness(_) => Ok(SaveOutcome::NoRoom),
-            Self::Disk(timed) => timed.disk.found(hard, snapshot, contents),
+            Self::Disk(timed) => {
+                // This discards the outcome of a pending snapshot.
+                timed.retry = Retry::default();
+                timed.disk.found(hard, snapshot, contents)
+            }
         }
     }
 

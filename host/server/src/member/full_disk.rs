@@ -116,3 +116,6 @@ const TIMEOUTS: u64 = 2;
 const PAUSE: u64 = 4;
 /// A disk that takes longer for a write may hang.
 const SLOW_WRITE: Ticks = Ticks(1_000_000);
+/// The longest delay before a refused snapshot is tried again. Only that shows whether the disk has room
+/// again, or hangs.
+pub const RETRY_INTERVAL: Ticks = Ticks(1_000_000);

@@ -161,7 +161,7 @@ fn disk(health: &Health) -> Option<Warning> {
         (false, ..SLOW) => return None,
         (false, SLOW..HUNG) => ("disk_slow", "is slow"),
         (false, HUNG..) => ("disk_hangs", "hangs"),
-        // Pending writes count against the free space.
+        // It was full before it stalled, and cannot tell whether it still is.
         (true, SLOW..) => ("disk_hangs", "hangs or is full"),
     };
     let text = format!(

@@ -131,10 +131,23 @@ impl Cause {
         leaders.find_map(cause).or_else(|| {
             let all: Vec<_> = statuses.iter().filter_map(cause).collect();
             let is_slow = |it: &&Self| matches!(it, Self::Disk { is_full: false, .. });
-            // A tie goes to slow disks: one that was full and now hangs still reports being full.
+            // A tie goes to slow disks: one that was full takes a moment to notice that it hangs.
             let are_slow = 2 * all.iter().filter(is_slow).count() >= all.len();
             all.iter().find(|it| is_slow(it) == are_slow).cloned()
         })
+    }
+
+    /// A full disk if this is a slow one, and the reverse. Curing one of them may not be enough.
+    pub(super) fn other_disk(&self, statuses: &[Status]) -> Option<Self> {
+        let Self::Disk { is_full, .. } = *self else { return None };
+        let is_other = |status: &&Status| match is_full {
+            true => {
+                warnings::of(status).iter().any(|it| ["disk_slow", "disk_hangs"].contains(&it.kind))
+            }
+            false => status.health.is_some_and(|health| health.is_full && health.is_durable),
+        };
+        let node = statuses.iter().filter(is_other).map(|status| status.member.id).min()?;
+        Some(Self::Disk { node, is_full: !is_full })
     }
 }
 
@@ -173,6 +186,8 @@ impl fmt::Display for Cause {
 #[derive(Clone, Debug)]
 pub struct Timeout {
     pub cause: Cause,
+    /// A second fault that may contribute.
+    pub also: Option<Cause>,
     pub limit: Duration,
     /// The number of requests sent, and of those that were answered as busy.
     pub sent: u32,
@@ -190,6 +205,7 @@ impl Timeout {
         let is_leaderless = client.counters().redirects > 0;
         Self {
             cause: if is_leaderless { Cause::NoLeader } else { Cause::Unreachable },
+            also: None,
             limit,
             sent: client.counters().sent,
             busy: 0,
@@ -233,9 +249,10 @@ impl fmt::Display for Timeout {
             }
             _ => write!(f, "{}: it refused {busy} of {sent} requests {within}", Cause::Busy),
         }?;
-        match cause {
-            Cause::NoLeader | Cause::Busy | Cause::Unanswered => Ok(()),
-            cause => write!(f, " ({cause})"),
+        match (cause, &self.also) {
+            (Cause::NoLeader | Cause::Busy | Cause::Unanswered, _) => Ok(()),
+            (cause, None) => write!(f, " ({cause})"),
+            (cause, Some(also)) => write!(f, " ({cause}, and {also})"),
         }
     }
 }

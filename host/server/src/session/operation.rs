@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::message::{self, Message};
-use coracle::{ClientCounters, ClientEvent, Fate, Outcome, wire};
+use coracle::{ClientCounters, ClientEvent, Fate, Outcome, Status, wire};
 use log::debug;
 
 use super::Session;
@@ -26,6 +26,19 @@ struct Operation {
     /// The addresses at which nothing listened.
     refused: Vec<SocketAddr>,
     repeat: Option<Repeat>,
+}
+
+impl Operation {
+    /// The latest status of each node. One lost answer must not make a node count as missing.
+    fn statuses(&self) -> Vec<(SocketAddr, Status)> {
+        let mut all = self.inquiry.survey.statuses();
+        for (address, status) in &self.inquiry.earlier {
+            if all.iter().all(|(at, _)| at != address) && !self.refused.contains(address) {
+                all.push((*address, *status));
+            }
+        }
+        all
+    }
 }
 
 /// A query that is sent again shortly after its handshake. It is dropped if it overtakes the
@@ -160,12 +173,19 @@ impl Session {
         let now = self.client.counters();
         let sent = now.sent.saturating_sub(operation.counters.sent);
         let busy = now.busy.saturating_sub(operation.counters.busy);
-        let cause = self.diagnose(&operation, busy > 0);
+        let all = operation.statuses();
+        let statuses: Vec<_> = all.iter().map(|(_, status)| *status).collect();
+        let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);
+        let cause = match operation.has_heard || all.iter().any(|(at, _)| is_ours(at)) {
+            true => self.diagnose(&operation, &statuses, busy > 0),
+            false => Cause::Unreachable,
+        };
         let timeout = Timeout {
             is_leaderless: operation.is_leaderless || cause == Cause::NoLeader,
             is_ignored: self.asks.is_some_and(|last| !operation.refused.contains(&last)),
             has_key: self.link.keys().is_some(),
             servers: self.servers().iter().map(|server| server.address).collect(),
+            also: cause.other_disk(&statuses),
             cause,
             limit,
             sent,
@@ -180,26 +200,14 @@ impl Session {
         }
     }
 
-    fn diagnose(&self, operation: &Operation, is_busy: bool) -> Cause {
-        let mut all = operation.inquiry.survey.statuses();
-        // One lost answer must not make a node count as missing.
-        for (address, status) in &operation.inquiry.earlier {
-            if all.iter().all(|(at, _)| at != address) && !operation.refused.contains(address) {
-                all.push((*address, *status));
-            }
-        }
-        let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);
-        if !operation.has_heard && !all.iter().any(|(at, _)| is_ours(at)) {
-            return Cause::Unreachable;
-        }
-        let statuses: Vec<_> = all.into_iter().map(|(_, status)| status).collect();
+    fn diagnose(&self, operation: &Operation, statuses: &[Status], is_busy: bool) -> Cause {
         let known = self.following.known();
-        let cause = Cause::of(known.as_ref().map_or(&[], |known| &known.list.members), &statuses);
+        let cause = Cause::of(known.as_ref().map_or(&[], |known| &known.list.members), statuses);
         if is_busy {
             // The leader that was busy may have lost its majority since.
             let is_leaderless = statuses.iter().all(|status| status.leader.is_none());
             let lost = cause.filter(|it| is_leaderless && matches!(it, Cause::NoMajority { .. }));
-            return lost.or_else(|| Cause::of_nodes(&statuses)).unwrap_or(Cause::Busy);
+            return lost.or_else(|| Cause::of_nodes(statuses)).unwrap_or(Cause::Busy);
         }
         let otherwise = if operation.is_leaderless { Cause::NoLeader } else { Cause::Unanswered };
         cause.unwrap_or(otherwise)

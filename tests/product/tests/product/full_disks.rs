@@ -7,7 +7,9 @@ use coracle_product::{Sim, Spec};
 use coracle_server::Cause;
 use coracle_store::{Change, Client};
 
-use crate::{get, others, set, status, trio, until_leader, until_logged, warns};
+use crate::{
+    FOREVER, get, others, set, slow_elections, status, trio, until_leader, until_logged, warns,
+};
 
 fn value() -> String {
     "v".repeat(900)
@@ -132,5 +134,25 @@ fn a_disk_that_was_full_does_not_hide_one_that_hangs() {
         let disk = |node, is_full| Some(Cause::Disk { node, is_full });
         assert_eq!(Cause::of(&[], &[full, hung]), disk(hung.member.id, false));
         assert_eq!(Cause::of(&[], &[hung, full, full]), disk(full.member.id, true));
+    });
+}
+
+#[test]
+fn a_full_disk_that_hangs_is_named_as_both_and_serves_soon_after_it_is_repaired() {
+    Sim::test(|sim| {
+        sim.cluster(1, &slow_elections());
+        set(sim, "key", "first");
+        sim.limit_disk(1, Some(0));
+        let (_, error) = fill(&mut sim.client(&[1]));
+        assert!(error.contains("(the disk of node 1 is full)"), "{error}");
+        sim.hang_disk(1, FOREVER);
+        let write = Change::new().set("key", value());
+        let error = sim.client(&[1]).change(&write).unwrap_err().to_string();
+        let both = "(the disk of node 1 is slow or hangs, and the disk of node 1 is full)";
+        assert!(error.contains(both), "{error}");
+        sim.heal();
+        let mut client = sim.client(&[1]);
+        client.session().limit(Duration::from_secs(2));
+        client.change(&write).unwrap();
     });
 }

@@ -71,6 +71,16 @@ fn a_leader_with_syncs_of_a_second_and_a_half_serves_and_does_not_call_its_disk_
             load.wait_for(40);
             let busy = status(sim, 1);
             assert!(busy.durable < busy.commit, "the followers commit without its disk");
+            let watcher = sim.clone();
+            sim.spawn(move || {
+                loop {
+                    assert!(
+                        !status(&watcher, 1).health.unwrap().is_full,
+                        "the status calls it full"
+                    );
+                    watcher.sleep(Duration::from_millis(50));
+                }
+            });
             load.wait_for(400);
             sim.until("its disk has caught up", || status(sim, 1).durable >= busy.last.index);
             assert!(!sim.log(1).contains("disk is full"));
