@@ -4,6 +4,7 @@ mod area;
 mod clock;
 mod memory;
 mod metered;
+mod peers;
 mod retry;
 mod stored;
 mod unwritten;
@@ -32,6 +33,7 @@ use crate::verifier::{self, Verifier};
 use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
+pub use peers::{PeerFile, Peers};
 use retry::Retry;
 pub use stored::{log_needed, members, restore, stated_log};
 use unwritten::Unwritten;
@@ -196,8 +198,8 @@ impl HostStorage {
     ) -> Result<(Self, Option<Ballot>), DiskError> {
         let Some(path) = path else { return Ok((Self::Witness(Box::default()), None)) };
         let files = Metered::new(take(path)?, traffic);
-        let (disk, ballot) = WitnessDisk::open(files, identity, wake)?;
-        Ok((Self::on_witness_disk(disk, ballot, path), ballot))
+        let (disk, ballot) = WitnessDisk::open(files.clone(), identity, wake)?;
+        Ok((Self::on_witness_disk(disk, PeerFile::new(files, true), ballot, path), ballot))
     }
 
     /// Like [`witness`](Self::witness), but on any files and without a thread: the [`Stepper`] writes.
@@ -205,21 +207,27 @@ impl HostStorage {
     /// # Errors
     /// If the files are unusable. Their data is intact.
     pub fn stepped_witness(
-        files: impl Files,
+        files: impl Files + Sync,
         identity: Identity,
     ) -> Result<(Self, Stepper, Option<Ballot>), DiskError> {
         let path = files.path("");
+        let peers = PeerFile::new(Metered::new(files.clone(), Traffic::default()), false);
         let (disk, stepper, ballot) = WitnessDisk::open_stepped(files, identity)?;
-        let mut storage = Self::on_witness_disk(disk, ballot, Path::new(&path));
+        let mut storage = Self::on_witness_disk(disk, peers, ballot, Path::new(&path));
         storage.tick(Ticks(0));
         Ok((storage, stepper, ballot))
     }
 
-    fn on_witness_disk(disk: WitnessDisk, ballot: Option<Ballot>, path: &Path) -> Self {
+    fn on_witness_disk(
+        disk: WitnessDisk,
+        peers: PeerFile,
+        ballot: Option<Ballot>,
+        path: &Path,
+    ) -> Self {
         if ballot.is_some_and(|ballot| ballot.is_repaired) {
             warn_of_repair(path);
         }
-        Self::Witness(Box::new(Ballots::on(disk)))
+        Self::Witness(Box::new(Ballots::on(disk, peers)))
     }
 
     /// Sets the member's time in microseconds, by which slow and full disks are measured. Until the
@@ -261,6 +269,14 @@ impl HostStorage {
     /// Whether the disk has no space for a command, as opposed to being slow to allocate it.
     pub(crate) fn is_log_full(&self) -> bool {
         matches!(self, Self::Disk(timed) if timed.is_log_full())
+    }
+
+    /// The file for the addresses that a witness with a directory learns.
+    pub(crate) fn peer_file(&mut self) -> Option<&mut PeerFile> {
+        match self {
+            Self::Memory(_) | Self::Background(_) | Self::Disk(_) => None,
+            Self::Witness(ballots) => ballots.peers.as_mut(),
+        }
     }
 
     /// Frees a leader's snapshot that will not be completed.

@@ -6,7 +6,7 @@ use coracle::{StateMachine, Ticks};
 
 use super::full_disk::FullDisk;
 use super::joining::Joining;
-use super::moving::Moving;
+use super::moving::{Moving, hello};
 use super::other_cluster::OtherCluster;
 use super::removal::{Finding, Removal};
 use super::witnesses::Witnesses;
@@ -16,6 +16,7 @@ use crate::handle::End;
 use crate::inquiry::Inquiries;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::roster::Roster;
+use crate::sealing::Addressee;
 use crate::settings::Settings;
 use crate::view::View;
 
@@ -69,6 +70,7 @@ impl<M: ThreadMachine> Member<M> {
         let now = self.now;
         self.inquiries.tick(now);
         self.update_joining()?;
+        self.contacts.persist(&mut self.node, &self.roster, now);
         self.contacts.update(&self.node, now);
         let leader = self.remote_leader().map_or(self.roster.listen, |leader| leader.at.remote);
         let Self { chores, node, contacts, roster, .. } = self;
@@ -77,9 +79,12 @@ impl<M: ThreadMachine> Member<M> {
         chores.full_disk.update(node, contacts, now);
         chores.witnesses.update(node, contacts, now);
         let is_asking = chores.joining.is_asking();
+        let mut greeted = Vec::new();
         match chores.removal.update(node, contacts, is_asking, now) {
             Some(Finding::Removed) => self.end = Some(End::Removed),
-            Some(Finding::NotRemoved(listing)) => chores.moving.on_listing(node, &listing, network),
+            Some(Finding::NotRemoved(listing)) => {
+                greeted = chores.moving.on_listing(node, &listing, network);
+            }
             None => {}
         }
         if !is_asking {
@@ -91,6 +96,11 @@ impl<M: ThreadMachine> Member<M> {
         }
         if !node.raft().is_receiving_snapshot() {
             node.storage_mut().discard_staged();
+        }
+        for (id, address) in greeted {
+            if let Some(length) = hello(&self.node, id, &mut self.outgoing) {
+                self.send_outgoing(Addressee { id: Some(id), at: address.into() }, length, out);
+            }
         }
         self.start_over_if_halted()?;
         if self.view.is_outdated(&self.node) {

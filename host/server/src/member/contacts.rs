@@ -3,8 +3,9 @@
 //! There are three sources: the name configured at the start, the address in the log, and the
 //! source of the member's datagrams. The first two can be stale, since a replaced machine or a
 //! restarted container gets a new address. So the source of datagrams takes precedence, and a
-//! silent member's name is resolved again.
+//! silent member's name is resolved again. A witness has no log, and stores what it learns instead.
 
+mod learned;
 mod names;
 mod twin;
 
@@ -23,6 +24,7 @@ use crate::roster::{Peer, Roster};
 use crate::seal::FastChecksum;
 use crate::settings::Settings;
 use crate::socket::Endpoint;
+use crate::storage::Peers;
 use names::Found;
 pub use names::Names;
 use twin::Twin;
@@ -38,6 +40,8 @@ pub struct Contacts {
     silence: Ticks,
     /// When to check for silent members next.
     look_at: Ticks,
+    /// The contents of a witness's file of addresses, once it was read.
+    stored: Option<Peers>,
 }
 
 struct Contact {
@@ -48,6 +52,8 @@ struct Contact {
     told: Option<SocketAddr>,
     /// The address in the log.
     stated: Option<SocketAddr>,
+    /// The last address at which a witness has found it, even before a restart.
+    learned: Option<SocketAddr>,
     /// The destination of its datagrams. If `None`, the address in the log is used.
     address: Option<SocketAddr>,
     /// The local address at which it was heard.
@@ -63,9 +69,10 @@ struct Contact {
 
 impl Contact {
     fn new(id: NodeId, told: Option<SocketAddr>) -> Self {
-        let (name, stated, own) = (None, None, None);
+        let (name, stated, learned, own) = (None, None, None, None);
         let (heard, newcomer, twin) = (Ticks(0), None, Twin::default());
-        Self { id, name, told, stated, address: told, own, heard, is_lost: false, newcomer, twin }
+        let (address, is_lost) = (told, false);
+        Self { id, name, told, stated, learned, address, own, heard, is_lost, newcomer, twin }
     }
 
     fn is_silent(&self, now: Ticks, silence: Ticks) -> bool {
@@ -88,6 +95,7 @@ impl Contacts {
             joined: settings.joined(),
             silence: SILENCE.max(settings.timing.heartbeat.times(3)),
             look_at: Ticks(0),
+            stored: None,
         }
     }
 
@@ -260,7 +268,12 @@ impl Contacts {
                 self.names.ask(contact.id, name, contact.told);
             }
             // Either address may be stale, so they are tried in turn.
-            let other = if contact.address == contact.told { contact.stated } else { contact.told };
+            let listed = contact.stated.or(contact.learned);
+            let other = if contact.address == contact.told {
+                listed
+            } else {
+                contact.told.or(contact.learned)
+            };
             if let Some(other) = other.filter(|it| !is_first && Some(*it) != contact.address) {
                 debug!("node {} is looked for at {other} too", contact.id);
                 contact.address = Some(other);

@@ -4,7 +4,12 @@
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::{Address, Change, Member, NodeId, Part, RoleName, Sizes, StateMachine, Ticks};
+use coracle::message::{HELLO_PADDING, Hello, Message};
+use coracle::wire::{self, Header, Introduction, Route};
+use coracle::{
+    Address, Change, Epoch, Incarnation, Member, MemberId, NodeId, Nonce, Part, RoleName, Sizes,
+    StateMachine, Ticks,
+};
 use log::{debug, info};
 
 use super::contacts::{Contacts, Names};
@@ -14,6 +19,7 @@ use crate::inquiry::{Inquiries, Task};
 use crate::platform::HostNode;
 use crate::report::Listing;
 use crate::roster::Roster;
+use crate::seal::FastChecksum;
 use crate::session::change_error;
 use crate::settings::{Joining, Settings};
 
@@ -109,26 +115,30 @@ impl Moving {
     }
 
     /// Reports the new address of a witness that hears no leader. One that has joined sends nothing
-    /// unasked, so no leader would hear where it is.
+    /// unasked, so nobody would hear where it is.
+    ///
+    /// Without a leader, returns the servers to send a [`hello`]: they may need its vote to elect one.
     pub fn on_listing<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
         listing: &Listing,
         network: &dyn Network,
-    ) {
+    ) -> Vec<(NodeId, SocketAddr)> {
         let mut others = listing.list.places();
         others.retain(|(id, _)| *id != self.id);
-        if let Some(named) = listing.list.find(node.raft().member())
-            && named.is_witness()
-            && !self.is_placed
-            && let Some((_, leader, _)) = listing.leader()
-            && let Some((_, at)) = others.iter().find(|(id, _)| *id == leader)
-            && let Some(own) = self.toward(others.iter().map(|(_, at)| *at), network)
-            && encode(own) != named.address
+        let named = listing.list.find(node.raft().member());
+        let Some(named) = named.filter(|it| it.is_witness() && !self.is_placed) else {
+            return Vec::new();
+        };
+        let own = self.toward(others.iter().map(|(_, at)| *at), network);
+        let Some(own) = own.filter(|own| encode(*own) != named.address) else { return Vec::new() };
+        let Some((_, leader, _)) = listing.leader() else { return others };
+        if let Some((_, at)) = others.iter().find(|(id, _)| *id == leader)
             && !self.report.is_running()
         {
             self.report(*at, *named, own);
         }
+        Vec::new()
     }
 
     /// A member whose address in the configuration is wrong or missing, and the right one.
@@ -227,6 +237,18 @@ impl Moving {
             }
         });
     }
+}
+
+/// Writes a hello, whose source shows the receiver where this member is. The reply matches no round of
+/// questions, and is ignored.
+pub fn hello<M: StateMachine>(node: &HostNode<M>, id: NodeId, buffer: &mut [u8]) -> Option<usize> {
+    let raft = node.raft();
+    let to = MemberId { id, incarnation: Incarnation(0) };
+    let ours = Introduction { cluster: raft.cluster(), epoch: Epoch(0), from: raft.member(), to };
+    let hello =
+        Hello { nonce: Nonce(1), ids: Nonce(0), sizes: raft.sizes(), padding: [0; HELLO_PADDING] };
+    let header = Header { number: 1, route: Route::Full(ours) };
+    wire::encode(&header, &Message::Hello(hello), &FastChecksum, buffer)
 }
 
 const ANSWER_LIMIT: Ticks = Ticks(2_000_000);

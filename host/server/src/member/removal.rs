@@ -77,11 +77,15 @@ impl Removal {
         let was_member = committed.find(member).is_some();
         let known = Known { member, epoch, version: committed.index, was_member };
         let mut others = others(node, contacts);
-        let (inquiries, listen, joined) =
-            (self.inquiries.clone(), self.listen, self.joined.clone());
+        let (inquiries, listen) = (self.inquiries.clone(), self.listen);
+        // A witness may know only former members.
+        let joined = self.joined.clone().filter(|_| others.is_empty() || raft.is_witness());
         self.check = Task::new(async move {
-            if let Some(names) = joined.filter(|_| others.is_empty()) {
-                others = resolve_servers(&inquiries, &names, listen).await.unwrap_or(others);
+            if let Some(names) = joined
+                && let Ok(servers) = resolve_servers(&inquiries, &names, listen).await
+            {
+                others.retain(|address| !servers.contains(address));
+                others = servers.into_iter().chain(others).take(MAX_NODES).collect();
             }
             let Listed { source, list, .. } =
                 inquiries.members(&others, ANSWER_LIMIT).await.ok()?;
@@ -127,7 +131,7 @@ impl Known {
 /// The addresses of the nodes that it has heard or was told of, and of the members in its log.
 fn others<M: StateMachine>(node: &HostNode<M>, contacts: &Contacts) -> Vec<SocketAddr> {
     let named = contacts.others(node, |_| true).into_iter().map(|(_, address)| address);
-    let all = contacts.addresses().chain(named);
+    let all = contacts.addresses().chain(contacts.learned()).chain(named);
     all.collect::<BTreeSet<_>>().into_iter().take(MAX_NODES).collect()
 }
 

@@ -12,7 +12,7 @@ fn the_first_seeds_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_every_promise() {
-    for seed in [2102, 4253, 4393, 4952, 6488] {
+    for seed in [700, 2102, 2917, 3133, 3168, 3973, 4253, 4393, 4952, 5209, 5985, 6386, 6488] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
     }

@@ -1,7 +1,7 @@
 //! Two servers and a witness.
 
 use coracle::{Key, NodeId};
-use coracle_product::{Entry, Program, Sim, Spec};
+use coracle_product::{Entry, Exit, Program, Sim, Spec};
 use coracle_server::address::encode;
 use coracle_server::{Cause, Keyring};
 use coracle_store::{Change, Client};
@@ -129,10 +129,73 @@ fn a_witness_that_has_joined_is_found_after_a_move() {
         until_voters(sim, &[1, 2, 3]);
         sim.sleep(SECOND);
         hand_to(sim, 2);
-        sim.stop(3);
-        sim.relocate(3);
-        sim.start(3);
+        relocate(sim, 3);
         sim.until("it is listed there", || sim.members_at(2)[2].address == encode(sim.address(3)));
         sim.until("it follows", || status(sim, 3).leader.is_some());
     });
+}
+
+fn relocate(sim: &Sim, id: u32) {
+    sim.stop(id);
+    sim.relocate(id);
+    sim.start(id);
+}
+
+/// Moves both servers, so that the witness's options name no running node.
+fn move_servers(sim: &Sim) {
+    for id in 1..=2 {
+        relocate(sim, id);
+        sim.until("it is listed there", || {
+            let listed = sim.leader().map(|leader| sim.members_at(leader)).unwrap_or_default();
+            listed.iter().any(|it| it.address == encode(sim.address(id)))
+        });
+        hand_to(sim, id);
+        sim.until("the witness follows", || status(sim, 3).leader == Some(NodeId(id)));
+        sim.sleep(SECOND);
+    }
+}
+
+#[test]
+fn a_witness_that_moves_after_its_servers_still_gives_them_a_majority() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        move_servers(sim);
+        (2..=3).for_each(|id| sim.crash(id));
+        sim.relocate(3);
+        sim.start(3);
+        sim.until("the other server leads", || sim.leader() == Some(1));
+        set(sim, "key", "served");
+    });
+}
+
+#[test]
+fn a_witness_that_was_down_learns_of_its_removal_from_servers_that_have_moved() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        move_servers(sim);
+        sim.crash(3);
+        sim.client(&[1, 2]).session().change_members(coracle::Change::Remove(NodeId(3))).unwrap();
+        sim.sleep(5 * SECOND);
+        sim.start(3);
+        sim.until("it ends", || sim.exit(3) == Some(Exit::Removed));
+    });
+}
+
+#[test]
+fn a_witness_that_has_joined_is_found_after_a_move_while_nobody_leads() {
+    for keys in [None, Some(Keyring::new(&[Key::Member([1; 32])]))] {
+        Sim::test(move |sim| {
+            let spec = Spec { keys, ..Spec::default() };
+            sim.cluster(2, &spec);
+            let entry = Entry::Joins { via: vec![1], is_voter: true };
+            sim.start(sim.install(Spec { program: Program::Witness, entry, ..spec }));
+            until_voters(sim, &[1, 2, 3]);
+            sim.sleep(SECOND);
+            [1, 3].into_iter().for_each(|id| sim.crash(id));
+            sim.until("nobody leads", || status(sim, 2).leader.is_none());
+            sim.relocate(3);
+            sim.start(3);
+            sim.until("the other server leads", || sim.leader() == Some(2));
+        });
+    }
 }
