@@ -1,5 +1,6 @@
 //! This node's history of recent changes.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -20,7 +21,7 @@ pub(crate) struct History {
     /// The number of the oldest change.
     first: u64,
     /// An index by key and number.
-    by_key: BTreeSet<(Bytes, u64)>,
+    by_key: BTreeSet<(Key, u64)>,
     size: Size,
     /// The part of `size` that belongs to the newest version.
     newest_size: Size,
@@ -35,6 +36,23 @@ pub(crate) struct History {
     last: u64,
     /// The versions that recoveries have skipped. A cursor in there has seen changes that are lost.
     gaps: Vec<Range<u64>>,
+}
+
+/// A key in the index. Changes to one key mostly share its bytes, which then need no comparing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Key(Bytes);
+
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Bytes::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// A change to a key.
@@ -121,7 +139,7 @@ impl History {
         for size in [&mut self.size, &mut self.recent_size, &mut self.newest_size] {
             size.add(change.size());
         }
-        self.by_key.insert((change.key.clone(), self.end()));
+        self.by_key.insert((Key(change.key.clone()), self.end()));
         if self.changes.len() == self.changes.capacity() && self.changes.len() >= MOST_CHANGES {
             // A ring touches all its memory, so doubling would waste half of it.
             self.changes.reserve_exact(self.changes.len() / 16);
@@ -142,7 +160,7 @@ impl History {
         let Some(version) = self.changes.front().map(|change| change.version) else { return };
         while let Some(change) = self.changes.pop_front_if(|change| change.version == version) {
             self.size.remove(change.size());
-            self.by_key.remove(&(change.key, self.first));
+            self.by_key.remove(&(Key(change.key), self.first));
             self.first += 1;
         }
         self.from = version + 1;
@@ -200,11 +218,12 @@ impl History {
         most: usize,
     ) -> Vec<u64> {
         let is_meant = |other: &[u8]| if is_prefix { is_listed(other, key) } else { other == key };
-        let known = self.by_key.range((Bytes::from(key), from)..);
+        let known =
+            self.by_key.range((Key(key.into()), from)..).map(|(key, number)| (&key.0, number));
         let mut known =
             known.take_while(
                 |(other, _)| {
-                    if is_prefix { other.starts_with(key) } else { **other == *key }
+                    if is_prefix { other.starts_with(key) } else { ***other == *key }
                 },
             );
         let (mut passed, mut indexed) = (Vec::new(), Vec::new());
@@ -235,7 +254,7 @@ impl History {
     /// The value that a key was given at a version, if that is in the history.
     pub(crate) fn value_at(&self, key: &[u8], version: u64) -> Option<&Record> {
         let behind = self.number_at(Cursor { version, skip: u32::MAX });
-        let key = Bytes::from(key);
+        let key = Key(key.into());
         let (_, number) = self.by_key.range((key.clone(), 0)..(key, behind)).next_back()?;
         match &self.get(*number)?.to {
             Fate::Set(record) => Some(record),
