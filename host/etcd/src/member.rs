@@ -9,7 +9,6 @@ use coracle_server::{Handle, HostNode, Submission, Submitted, View};
 use coracle_store::Store;
 use coracle_store::mvcc::Command;
 use tokio::sync::watch;
-use tokio::task::yield_now;
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -95,8 +94,6 @@ impl Member {
     /// Commits an encoded command. A refusal by the store is an error.
     pub async fn commit(&self, command: Vec<u8>) -> Result<(Response, ResponseHeader)> {
         let bytes = command.len();
-        // Requests that have arrived together are then submitted together, and share a sync.
-        yield_now().await;
         match self.handle.submit(Submission::new(command).within(TIMEOUT)).await? {
             Submitted::Applied { response: Response::Refused(refusal), .. } => Err(refusal.into()),
             Submitted::Applied { epoch, entry, response } => {
