@@ -160,6 +160,9 @@ fn play(sim: &Sim, third: Program, seed: u64) {
         sim.heal();
         if !sim.runs(victim) {
             sim.start(victim);
+            sim.until("it has installed a snapshot", || {
+                sim.status(victim).is_some_and(|it| it.counters.snapshots_installed > 0)
+            });
         }
     }
     apis.iter().for_each(|api| api.wait_for_progress());
