@@ -325,6 +325,29 @@ impl<M: Memory> Log<M> {
         self.base = EntryId { term, index };
         self.is_pressed = false;
         self.find_largest();
+        #[cfg(target_pointer_width = "64")]
+        self.rewind();
+    }
+
+    /// Moves the entries of a large log to the ring's start. A host maps pages on first use, so the
+    /// part of the ring that the log never reaches costs no memory.
+    #[cfg(target_pointer_width = "64")]
+    fn rewind(&mut self) {
+        let (head, used) = (self.ring.head, self.ring.used());
+        if self.ring.wrap.is_some() || head < REWIND_FROM.max(used) || used > REWIND_BYTES_MAX {
+            return;
+        }
+        let (bytes, slots) = self.memory.parts_mut();
+        let Some((free, entries)) = bytes.split_at_mut_checked(head) else { return };
+        copy(free, entries.get(..used).unwrap_or_default());
+        let mut index = self.base.index;
+        while index < self.last.index {
+            index = index.next();
+            if let Some(slot) = slots.get_mut(position(index, slots.len())) {
+                *slot = Slot::at(slot.offset().saturating_sub(head));
+            }
+        }
+        self.ring = Ring { head: 0, tail: used, wrap: None };
     }
 
     /// Whether an entry has failed to fit since the last compaction. Fragmentation can cause this
@@ -409,6 +432,14 @@ const LAST_INDEX: Index = Index(u64::MAX - 1);
 
 /// About the most that an entry's length field can express.
 const ENTRY_BYTES_MAX: usize = 65_535;
+
+/// The offset from which moving the entries saves enough memory to be worth it.
+#[cfg(target_pointer_width = "64")]
+const REWIND_FROM: usize = 1 << 20;
+
+/// The most bytes that are moved, which bounds the pause.
+#[cfg(target_pointer_width = "64")]
+const REWIND_BYTES_MAX: usize = 8 << 20;
 
 #[cfg(test)]
 mod tests;

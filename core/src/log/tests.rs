@@ -515,3 +515,25 @@ fn commands_that_the_medium_has_no_room_for_find_the_log_full() {
         log.append(Term(1), EntryKind::Noop, &[]).unwrap();
     }
 }
+
+#[test]
+#[cfg(target_pointer_width = "64")]
+fn a_large_log_that_is_compacted_in_time_leaves_most_of_its_ring_untouched() {
+    let memory = Buffers::new(vec![0; 16 << 20], vec![Slot::ZERO; 1 << 10]);
+    let mut log = Log::new(memory).unwrap();
+    for round in 1..=20 {
+        for number in 0..300 {
+            put(&mut log, round, 4000 + number).unwrap();
+        }
+        let base = Index(log.last().index.0 - 100);
+        let kept = log.slices(base.next()).concat();
+        log.compact(base);
+        assert_eq!(log.slices(Index::ZERO), [&kept[..], &[]]);
+        for (index, number) in (base.0..).zip(200..300) {
+            let entry = log.entry(Index(index + 1)).unwrap();
+            assert_eq!(entry.id, id(round, index + 1));
+            assert_eq!(entry.data, vec![index.to_le_bytes()[0]; 3996 + number]);
+        }
+    }
+    assert!(log.memory.bytes()[4 << 20..].iter().all(|byte| *byte == 0));
+}

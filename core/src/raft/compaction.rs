@@ -1,7 +1,8 @@
 //! When to compact the log and take a snapshot, and how long to wait for a follower (section 7).
 //!
 //! The log drops entries that every member holds, or that the stored snapshot covers. A snapshot is
-//! taken when it would free space in a half-full log, or when a follower needs one.
+//! taken when it would free space in a half-full log, or when a follower needs one. A large log
+//! does not wait until it is half full while the state is small and no member lags.
 //!
 //! If commands fill the log faster than a snapshot can be sent, the leader's next snapshot replaces
 //! the one in transfer, and the follower starts over. That could repeat forever. So after it has
@@ -40,14 +41,29 @@ impl Wait {
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Whether it is time to compact: some entries can be dropped, and either an append has failed
     /// for lack of space or more than half of the log's bytes or slots are in use.
+    ///
+    /// On 64-bit targets, a log of at least 524,288 slots is also due once every member holds the
+    /// entries in three sixteenths of them, if the last snapshot was far smaller than the log.
     #[inline]
     #[must_use]
     pub fn needs_compaction(&self) -> bool {
         let is_half_full = self.has_less_room_than(4);
-        if !is_half_full && !self.log.is_pressed() {
+        if !is_half_full && !self.log.is_pressed() && !self.is_wasting_memory() {
             return false;
         }
         self.has_enough_to_drop() || self.may_save_snapshot()
+    }
+
+    /// Whether a large log keeps many entries that no member needs, and a snapshot would be cheap.
+    #[inline]
+    fn is_wasting_memory(&self) -> bool {
+        let (slots, base) = (self.log.slot_count(), self.log.base().index);
+        let many = wide(slots / 16 * 3);
+        cfg!(target_pointer_width = "64")
+            && slots >= LARGE_LOG_SLOTS
+            && self.log.last().index.since(base) > many
+            && self.compactable().since(base) > many
+            && self.snapshot.is_none_or(|name| name.length <= wide(self.log.used_bytes() / 16))
     }
 
     /// Whether every member holds enough entries to make dropping them worthwhile: a quarter of the
@@ -297,6 +313,9 @@ fn span(amount: u64, each: u64, at_a_time: u64) -> u64 {
 fn wide(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
+
+/// The size from which a log is compacted early.
+const LARGE_LOG_SLOTS: usize = 1 << 19;
 
 /// The pause between two waits for one follower, as a multiple of the wait.
 const PAUSE: u64 = 8;

@@ -5,6 +5,8 @@ mod callers;
 #[cfg(feature = "envelope")]
 mod envelope;
 mod flow_rules;
+#[cfg(target_pointer_width = "64")]
+mod large_log;
 mod levels;
 #[cfg(feature = "alloc")]
 mod long;

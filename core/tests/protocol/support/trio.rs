@@ -3,16 +3,18 @@
 use std::collections::VecDeque;
 
 use coracle::{
-    Array, Checksum, ClusterId, Head, NarrowPath, NodeId, Options, Output, Raft, Reads, Receipt,
-    Received, RoleName, Seal, Summary, Ticks, Timing,
+    Buffers, Checksum, ClusterId, Head, NarrowPath, NodeId, Options, Output, Raft, Reads, Receipt,
+    Received, RoleName, Seal, Slot, Summary, Ticks, Timing,
 };
 
 use super::dice::Dice;
 
 const MEMBERS: usize = 4;
 
+type Bare = Raft<Buffers<Vec<u8>, Vec<Slot>>, Dice, Checksum, MEMBERS>;
+
 pub struct Member {
-    pub raft: Box<Raft<Array<65536, 1024>, Dice, Checksum, MEMBERS>>,
+    pub raft: Box<Bare>,
     /// The number of commands applied, which is its state.
     pub applied: u64,
     /// The commands that it has applied itself, and the outcomes of its reads.
@@ -43,12 +45,17 @@ pub struct Trio {
 
 impl Trio {
     pub fn new() -> Self {
+        Self::with_log(65536, 1024)
+    }
+
+    pub fn with_log(bytes: usize, slots: usize) -> Self {
         let ids = [1, 2, 3].map(NodeId);
         let member = |id: NodeId| {
             let others: Vec<_> = ids.into_iter().filter(|other| *other != id).collect();
             let options = Options::new(ClusterId(7), id, Timing::from_heartbeat(HEARTBEAT));
             let dice = Dice(u64::from(id.0));
-            let raft = Raft::new(&options, &others, Array::zeroed(), dice, Checksum).unwrap();
+            let memory = Buffers::new(vec![0; bytes], vec![Slot::ZERO; slots]);
+            let raft = Raft::new(&options, &others, memory, dice, Checksum).unwrap();
             Member {
                 raft: Box::new(raft),
                 applied: 0,
@@ -77,7 +84,7 @@ impl Trio {
         trio
     }
 
-    pub fn leader(&self) -> &Raft<Array<65536, 1024>, Dice, Checksum, MEMBERS> {
+    pub fn leader(&self) -> &Bare {
         &self.members[0].raft
     }
 
