@@ -302,6 +302,6 @@ impl Store {
             None if before.is_some() => self.history.cannot_undo(version),
             _ => {}
         }
-        self.history.push(version, key, fate, self.tracking.and(before).map(Box::new));
+        self.history.push(version, key, fate, self.tracking.and(before));
     }
 }

@@ -1,13 +1,16 @@
 //! This node's history of recent changes.
 
-use std::cmp::Ordering;
-use std::collections::{BTreeSet, VecDeque};
+mod index;
+
+use std::collections::VecDeque;
+use std::num::NonZeroU32;
 use std::ops::Range;
 
 use coracle_machines::store::{Cursor, is_listed};
 
 use super::{map::Bytes, records::Record, steps::step};
 use crate::numbers::DISTANT;
+use index::KeyIndex;
 
 /// Up to 65,536 changes and 16 MiB of keys and values, outside the replicated state.
 ///
@@ -20,8 +23,7 @@ pub(crate) struct History {
     changes: VecDeque<Change>,
     /// The number of the oldest change.
     first: u64,
-    /// An index by key and number.
-    by_key: BTreeSet<(Key, u64)>,
+    by_key: KeyIndex,
     size: Size,
     /// The part of `size` that belongs to the newest version.
     newest_size: Size,
@@ -38,32 +40,18 @@ pub(crate) struct History {
     gaps: Vec<Range<u64>>,
 }
 
-/// A key in the index. Changes to one key mostly share its bytes, which then need no comparing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Key(Bytes);
-
-impl Ord for Key {
-    #[inline]
-    fn cmp(&self, other: &Self) -> Ordering {
-        if Bytes::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
-    }
-}
-
-impl PartialOrd for Key {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
 /// A change to a key.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) version: u64,
     pub(crate) key: Bytes,
     pub(crate) to: Fate,
-    /// The record that it replaced, if the store tracks revisions and the key is visible.
-    pub(crate) before: Option<Box<Record>>,
-    /// Whether `before` counts too, because no earlier change in the history has that value.
+    /// The record that it replaced, if the store tracks revisions and the key is visible, and unless
+    /// `distance` leads to it.
+    before: Option<Box<Record>>,
+    /// How many changes earlier the replaced record was set.
+    distance: Option<NonZeroU32>,
+    /// Whether `before` counts too, because no earlier change in the history had that value.
     owns_before: bool,
     /// Whether it counts against the capacity.
     is_counted: bool,
@@ -121,7 +109,7 @@ impl History {
         *self = Self { first, recent: first, ..Self::default() };
     }
 
-    pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Box<Record>>) {
+    pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Record>) {
         if version < self.from {
             // One entry alone has exceeded the capacity.
             self.first += 1;
@@ -135,11 +123,15 @@ impl History {
         let is_counted = self.newest_size.changes < MOST_CHANGES / 4
             && (self.newest_size.bytes < MOST_BYTES / 4 || matches!(to, Fate::Set(_)));
         let owns_before = before.as_ref().is_some_and(|before| before.version < self.from);
-        let change = Change { version, key, to, before, owns_before, is_counted };
+        let (key, previous) = self.by_key.push(key, self.end());
+        let distance = previous
+            .filter(|it| !owns_before && before.is_some() && self.set_by(*it) == before.as_ref())
+            .and_then(|it| NonZeroU32::new(u32::try_from(self.end() - it).ok()?));
+        let before = before.filter(|_| distance.is_none()).map(Box::new);
+        let change = Change { version, key, to, before, distance, owns_before, is_counted };
         for size in [&mut self.size, &mut self.recent_size, &mut self.newest_size] {
             size.add(change.size());
         }
-        self.by_key.insert((Key(change.key.clone()), self.end()));
         if self.changes.len() == self.changes.capacity() && self.changes.len() >= MOST_CHANGES {
             // A ring touches all its memory, so doubling would waste half of it.
             self.changes.reserve_exact(self.changes.len() / 16);
@@ -160,8 +152,13 @@ impl History {
         let Some(version) = self.changes.front().map(|change| change.version) else { return };
         while let Some(change) = self.changes.pop_front_if(|change| change.version == version) {
             self.size.remove(change.size());
-            self.by_key.remove(&(Key(change.key), self.first));
             self.first += 1;
+            let next = self.by_key.pop(&change.key).and_then(|next| self.get_mut(next));
+            if let (Some(next), Fate::Set(record)) = (next, change.to)
+                && next.distance.take().is_some()
+            {
+                next.before = Some(Box::new(record));
+            }
         }
         self.from = version + 1;
         if self.recent < self.first {
@@ -191,6 +188,27 @@ impl History {
         self.changes.get(usize::try_from(number.checked_sub(self.first)?).ok()?)
     }
 
+    fn get_mut(&mut self, number: u64) -> Option<&mut Change> {
+        self.changes.get_mut(usize::try_from(number.checked_sub(self.first)?).ok()?)
+    }
+
+    /// The record that a change set.
+    fn set_by(&self, number: u64) -> Option<&Record> {
+        match &self.get(number)?.to {
+            Fate::Set(record) => Some(record),
+            Fate::Deleted | Fate::Ended => None,
+        }
+    }
+
+    /// The record that a change replaced, if the store tracks revisions and the key is visible.
+    pub(crate) fn replaced_by(&self, number: u64) -> Option<&Record> {
+        let change = self.get(number)?;
+        match change.distance {
+            Some(distance) => self.set_by(number - u64::from(distance.get())),
+            None => change.before.as_deref(),
+        }
+    }
+
     /// The number of the first change at or after a cursor.
     pub(crate) fn number_at(&self, cursor: Cursor) -> u64 {
         let begin = self.changes.partition_point(|change| change.version < cursor.version);
@@ -218,14 +236,14 @@ impl History {
         most: usize,
     ) -> Vec<u64> {
         let is_meant = |other: &[u8]| if is_prefix { is_listed(other, key) } else { other == key };
-        let known =
-            self.by_key.range((Key(key.into()), from)..).map(|(key, number)| (&key.0, number));
-        let mut known =
-            known.take_while(
-                |(other, _)| {
-                    if is_prefix { other.starts_with(key) } else { ***other == *key }
-                },
-            );
+        let keys = self.by_key.keys_from(key).take_while(|(other, _)| {
+            if is_prefix { other.starts_with(key) } else { *other == key }
+        });
+        // A key without later changes takes a step too.
+        let mut known = keys.flat_map(|(key, numbers)| {
+            let mut later = numbers.since(if is_meant(key) { from } else { u64::MAX });
+            [later.next()].into_iter().chain(later.map(Some))
+        });
         let (mut passed, mut indexed) = (Vec::new(), Vec::new());
         for number in from..self.end() {
             step();
@@ -236,8 +254,7 @@ impl History {
                 break;
             }
             match known.next() {
-                Some((key, number)) if *number >= from && is_meant(key) => indexed.push(*number),
-                Some(_) => {}
+                Some(number) => indexed.extend(number),
                 None => {
                     indexed.sort_unstable();
                     indexed.truncate(most);
@@ -254,12 +271,7 @@ impl History {
     /// The value that a key was given at a version, if that is in the history.
     pub(crate) fn value_at(&self, key: &[u8], version: u64) -> Option<&Record> {
         let behind = self.number_at(Cursor { version, skip: u32::MAX });
-        let key = Key(key.into());
-        let (_, number) = self.by_key.range((key.clone(), 0)..(key, behind)).next_back()?;
-        match &self.get(*number)?.to {
-            Fate::Set(record) => Some(record),
-            Fate::Deleted | Fate::Ended => None,
-        }
+        self.set_by(self.by_key.get(key)?.last_before(behind)?)
     }
 }
 
@@ -296,3 +308,6 @@ impl Size {
 
 const MOST_CHANGES: usize = 65_536;
 const MOST_BYTES: usize = 16 << 20;
+
+#[cfg(test)]
+mod tests;

@@ -10,6 +10,8 @@ use super::command::KeyRange;
 use super::view::{Item, View};
 use crate::Store;
 use crate::machine::history::{Change, Fate};
+use crate::machine::map::Bytes;
+use crate::machine::records::Record;
 use crate::numbers::DISTANT;
 
 /// The changes of one revision, with each key at most once.
@@ -38,7 +40,8 @@ pub struct Update {
 #[derive(Debug)]
 pub struct Past {
     view: View,
-    changes: Vec<Change>,
+    /// The changed keys, oldest first, with the records that were replaced.
+    changes: Vec<(Bytes, Option<Record>)>,
 }
 
 /// Why a revision is not available.
@@ -84,10 +87,10 @@ impl Store {
     ) -> Result<(Vec<Revision>, u64), RevisionError> {
         let from = self.resume_at(range, from, from)?;
         let (mut revisions, mut size) = (Vec::<Revision>::new(), 0);
-        let changes = self.changes_from(from).take_while(|change| change.version <= through);
+        let changes = self.changes_from(from).take_while(|(_, it)| it.version <= through);
         let mut next = from.max(through.min(self.version()) + 1);
-        for change in changes.filter(|change| range.contains(&change.key)) {
-            let update = self.update(change);
+        for (number, change) in changes.filter(|(_, it)| range.contains(&it.key)) {
+            let update = self.update(number, change);
             let weight = update.bytes();
             match revisions.last_mut() {
                 Some(last) if last.number == change.version => last.updates.push(update),
@@ -140,19 +143,22 @@ impl Store {
     }
 
     fn undoing(&self, range: &KeyRange, from: u64) -> Past {
-        let changes = self.changes_from(from).filter(|change| range.contains(&change.key));
-        Past { view: self.view(), changes: changes.cloned().collect() }
+        let changes = self.changes_from(from).filter(|(_, it)| range.contains(&it.key));
+        let changes =
+            changes.map(|(number, it)| (it.key.clone(), self.history.replaced_by(number).cloned()));
+        Past { view: self.view(), changes: changes.collect() }
     }
 
-    fn changes_from(&self, version: u64) -> impl Iterator<Item = &Change> {
+    /// The changes from a version on, with their numbers.
+    fn changes_from(&self, version: u64) -> impl Iterator<Item = (u64, &Change)> {
         let first = self.history.number_at(Cursor { version, skip: 0 });
-        (first..self.history.end()).filter_map(|number| self.history.get(number))
+        (first..self.history.end()).filter_map(|number| Some((number, self.history.get(number)?)))
     }
 
-    fn update(&self, Change { key, to, before, .. }: &Change) -> Update {
+    fn update(&self, number: u64, Change { key, to, .. }: &Change) -> Update {
         let item = |record| Item::new(key, record, self.origin);
         let after = if let Fate::Set(record) = to { Some(item(record)) } else { None };
-        Update { key: key.clone(), before: before.as_deref().map(item), after }
+        Update { key: key.clone(), before: self.history.replaced_by(number).map(item), after }
     }
 }
 
@@ -160,9 +166,9 @@ impl Past {
     /// Undoes the changes. Only the requested range is at the earlier revision.
     #[must_use]
     pub fn view(mut self) -> View {
-        for Change { key, before, .. } in self.changes.into_iter().rev() {
+        for (key, before) in self.changes.into_iter().rev() {
             match before {
-                Some(before) => drop(self.view.map.insert(key, *before)),
+                Some(before) => drop(self.view.map.insert(key, before)),
                 None => drop(self.view.map.remove(&key)),
             }
         }

@@ -1,0 +1,66 @@
+use super::*;
+use crate::machine::records::End;
+
+fn record(version: u64) -> Record {
+    let value = version.to_le_bytes().into();
+    Record { value, version, end: End::Never, created: 1, count: version }
+}
+
+/// Two changes in three go to a few keys. Of the rest, half go to keys that change less often than
+/// the history turns over.
+fn key(version: u64) -> Bytes {
+    let name = match version % 6 {
+        0 => format!("cold/{}", version % 90_000),
+        3 => format!("warm/{}", version % 6_000),
+        _ => format!("hot/{}", version % 5),
+    };
+    name.as_bytes().into()
+}
+
+#[test]
+fn replaced_records_and_the_index_outlive_the_changes_that_leave() {
+    let mut history = History::default();
+    let mut present = std::collections::HashMap::new();
+    let mut replaced = Vec::new();
+    for version in 1..=150_000 {
+        let (fate, before) = if version % 7 == 0 {
+            (Fate::Deleted, present.remove(&key(version)))
+        } else {
+            (Fate::Set(record(version)), present.insert(key(version), record(version)))
+        };
+        // A record can also change without an entry in the history.
+        let before =
+            before.map(|it| Record { count: it.count + u64::from(version % 11 == 0), ..it });
+        history.begin(version);
+        history.push(version, key(version), fate, before.clone());
+        replaced.push(before);
+    }
+    let (first, end) = (history.first(), history.end());
+    assert_eq!(end - first, MOST_CHANGES as u64);
+    for (number, before) in (0..).zip(&replaced).skip_while(|(number, _)| *number < first) {
+        let version = number + 1;
+        assert_eq!(history.replaced_by(number), before.as_ref(), "change {number}");
+        let set = (version % 7 != 0).then(|| record(version));
+        assert_eq!(history.value_at(&key(version), version), set.as_ref());
+    }
+    for (name, is_prefix) in [("hot/1", false), ("warm/3", false), ("warm/33", true), ("c", true)] {
+        let name = name.as_bytes();
+        let is_meant = |key: Bytes| if is_prefix { key.starts_with(name) } else { *key == *name };
+        for from in [first, first + 40_000] {
+            let expected = (from..end).filter(|number| is_meant(key(number + 1))).take(500);
+            assert_eq!(history.matching(name, is_prefix, from, 500), expected.collect::<Vec<_>>());
+        }
+    }
+}
+
+#[test]
+fn changes_of_one_key_do_not_copy_the_records_that_they_replace() {
+    let mut history = History::default();
+    for version in 2..100_000 {
+        history.begin(version);
+        let fate = Fate::Set(record(version));
+        history.push(version, Bytes::from(*b"key"), fate, Some(record(version - 1)));
+    }
+    assert_eq!(history.changes.iter().filter(|change| change.before.is_some()).count(), 1);
+    assert!(size_of::<Change>() <= 96);
+}
