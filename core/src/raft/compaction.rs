@@ -48,20 +48,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[must_use]
     pub fn needs_compaction(&self) -> bool {
         let is_half_full = self.has_less_room_than(4);
-        if !is_half_full && !self.log.is_pressed() && !self.is_wasting_memory() {
+        let is_large =
+            cfg!(target_pointer_width = "64") && self.log.slot_count() >= LARGE_LOG_SLOTS;
+        if !(is_half_full || self.log.is_pressed() || (is_large && self.is_wasting_memory())) {
             return false;
         }
         self.has_enough_to_drop() || self.may_save_snapshot()
     }
 
     /// Whether a large log keeps many entries that no member needs, and a snapshot would be cheap.
-    #[inline]
+    #[inline(never)]
     fn is_wasting_memory(&self) -> bool {
-        let (slots, base) = (self.log.slot_count(), self.log.base().index);
-        let many = wide(slots / 16 * 3);
-        cfg!(target_pointer_width = "64")
-            && slots >= LARGE_LOG_SLOTS
-            && self.log.last().index.since(base) > many
+        let (base, many) = (self.log.base().index, wide(self.log.slot_count() / 16 * 3));
+        self.log.last().index.since(base) > many
             && self.compactable().since(base) > many
             && self.snapshot.is_none_or(|name| name.length <= wide(self.log.used_bytes() / 16))
     }

@@ -31,10 +31,18 @@ fn a_log_that_every_member_holds_is_due_early() {
 }
 
 #[test]
-fn a_member_that_lags_gets_half_the_log_to_catch_up_from() {
+fn a_silent_member_gets_half_the_log_to_catch_up_from() {
     let mut trio = large();
     trio.deaf = Some(2);
+    trio.beats(40);
     assert_eq!(fill_until_due(&mut trio), 8);
+}
+
+#[test]
+fn a_member_that_was_heard_recently_keeps_its_entries_until_the_log_is_nearly_full() {
+    let mut trio = large();
+    trio.deaf = Some(2);
+    assert_eq!(fill_until_due(&mut trio), 10);
 }
 
 #[test]
