@@ -58,7 +58,7 @@ const LONG: &[(&str, &str)] = &[
     ("cargo test -p coracle-product a_mebibyte -- --nocapture", "test"),
     ("tests/bench/figures --write", BY_HAND),
     ("tests/bench/http --grpc --seconds 5 --rounds 7 --write", BY_HAND),
-    ("tests/bench/http --grpc --weeks 3", BY_HAND),
+    ("tests/bench/http --grpc --weeks 6", BY_HAND),
     ("tests/bench/http --write", BY_HAND),
     ("tests/failover/gaps MANAGER FAILOVERS", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),
