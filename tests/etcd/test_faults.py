@@ -179,9 +179,11 @@ def test_without_a_majority_only_streams_that_need_a_leader_end(cluster):
         with cluster.killed(other.node), cluster.killed(WITNESS):
             with pytest.raises(grpc.RpcError, match="etcdserver: no leader"):
                 next(needy)
+            assert server.call("maintenance/status")["errors"] == ["etcdserver: no leader"]
             members = server.call("cluster/member/list")["members"]
             assert [it.get("clientURLs") for it in members] == [[server.url], [other.url], None]
             with pytest.raises(Refused, match="no leader"), server.watch("k", needs_leader=True):
                 pass
         until(lambda: other.put("k", "back"))
         assert decode(next(patient)["events"][0]["kv"]["value"]) == "back"
+        assert "errors" not in server.call("maintenance/status")

@@ -11,7 +11,7 @@ use log::warn;
 use tokio::time::sleep;
 use tonic::Code;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, NO_LEADER, Result};
 use crate::member::{Member, member_id};
 use crate::messages::{
     AlarmRequest, ClusterMember, Empty, HeaderResponse, MemberListRequest, MemberListResponse,
@@ -115,6 +115,7 @@ fn status(node: &HostNode<Store>) -> StatusResponse {
         raft_index: raft.commit().0,
         status_term: raft.term().0,
         raft_applied_index: raft.applied().0,
+        errors: Vec::from_iter(raft.leader().is_none().then(|| NO_LEADER.text.into_owned())),
         db_size_in_use: bytes,
         is_learner: own.is_some_and(|it| matches!(it.part, Part::Learner | Part::Recruit)),
     }

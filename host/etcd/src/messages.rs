@@ -252,7 +252,8 @@ messages! {
         raft_index: u64 = (uint64),
         status_term: u64 = (uint64),
         raft_applied_index: u64 = (uint64),
-        db_size_in_use: u64 = (uint64, tag = "9"),
+        errors: Vec<String> = (string, repeated),
+        db_size_in_use: u64 = (uint64),
         is_learner: bool = (bool),
     }
 
