@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use coracle::{Epoch, Index, Member, MemberId, Part, RoleName, StateMachine, Ticks};
-use log::warn;
+use log::{info, warn};
 
 use super::contacts::Contacts;
 use super::joining::resolve_servers;
@@ -81,11 +81,19 @@ impl Removal {
         // A witness may know only former members.
         let joined = self.joined.clone().filter(|_| others.is_empty() || raft.is_witness());
         self.check = Task::new(async move {
-            if let Some(names) = joined
-                && let Ok(servers) = resolve_servers(&inquiries, &names, listen).await
-            {
-                others.retain(|address| !servers.contains(address));
-                others = servers.into_iter().chain(others).take(MAX_NODES).collect();
+            if let Some(names) = joined {
+                match resolve_servers(&inquiries, &names, listen).await {
+                    Ok(servers) => {
+                        others.retain(|address| !servers.contains(address));
+                        others = servers.into_iter().chain(others).take(MAX_NODES).collect();
+                    }
+                    Err(error) => {
+                        info!(
+                            "Node {} cannot ask {names} whether it was removed: {error}",
+                            member.id
+                        );
+                    }
+                }
             }
             let Listed { source, list, .. } =
                 inquiries.members(&others, ANSWER_LIMIT).await.ok()?;
