@@ -1,6 +1,9 @@
 //! No room.
 
-use coracle::{EntryId, HardState, Incarnation, Index, Sink, Storage, Term};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use coracle::{EntryId, HardState, Incarnation, Index, Sink, Staging, Storage, Term};
 use coracle_disk::{Batch, Medium, Options};
 
 use crate::fake::Fake;
@@ -206,6 +209,27 @@ fn a_leaders_snapshot_that_has_come_whole_needs_no_more_room() {
     // Somebody else takes all that is left.
     files.files.limit(Some(files.files.used()));
     with_snapshot(&new, |snapshot| disk.install(snapshot, receipt)).unwrap();
+    wait_for(&mut disk, |news| news.is_installed);
+    drop(disk);
+    assert_eq!(open(&files.files).unwrap().1.last, new.applied);
+}
+
+#[test]
+fn a_leaders_snapshot_that_finds_the_disk_full_waits_for_space() {
+    let (files, mut disk, receipt) = begin_disk();
+    let new = picture(50, 20_000);
+    let hanging = files.hang();
+    assert_eq!(disk.gather(name_of(&new), 0, &new.contents).unwrap(), Staging::Kept);
+    with_snapshot(&new, |snapshot| disk.install(snapshot, receipt)).unwrap();
+    files.files.limit(Some(files.files.used()));
+    drop(hanging);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !disk.is_out_of_space() {
+        assert!(Instant::now() < deadline, "the disk is not reported as full");
+        thread::sleep(Duration::from_millis(1));
+    }
+    assert!(!disk.take_news().unwrap().is_installed);
+    files.files.limit(None);
     wait_for(&mut disk, |news| news.is_installed);
     drop(disk);
     assert_eq!(open(&files.files).unwrap().1.last, new.applied);
