@@ -6,6 +6,7 @@ use std::time::Duration;
 use coracle_store::{Change, Client, StoreError};
 
 use super::Run;
+use crate::plan::Dimension;
 use crate::workload::registers;
 
 /// Fewer than half of the voters fail, each in its own way.
@@ -101,7 +102,8 @@ pub(super) fn full_disks(run: &Rc<Run>) {
         for _ in 0..FILLERS {
             run.persist("a write beside a full disk", || fill(&mut client));
         }
-    } else if let Some(error) = (0..FILLERS).find_map(|_| fill(&mut client).err()) {
+    } else if let Some(error) = (0..FILLERS).find_map(|_| fill_unless_full(run, &mut client).err())
+    {
         let is_named = full.iter().any(|id| run.warns(*id, &["disk_full"]));
         if let Some(leader) = run.sim.leader().filter(|_| run.permille(600)) {
             run.sim.kill(leader);
@@ -129,6 +131,15 @@ pub(super) fn full_disks(run: &Rc<Run>) {
 
 fn fill(client: &mut Client) -> Result<(), StoreError> {
     client.change(&Change::new().set("filler", [b'x'; 900])).map(drop)
+}
+
+/// Slow disks can keep a write waiting while there is still room. A later success proves that there was.
+fn fill_unless_full(run: &Run, client: &mut Client) -> Result<(), StoreError> {
+    fill(client).or_else(|error| {
+        let may_be_slow =
+            run.plan.has(Dimension::SlowDisks) && !error.to_string().contains("is full");
+        if may_be_slow && (0..RETRIES).any(|_| fill(client).is_ok()) { Ok(()) } else { Err(error) }
+    })
 }
 
 impl Run {
@@ -160,3 +171,4 @@ impl Run {
 const FOREVER: Duration = Duration::from_secs(3000);
 /// Enough writes to use up what a full disk has allocated.
 const FILLERS: usize = 260;
+const RETRIES: usize = 3;
