@@ -27,14 +27,21 @@ pub struct KeyArguments {
 impl KeyArguments {
     /// Whether a new key is requested. No key file is read then, since it may be the output.
     pub const fn is_new(&self) -> bool {
-        matches!(self.kind, Kind::New)
+        matches!(self.kind, Kind::New { .. })
     }
 }
 
-#[derive(Clone, Copy, Subcommand)]
+#[derive(Subcommand)]
 enum Kind {
     /// Create a key for the nodes of a cluster
-    New,
+    New {
+        /// The key file whose key is being rotated
+        ///
+        /// The new key gets a name that no key in FILE has. Without this option, one key in 63
+        /// has the same name as the old one, and cannot be used beside it.
+        #[arg(long, value_name = "FILE")]
+        replacing: Option<PathBuf>,
+    },
     /// Derive an operator key from --key-file
     Operator,
     /// Derive a client key from --key-file
@@ -190,8 +197,9 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
     if !arguments.is_new() && keys().is_none() {
         config_file::current()?.map_or(Ok(()), ConfigFile::adopt)?;
     }
-    let key = match arguments.kind {
-        Kind::New => Some(new()?),
+    let key = match &arguments.kind {
+        Kind::New { replacing: None } => Some(new()?),
+        Kind::New { replacing: Some(file) } => Some(successor(&open(file)?.keys(), new)?),
         Kind::Operator => first()?.operator(),
         Kind::Client => first()?.client(),
         Kind::Name => {
@@ -228,6 +236,16 @@ pub fn new() -> io::Result<Key> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|error| io::Error::other(error.to_string()))?;
     Ok(Key::Member(secret))
+}
+
+/// Draws keys until one has a name that none of the `old` ones has.
+fn successor(old: &[Key], mut draw: impl FnMut() -> io::Result<Key>) -> io::Result<Key> {
+    loop {
+        let key = draw()?;
+        if old.iter().all(|other| other.name() != key.name()) {
+            return Ok(key);
+        }
+    }
 }
 
 /// The file's first key, from which others are derived.
@@ -276,3 +294,19 @@ const READABLE_VARIABLE: &str = "CORACLE_ALLOW_READABLE_SECRETS";
 static KEYS: OnceLock<Keyring> = OnceLock::new();
 static ALLOWS_READABLE: OnceLock<bool> = OnceLock::new();
 static FILE: OnceLock<PathBuf> = OnceLock::new();
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_successor_skips_keys_with_the_name_of_an_old_one() {
+        let keys = || (0..=u8::MAX).map(|byte| Key::Member([byte; 32]));
+        let old = keys().next().unwrap();
+        let twin = keys().skip(1).find(|key| key.name() == old.name()).unwrap();
+        let other = keys().find(|key| key.name() != old.name()).unwrap();
+        let mut drawn = [twin, other].into_iter();
+        let new = successor(&[Key::Plain, old], || Ok(drawn.next().unwrap())).unwrap();
+        assert_eq!(new, other);
+    }
+}

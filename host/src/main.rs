@@ -96,6 +96,7 @@ fn take_keys(action: &Action, file: Option<PathBuf>, allow_readable: bool) -> io
         }
         Action::Init(_) | Action::Join(_) | Action::Config(_) => key::set_readable(allow_readable),
         _ if action.uses_keys() => key::take(file, allow_readable),
+        Action::Key(_) => key::set_readable(allow_readable),
         _ => Ok(()),
     }
 }

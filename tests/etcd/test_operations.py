@@ -59,7 +59,7 @@ def test_watches_and_leases_outlive_the_replacement_of_the_leader(cluster):
 
 
 def test_watches_and_leases_outlive_the_rotation_of_the_key(cluster, tmp_path):
-    old, new = cluster.run("key", "new"), cluster.run("key", "new")
+    old = cluster.run("key", "new")
     cluster.key_file = tmp_path / "key"
 
     def install(*keys):
@@ -79,6 +79,7 @@ def test_watches_and_leases_outlive_the_rotation_of_the_key(cluster, tmp_path):
         return token
 
     old_token = install(old)
+    new = cluster.run("key", "new", "--replacing", cluster.key_file)
     one, two = cluster.form(token=old_token)
     hold(one, "k/held", old_token)
     with two.watch("k/", token=old_token) as messages:

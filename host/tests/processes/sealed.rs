@@ -62,16 +62,7 @@ impl Sealed {
 
 /// Another key, whose name is another one too: there are 63 names.
 fn other_than(file: &str) -> String {
-    let name = |file: &str| key(&["name", "--key-file", file]);
-    let folder = Folder::new("sealed-other");
-    let path = format!("{}/key", folder.path());
-    loop {
-        fs::write(&path, key(&["new"])).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-        if name(&path) != name(file) {
-            return fs::read_to_string(&path).unwrap();
-        }
-    }
+    key(&["new", "--replacing", file])
 }
 
 /// What `coracle key` prints.

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::time::Duration;
-use std::{iter, thread};
+use std::thread;
 
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;
@@ -104,18 +104,14 @@ impl Clients {
 fn clients_keep_working_when_the_key_is_replaced() {
     let folder = Folder::new("hold-key");
     let file = format!("{}/key", folder.path());
-    // Returns the name of the key that seals.
     let write = |keys: &[&str]| {
         let mut new = tempfile::NamedTempFile::new_in(folder.path()).unwrap();
         new.write_all(keys.concat().as_bytes()).unwrap();
         new.persist(&file).unwrap();
-        run(&["key", "name", "--key-file", &file]).output
     };
-    let generate = || run(&["key", "new"]).output;
-    let old = generate();
-    let name = write(&[&old]);
-    let new = iter::repeat_with(generate).find(|new| write(&[new]) != name).unwrap();
+    let old = run(&["key", "new"]).output;
     write(&[&old]);
+    let new = run(&["key", "new", "--replacing", &file]).output;
     let ports: [u16; 3] = free_ports();
     let nodes = [0, 1, 2].map(|place| {
         Process::start(&trio::arguments(ports, place, &["--key-file", &file, "--log", "info"]))
