@@ -227,6 +227,11 @@ impl Era {
         }
     }
 
+    /// Discards the time spent asking members so far.
+    pub(crate) const fn restart_inquiry(&mut self) {
+        self.asked = (Ticks(0), Ticks(0));
+    }
+
     /// Notes that members are being asked. Returns whether the current inquiry has lasted
     /// `patience`.
     pub(crate) fn has_asked_for(&mut self, patience: Ticks, now: Ticks) -> bool {

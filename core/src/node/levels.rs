@@ -72,7 +72,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         }
         let Some(others) = self.unsure_of(level) else { return Ok(level) };
         self.await_level(level);
-        let is_in_vain = self.ask_for_level(others);
+        let is_in_vain = self.ask_for_level(level, others);
         Err(if is_in_vain { malformed } else { Work::Busy })
     }
 
@@ -94,10 +94,18 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     }
 
     /// Asks members for their level. Returns whether the inquiry has timed out.
-    fn ask_for_level(&mut self, others: PeerSet) -> bool {
+    fn ask_for_level(&mut self, level: u8, others: PeerSet) -> bool {
         let patience = self.raft.shortest_election().times(PATIENCE);
         let Some(era) = self.machine.era_mut() else { return false };
         era.questions = others;
+        // A member of this level that cannot answer yet will soon answer or count as down.
+        let (_, suspect) = self.raft.others_but(|member| {
+            era.has_learned(member, level)
+                || member.incarnation.level() >= level && self.raft.is_out_of_touch(member)
+        });
+        if suspect.is_none() {
+            era.restart_inquiry();
+        }
         era.has_asked_for(patience, self.raft.now())
     }
 
@@ -191,7 +199,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 if is_first {
                     self.await_level(level);
                 }
-                self.ask_for_level(others);
+                self.ask_for_level(level, others);
                 (None, clock.plus(self.raft.shortest_election()))
             }
             Some(_) => return,

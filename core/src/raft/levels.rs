@@ -78,11 +78,24 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// level. A member that answers heartbeats must confirm its level, since it may have been
     /// downgraded.
     pub(crate) fn is_down_with_level(&self, member: MemberId, level: u8) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
-        let mut peers = self.links.iter().zip(&leader.progress);
-        let silence = self.shortest_election().max(self.broadcast).times(2);
+        let limit = self.shortest_election().max(self.broadcast).times(2);
         member.incarnation.level() >= level
-            && peers.any(|(link, it)| link.is(member) && self.now.since(it.heard_at) >= silence)
+            && self.contact_with(member).is_some_and(|(silence, _)| silence >= limit)
+    }
+
+    /// Whether this member has had no chance to answer a question: it is stalled, starting, or
+    /// about to count as down.
+    pub(crate) fn is_out_of_touch(&self, member: MemberId) -> bool {
+        self.contact_with(member)
+            .is_some_and(|(silence, knows_tag)| !knows_tag || silence >= self.shortest_election())
+    }
+
+    /// How long a follower has been silent, and whether it knows our tag.
+    fn contact_with(&self, member: MemberId) -> Option<(Ticks, bool)> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let mut peers = self.links.iter().zip(&leader.progress);
+        let (link, progress) = peers.find(|(link, _)| link.is(member))?;
+        Some((self.now.since(progress.heard_at), link.inside))
     }
 
     /// The link to this follower's leader, once it can carry a level message.

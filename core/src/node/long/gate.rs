@@ -57,24 +57,29 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             *gate = Gate { term: raft.term(), ..Gate::default() };
         }
         let is_unchanged = raft.configuration().index <= self.sessions.long.last_index();
-        let (unsure, first) = raft.others_but(|member| {
-            let is_presumed = is_unchanged || member.incarnation.has_long_commands();
-            gate.confirmed.contains(&member) || is_presumed && raft.is_down_with_level(member, 1)
-        });
-        let Some(first) = first else {
+        let is_presumed = |member: MemberId| is_unchanged || member.incarnation.has_long_commands();
+        let is_settled = |member| {
+            gate.confirmed.contains(&member)
+                || is_presumed(member) && raft.is_down_with_level(member, 1)
+        };
+        let (unsure, first) = raft.others_but(is_settled);
+        if first.is_none() {
             gate.asked = None;
             return Ok(());
-        };
+        }
+        // A presumed member that cannot answer yet will soon answer or count as down.
+        let (_, suspect) =
+            raft.others_but(|it| is_settled(it) || is_presumed(it) && raft.is_out_of_touch(it));
         let (now, timeout) = (raft.now(), raft.shortest_election());
         let patience = timeout.times(PATIENCE);
         let ongoing = gate.asked.filter(|(_, last)| now.since(*last) <= patience);
-        let began = ongoing.map_or(now, |(began, _)| began);
+        let began = ongoing.filter(|_| suspect.is_some()).map_or(now, |(began, _)| began);
         if ongoing.is_none_or(|(_, last)| now.since(last).times(QUESTIONS) >= timeout) {
             gate.asked = Some((began, now));
             self.send_signal(Signal::LongQuestion, unsure);
         }
-        let is_over = now.since(began) > patience;
-        Err(if is_over { LongReadiness::Blocked(first) } else { LongReadiness::Asking })
+        let blocker = suspect.filter(|_| now.since(began) > patience);
+        Err(blocker.map_or(LongReadiness::Asking, LongReadiness::Blocked))
     }
 }
 

@@ -67,6 +67,11 @@ fn write(run: &Run, client: &mut Client) -> Result<(), StoreError> {
         contents(id).into_iter().fold(change, |change, (key, value)| change.set(key, value));
     let result = registers::commit(run, client, id, &change);
     run.sim.say(format_args!("write {id} to the directory: {result:?}"));
+    if let Err(error) = &result
+        && ["is longer than", "the limit is"].iter().any(|it| error.to_string().contains(it))
+    {
+        run.sim.fail(format!("every member takes long commands, but the error is: {error}"));
+    }
     result.map(drop)
 }
 
