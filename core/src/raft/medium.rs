@@ -35,6 +35,11 @@ impl Medium {
         pause: 0,
     };
 
+    /// Gives a new leader the whole stall timeout, so that it can commit and serve reads first.
+    pub(crate) const fn begin_term(&mut self) {
+        self.unhealthy_since = Ticks::NEVER;
+    }
+
     /// The state to include in a fingerprint.
     pub(crate) fn fingerprint_words(&self, now: Ticks) -> [u64; 5] {
         let Self { durable, saving, unhealthy_since, asked_at, pause } = *self;
@@ -84,7 +89,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && let Some(peer) = self.best_successor().filter(|peer| self.has_written_more(*peer))
         {
             // Every member's storage may be full, so that each successor transfers in turn.
-            let is_in_turn = !is_stuck && paused < patience.times(2 * pause + PAUSE);
+            let is_in_turn = self.is_medium_full() && paused < patience.times(2 * pause + PAUSE);
             let longer = if is_in_turn { (2 * pause).clamp(PAUSE, LONGEST_PAUSE) } else { PAUSE };
             (self.medium.asked_at, self.medium.pause) = (self.now, longer);
             // Allow the successor as much time for a write as we get.

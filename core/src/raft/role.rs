@@ -291,6 +291,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             leader.quorum_at = leader.quorum_at.max(self.now.plus(self.broadcast.times(2)));
         }
         self.count_silence_of(unheard);
+        self.medium.begin_term();
         self.chunks = PeerSet::EMPTY;
         self.sends = self.followers;
         self.arm(self.now.plus(self.options.timing.heartbeat));
