@@ -12,6 +12,7 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::leader::Leader;
+use super::medium::PATIENCE;
 use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
@@ -93,23 +94,29 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Marks servers as gone that have been silent, or have lagged without progress, for the
-    /// shortest election timeout.
+    /// shortest election timeout. Slow disks get longer to make progress.
     pub(super) fn look_for_gone_servers(&mut self) {
         if self.witnesses == PeerSet::EMPTY {
             return;
         }
         let (now, last) = (self.now, self.log.last().index);
-        let patience = self.options.timing.election_min;
+        let timing = &self.options.timing;
         let servers = self.quorums.peers().without(self.witnesses);
         let Role::Leader(leader) = &mut self.role else { return };
+        // An entry may wait for a write in progress, and then for its own.
+        let two_writes = leader.election_took.times(2).min(timing.election_max.times(PATIENCE));
+        let write_timeout = timing.election_min.max(two_writes);
         leader.gone = leader.gone.both(servers);
         for (peer, progress) in leader.progress.iter_mut().enumerate() {
             if progress.matched == last {
                 progress.taken_at = now;
             }
-            let is_late = |since| now.since(since) >= patience;
-            if servers.contains(peer) && (is_late(progress.heard_at) || is_late(progress.taken_at))
-            {
+            // A server is silent while it stores a term: ours, or its own as our successor.
+            let may_be_storing = progress.matched == Index::ZERO || leader.transfer.is_some();
+            let reply_timeout = if may_be_storing { write_timeout } else { timing.election_min };
+            let is_silent = now.since(progress.heard_at) >= reply_timeout;
+            let is_stalled = now.since(progress.taken_at) >= write_timeout;
+            if servers.contains(peer) && (is_silent || is_stalled) {
                 leader.gone.insert(peer);
             }
         }

@@ -5,7 +5,10 @@ use std::time::Duration;
 use coracle::NodeId;
 use coracle_product::{Load, Sim, Spec, Trace};
 
-use crate::{hand_to, others, status, two_and_a_witness, until_leader, until_settled};
+use crate::{
+    FOREVER, SECOND, hand_to, others, status, two_and_a_witness, until_leader, until_logged,
+    until_settled,
+};
 
 fn slow() -> Spec {
     Spec { sync: Duration::from_millis(400), ..Spec::default() }
@@ -38,6 +41,39 @@ fn a_leader_that_depends_on_its_witness_stays() {
         let term = status(sim, leader).term;
         load.wait_for(40);
         assert_eq!(status(sim, leader).term, term);
+        load.check(&[leader]);
+    });
+}
+
+#[test]
+fn two_slow_servers_and_a_witness_keep_two_copies() {
+    for seed in 0..8 {
+        let outcome = Sim::run(seed, Trace::On, |sim| {
+            two_and_a_witness(sim, &slow());
+            // A new data directory takes several syncs, during which a server may count as gone.
+            let losses = || [1, 2].map(|id| sim.log(id).matches("for gone").count());
+            let before = losses();
+            hand_to(sim, 3 - until_leader(sim));
+            let load = Load::start(sim, &[1, 2]);
+            load.wait_for(200);
+            assert_eq!(losses(), before);
+            load.check(&[1, 2]);
+        });
+        assert_eq!(outcome.verdict, Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_slow_server_whose_disk_hangs_is_left_behind() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &slow());
+        let (load, leader) = (Load::start(sim, &[1, 2]), until_leader(sim));
+        load.wait_for(5);
+        let began = sim.now();
+        sim.hang_disk(3 - leader, FOREVER);
+        until_logged(sim, leader, "for gone");
+        assert!(sim.now() < began + 2 * SECOND, "it took {:?}", sim.now().saturating_sub(began));
+        load.wait_for(10);
         load.check(&[leader]);
     });
 }
