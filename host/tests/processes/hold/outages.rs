@@ -1,8 +1,8 @@
 //! Locks while the cluster changes or fails.
 
 use std::io::Write;
-use std::time::Duration;
 use std::thread;
+use std::time::Duration;
 
 use crate::process::{Process, eventually, free_ports};
 use crate::scratch::Folder;

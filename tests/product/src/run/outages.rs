@@ -13,6 +13,12 @@ use crate::workload::registers;
 pub(super) fn minority(run: &Rc<Run>) {
     let voters = run.shuffled(run.voters());
     let (failed, healthy) = voters.split_at((voters.len() - 1) / 2);
+    // A server that a witness stands in for has failed already, and one more would be too many.
+    let servers = voters.iter().filter(|id| !run.is_witness(**id)).count();
+    run.sim.until("no witness stands in for a server", || {
+        let copies = run.sim.leader().and_then(|id| run.sim.status(id)?.witness?.copies);
+        copies.is_none_or(|copies| usize::from(copies) == servers)
+    });
     for id in failed {
         run.expect_failover();
         match run.between(0, 4) {

@@ -1,6 +1,6 @@
 //! A slice of the seeds that `tests/run product` plays.
 
-use coracle_product::{Choice, Trace, locks, run};
+use coracle_product::{Choice, Dimension, Trace, locks, run};
 
 #[test]
 fn the_first_seeds_keep_every_promise() {
@@ -15,6 +15,17 @@ fn seeds_that_have_found_faults_keep_every_promise() {
     for seed in [700, 2102, 2917, 3133, 3168, 3973, 4253, 4393, 4952, 5209, 5985, 6386, 6488] {
         let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
+    }
+}
+
+#[test]
+fn seeds_that_have_found_faults_with_bad_disks_keep_every_promise() {
+    use Dimension::{Bulk, FullDisks, HungDisks, SlowDisks};
+    let choice = Choice { with: vec![FullDisks, HungDisks, SlowDisks, Bulk], without: vec![] };
+    for seed in [203, 461, 792, 1072, 1086, 1114, 1181, 1248, 1307] {
+        let verdict = run(seed, &choice, Trace::Off).verdict;
+        let with = "--with full-disks,hung-disks,slow-disks,bulk";
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {with}");
     }
 }
 
