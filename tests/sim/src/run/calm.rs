@@ -51,6 +51,10 @@ impl Run {
             host.crash_in_write = None;
             host.clock.set_rate(now, TRUE_RATE);
             let life = host.life;
+            if host.hangs_until > now {
+                // Its syncs are queued for the planned end of the hang.
+                self.queue.put_at(now, Event::Sync { node, life, upto: host.syncing });
+            }
             if host.peer.is_none() {
                 self.queue.put_at(now, Event::Start { node, life });
             } else {
