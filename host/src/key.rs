@@ -25,7 +25,7 @@ pub struct KeyArguments {
 }
 
 impl KeyArguments {
-    /// Whether a new key is requested. No key file is read then, since it may be the output.
+    /// Whether a new key is requested. `--key-file` is not read then, since it may be the output.
     pub const fn is_new(&self) -> bool {
         matches!(self.kind, Kind::New { .. })
     }
