@@ -18,7 +18,7 @@ pub struct LimitArguments {
     #[command(flatten)]
     log: LogArguments,
     /// Maximum unacknowledged bytes per follower
-    #[arg(long, value_name = "BYTES", default_value = "64KiB", value_parser = parse_buffer_size)]
+    #[arg(long, value_name = "BYTES", default_value = "128KiB", value_parser = parse_buffer_size)]
     window: usize,
     /// Maximum size of a command or an answer, up to 64MiB. For commands the leader's setting applies
     #[arg(long, value_name = "BYTES", default_value = "1088KiB", value_parser = parse_command_size)]

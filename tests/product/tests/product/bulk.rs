@@ -40,7 +40,8 @@ fn spread(mut durations: Vec<Duration>) -> (Duration, Duration) {
 fn transfer(sim: &Sim, weather: Weather) -> [Duration; 3] {
     let timing = Timing::wan(Ticks(1_000_000));
     // The log and the window have their default sizes.
-    sim.cluster(3, &Spec { timing, log: (16 << 20, 1 << 16), window: 64 << 10, ..Spec::default() });
+    let (log, window) = ((16 << 20, 1 << 16), 128 << 10);
+    sim.cluster(3, &Spec { timing, log, window, ..Spec::default() });
     set(sim, "key", "first");
     sim.set_weather(weather);
     let term = sim.status(until_leader(sim)).unwrap().term;
