@@ -6,6 +6,7 @@
 use coracle::{EntryId, Epoch};
 use coracle_machines::store::{Answer, LeaseId, Life, MAX_PIECE_BYTES, Query};
 use coracle_server::Session;
+use data_encoding::HEXLOWER;
 use serde_json::{Map, Value, json};
 
 use crate::client::ask;
@@ -18,8 +19,7 @@ pub fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
         None => object.insert(name.to_owned(), Value::Null),
         Some((Ok(text), _)) => object.insert(name.to_owned(), json!(text)),
         Some((Err(_), bytes)) => {
-            let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            object.insert(format!("{name}_hex"), json!(digits))
+            object.insert(format!("{name}_hex"), HEXLOWER.encode(bytes).into())
         }
     };
 }
