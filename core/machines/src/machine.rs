@@ -145,6 +145,9 @@ pub enum Refusal {
     FutureRevision,
     /// The body of the command is invalid.
     Malformed,
+    /// The command's prefixes or ranges match more than
+    /// [`MAX_DELETIONS`](crate::store::MAX_DELETIONS) keys.
+    TooManyDeletions,
 }
 
 /// A query.

@@ -59,6 +59,10 @@ pub const MAX_LEASES: usize = 65_536;
 /// The maximum number of keys under one lease, all of which expire together.
 pub const MAX_LEASE_KEYS: usize = 4096;
 
+/// The maximum number of keys that one command deletes by prefix or range. A leader sends no
+/// heartbeats while it applies the command, so many more would cause an election.
+pub const MAX_DELETIONS: usize = 32_768;
+
 /// The maximum number of TTLs that expire at one entry; the rest follow at the next ones.
 pub const MAX_ENDINGS: usize = 256;
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use coracle_machines::store::MAX_DELETIONS;
 use coracle_server::Failure;
 use coracle_store::Refusal;
 use coracle_store::mvcc::RevisionError;
@@ -84,6 +85,9 @@ impl From<Refusal> for Error {
             Refusal::LeaseExists => LEASE_EXISTS,
             Refusal::Compacted => COMPACTED,
             Refusal::FutureRevision => FUTURE_REVISION,
+            Refusal::TooManyDeletions => Self::invalid(format_args!(
+                "coracle: a request can delete at most {MAX_DELETIONS} keys: use smaller ranges"
+            )),
             other => Self::new(Code::Internal, format!("coracle: the store refuses: {other:?}")),
         }
     }

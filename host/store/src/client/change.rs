@@ -151,6 +151,8 @@ impl Change {
 
     /// Deletes all keys with this prefix. Watchers see each key's deletion, and
     /// [`Applied::deleted`](crate::Applied::deleted) has their number. It needs level 3.
+    ///
+    /// A change is refused if its prefixes match more than 32,768 keys.
     #[must_use]
     pub fn delete_prefix(mut self, prefix: impl Into<Vec<u8>>) -> Self {
         self.operations.push(Do::DeletePrefix { prefix: prefix.into() });

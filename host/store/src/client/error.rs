@@ -4,7 +4,7 @@ use std::fmt;
 
 use coracle_machines::Refusal;
 use coracle_machines::store::{
-    MAX_KEY_BYTES, MAX_LEASE_KEYS, MAX_LEASES, MAX_VALUE_BYTES, MIN_LEASE,
+    MAX_DELETIONS, MAX_KEY_BYTES, MAX_LEASE_KEYS, MAX_LEASES, MAX_VALUE_BYTES, MIN_LEASE,
 };
 use coracle_server::Failure;
 use coracle_server::limits::DATAGRAM_BYTES;
@@ -97,7 +97,7 @@ impl fmt::Display for StoreError {
                 } else {
                     write!(f, "the nodes' --command-bytes allows {limit}")?;
                 }
-                write!(f, "; the longest part is {part}: split the change")
+                write!(f, "; the longest part is {part}: shorten it, or split the change")
             }
             Self::TooMany => f.write_str("the change has too many parts: split it"),
             Self::Forgotten { from } => write!(
@@ -155,6 +155,10 @@ fn reason(refusal: Refusal) -> String {
         Refusal::TooManyLeaseKeys => {
             format!("the lease has reached its limit of {MAX_LEASE_KEYS} keys: use another lease")
         }
+        Refusal::TooManyDeletions => format!(
+            "a change can delete at most {MAX_DELETIONS} keys by prefix: delete longer prefixes \
+             one by one"
+        ),
         Refusal::MissingPieces => "a long change did not arrive whole: send it again".to_owned(),
         other => format!("{other:?}"),
     }

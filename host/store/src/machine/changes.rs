@@ -5,8 +5,8 @@ use std::{ops::Bound, sync::Arc};
 use coracle_machines::{
     Refusal,
     store::{
-        Capacity, Condition, Expected, LOCK_MARKER, LeaseId, Life, List, MAX_ENDINGS,
-        MAX_LEASE_KEYS, MAX_LEASES, Operation, Value, deadline, is_lock_key,
+        Capacity, Condition, Expected, LOCK_MARKER, LeaseId, Life, List, MAX_DELETIONS,
+        MAX_ENDINGS, MAX_LEASE_KEYS, MAX_LEASES, Operation, Value, deadline, is_lock_key,
     },
 };
 
@@ -70,22 +70,20 @@ impl Store {
     ) -> Result<Option<u64>, Refusal> {
         let (mut all, mut deleted) = (Vec::new(), None);
         for operation in operations.iter() {
-            if let Operation::DeletePrefix { prefix } = operation {
-                let keys: Vec<Bytes> = self.listed(prefix, None).map(|it| it.0.clone()).collect();
-                *deleted.get_or_insert(0) += keys.len() as u64;
-                all.extend(keys.iter().filter_map(|key| self.remove(key)));
-                continue;
-            }
-            match self.operate(&operation) {
-                Ok(done) => all.extend(done),
-                Err(refusal) => {
-                    all.into_iter().rev().for_each(|done| self.undo(done));
-                    return Err(refusal);
-                }
+            let result = if let Operation::DeletePrefix { prefix } = operation {
+                let keys = self.listed(prefix, None).map(|(key, _)| key.clone());
+                deletable(keys, deleted.get_or_insert(0))
+                    .map(|keys| all.extend(keys.iter().filter_map(|key| self.remove(key))))
+            } else {
+                self.operate(&operation).map(|done| all.extend(done))
+            };
+            if let Err(refusal) = result {
+                all.into_iter().rev().for_each(|done| self.undo(done));
+                return Err(refusal);
             }
         }
         self.remember(all);
-        Ok(deleted)
+        Ok(deleted.map(|count| count as u64))
     }
 
     /// Grants a lease that is named after this entry.
@@ -304,4 +302,14 @@ impl Store {
         }
         self.history.push(version, key, fate, self.tracking.and(before));
     }
+}
+
+/// Collects the keys of a prefix or range, and adds them to those that the command has `deleted`.
+pub(super) fn deletable(
+    keys: impl Iterator<Item = Bytes>,
+    deleted: &mut usize,
+) -> Result<Vec<Bytes>, Refusal> {
+    let keys: Vec<Bytes> = keys.take(MAX_DELETIONS + 1 - *deleted).collect();
+    *deleted += keys.len();
+    if *deleted > MAX_DELETIONS { Err(Refusal::TooManyDeletions) } else { Ok(keys) }
 }

@@ -14,7 +14,7 @@ use index::KeyIndex;
 
 /// Up to 65,536 changes and 16 MiB of keys and values, outside the replicated state.
 ///
-/// One entry counts for at most a quarter of that, so that watchers can follow a deletion of any
+/// One entry counts for at most a quarter of that, so that watchers can follow a change to any
 /// number of keys. That takes at most as much memory again as those keys did in the store.
 ///
 /// Each change has a unique sequence number on this node.

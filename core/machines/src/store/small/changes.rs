@@ -12,8 +12,8 @@ use crate::{
     key_value,
     machine::Refusal,
     store::{
-        self, Condition, Expected, LeaseId, List, MAX_ENDINGS, Operation, Value, deadline,
-        is_listed, is_lock_key,
+        self, Condition, Expected, LeaseId, List, MAX_DELETIONS, MAX_ENDINGS, Operation, Value,
+        deadline, is_listed, is_lock_key,
     },
 };
 
@@ -22,6 +22,8 @@ struct Tally {
     all: Size,
     /// The lock keys alone, once an operation has touched one.
     locks: Option<Size>,
+    /// The keys deleted by prefix.
+    deleted: usize,
     /// Whether this member's arrays can hold every step.
     fits: bool,
 }
@@ -111,13 +113,17 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
                 },
             };
             if touches(deletion, key) && !earlier.clone().any(|later| touches(&later, key)) {
+                if tally.deleted == MAX_DELETIONS {
+                    return Err(Refusal::TooManyDeletions);
+                }
+                tally.deleted = tally.deleted.saturating_add(1);
                 self.count(tally, key, deletion, size)?;
             }
         }
     }
 
     fn tally(&self) -> Tally {
-        Tally { all: self.records.size(), locks: None, fits: true }
+        Tally { all: self.records.size(), locks: None, deleted: 0, fits: true }
     }
 
     /// Adds an operation's effect on one key to the tally. `old` is that key's size so far.

@@ -9,7 +9,7 @@ use coracle_machines::store::{Life, Response};
 use super::command::{Command, KeyRange, MIN_SPAN, Step, granted};
 use super::view::{Item, Outcome, Receipt};
 use crate::Store;
-use crate::machine::changes::Effect;
+use crate::machine::changes::{Effect, deletable};
 use crate::machine::map::Bytes;
 
 /// The replicated state that these commands add.
@@ -66,20 +66,20 @@ impl Store {
         let path = self.view().path(steps);
         for (step, holds) in path {
             let first = effects.len();
-            match step {
-                Step::Put { key, value, lease } => match self.put_keeping(key, *value, *lease) {
-                    Ok(effect) => effects.push(effect),
-                    Err(refusal) => {
-                        effects.into_iter().rev().for_each(|effect| self.undo(effect));
-                        return Err(refusal);
-                    }
-                },
-                Step::Delete(range) => {
-                    let keys: Vec<Bytes> = self.view().items(range).map(|item| item.key).collect();
-                    effects.extend(keys.iter().filter_map(|key| self.remove(key)));
-                    deleted += keys.len() as u64;
+            let result = match step {
+                Step::Put { key, value, lease } => {
+                    self.put_keeping(key, *value, *lease).map(|effect| effects.push(effect))
                 }
-                Step::If { .. } | Step::Skip(_) | Step::Read => {}
+                Step::Delete(range) => {
+                    // The view is dropped first, or the removals would copy the map's nodes.
+                    let keys = deletable(self.view().items(range).map(|it| it.key), &mut deleted);
+                    keys.map(|keys| effects.extend(keys.iter().filter_map(|key| self.remove(key))))
+                }
+                Step::If { .. } | Step::Skip(_) | Step::Read => Ok(()),
+            };
+            if let Err(refusal) = result {
+                effects.into_iter().rev().for_each(|effect| self.undo(effect));
+                return Err(refusal);
             }
             if receipt.is_some() {
                 outcomes.extend(self.outcome(step, holds, &effects[first..]));
@@ -89,7 +89,7 @@ impl Store {
         if let Some(receipt) = receipt {
             receipt.get_or_init(|| outcomes);
         }
-        Ok(Response::DeletedKeys(deleted))
+        Ok(Response::DeletedKeys(deleted as u64))
     }
 
     /// Sets a key, and takes what is not given from its present record.

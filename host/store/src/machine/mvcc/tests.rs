@@ -173,6 +173,17 @@ fn a_forgotten_revision_serves_only_if_its_range_has_not_changed() {
 }
 
 #[test]
+fn a_range_with_too_many_keys_is_not_deleted() {
+    let mut store = new();
+    let keys: Vec<_> = (0..store::MAX_DELETIONS).map(|number| number.to_string()).collect();
+    run(&mut store, keys.iter().map(|key| put(key, "", 0)).collect()).unwrap();
+    let refused = run(&mut store, vec![put("new", "", 0), Step::Delete(KeyRange::ALL)]);
+    assert_eq!((refused.err(), store.len()), (Some(Refusal::TooManyDeletions), keys.len()));
+    run(&mut store, vec![Step::Delete(KeyRange::ALL)]).unwrap();
+    assert!(store.is_empty());
+}
+
+#[test]
 fn a_compaction_is_replicated_and_only_moves_forward() {
     let mut store = new();
     (0..3).for_each(|_| drop(run(&mut store, vec![put("a", "", 0)])));

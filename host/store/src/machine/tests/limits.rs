@@ -249,7 +249,28 @@ fn transact(store: &mut Store, operations: impl IntoIterator<Item = Operation>) 
 }
 
 #[test]
-fn watchers_see_every_key_that_a_prefix_deletes_from_a_full_store() {
+fn a_transaction_whose_prefixes_match_too_many_keys_changes_nothing() {
+    let sets = (0..store::MAX_DELETIONS).map(|it| set(format!("a/{it}"), Life::Forever));
+    let delete = |prefix: &str| Operation::DeletePrefix(prefix.into());
+    let mut store = roomy();
+    assert_eq!(transact(&mut store, sets.chain([set("b", Life::Forever)])), Response::Done);
+    let (keys, bytes, history) = (store.len(), store.used_bytes(), store.history().end());
+    for operations in [
+        vec![delete("")],
+        vec![delete("b"), delete("a/")],
+        vec![set("a/new", Life::Forever), delete("a/")],
+    ] {
+        assert_eq!(transact(&mut store, operations), refused(Refusal::TooManyDeletions));
+        assert_eq!(
+            (store.len(), store.used_bytes(), store.history().end()),
+            (keys, bytes, history)
+        );
+    }
+    assert_eq!(transact(&mut store, [delete("a/")]), Response::DeletedKeys(32_768));
+}
+
+#[test]
+fn watchers_see_every_key_that_a_transaction_deletes_from_a_full_store() {
     let key = |number: u32| format!("k/{number:06}").into_bytes();
     let sets = |from, to| (from..to).map(move |number| set(key(number), Life::Forever));
     let mut store = roomy();
@@ -260,8 +281,10 @@ fn watchers_see_every_key_that_a_prefix_deletes_from_a_full_store() {
     // The cursor of a watcher that has waited since before some unrelated changes.
     let mut from = Cursor { version: store.version() + 1, skip: 0 };
     assert_eq!(transact(&mut store, [other()]), Response::Done);
-    let deletion = Operation::DeletePrefix(b"k/".to_vec());
-    assert_eq!(transact(&mut store, [deletion]), Response::DeletedKeys(70_000));
+    let prefixes = ["k/00", "k/01", "k/02"].map(|it| Operation::DeletePrefix(it.into()));
+    let others = (30_000..70_000).map(|number| Operation::Delete(key(number)));
+    let deleted = transact(&mut store, prefixes.into_iter().chain(others));
+    assert_eq!(deleted, Response::DeletedKeys(30_000));
     assert_eq!((store.len(), store.used_bytes()), (1, 9));
     assert_eq!(transact(&mut store, [other()]), Response::Done);
     let (mut expected, mut pages) = ((0..70_000).map(key), 0);
