@@ -1,6 +1,7 @@
 //! Limits on the memory that long bodies and commands use.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::body::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -12,6 +13,8 @@ pub struct Budget {
     capacity: usize,
     /// Amounts up to this are not counted, so short requests never wait behind long ones.
     exempt: usize,
+    /// The number of requests that wait for a share.
+    waiters: AtomicUsize,
 }
 
 /// A share of a memory budget, which is returned when it is dropped.
@@ -20,11 +23,21 @@ pub struct Reservation(Option<OwnedSemaphorePermit>);
 
 impl Budget {
     pub fn new(capacity: usize, exempt: usize) -> Self {
-        Self { permits: Arc::new(Semaphore::new(capacity)), capacity, exempt }
+        Self {
+            permits: Arc::new(Semaphore::new(capacity)),
+            capacity,
+            exempt,
+            waiters: AtomicUsize::new(0),
+        }
     }
 
     pub const fn is_exempt(&self, bytes: usize) -> bool {
         bytes <= self.exempt
+    }
+
+    /// Whether a request is waiting. Stalled clients then lose their shares.
+    pub fn is_contended(&self) -> bool {
+        self.waiters.load(Ordering::Relaxed) > 0
     }
 
     /// Waits for this many bytes, or for the whole budget if that is less.
@@ -32,6 +45,7 @@ impl Budget {
         if self.is_exempt(bytes) {
             return Reservation::default();
         }
+        let _waiter = Waiter::new(&self.waiters);
         // The semaphore is never closed.
         Reservation(Arc::clone(&self.permits).acquire_many_owned(self.count(bytes)).await.ok())
     }
@@ -68,6 +82,22 @@ impl Reservation {
     pub fn attach(mut self, data: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         self.shrink_to(data.as_ref().len());
         Bytes::from_owner(Counted { data, _reservation: self })
+    }
+}
+
+/// Counts a request until it is served or cancelled.
+struct Waiter<'a>(&'a AtomicUsize);
+
+impl<'a> Waiter<'a> {
+    fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse as _;
-use hyper::body::Incoming;
+use hyper::body::{Frame, Incoming};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::settings::Limits;
@@ -38,8 +38,6 @@ impl Bodies {
         if body.is_end_stream() {
             return Ok(Default::default());
         }
-        let slow =
-            || Problem::new(StatusCode::REQUEST_TIMEOUT, "the request's body came too slowly");
         timeout(self.limits.body, self.collect(body, limit)).await.map_err(|_| slow())?
     }
 
@@ -55,7 +53,7 @@ impl Bodies {
         let expected = body.size_hint().exact().map_or(Ok(limit), usize::try_from);
         let expected = expected.ok().filter(|length| *length <= limit).ok_or_else(too_long)?;
         let (mut bytes, mut reservation) = (Vec::new(), Reservation::default());
-        while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
+        while let Some(frame) = self.next_frame(&mut body, &reservation).await? {
             let broken =
                 |error| Problem::new(StatusCode::BAD_REQUEST, format!("the body: {error}"));
             let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
@@ -77,6 +75,30 @@ impl Bodies {
             reservation.shrink_to(bytes.len());
         }
         Ok((bytes.into(), reservation))
+    }
+
+    /// Fails if the client stalls on memory that another request needs.
+    async fn next_frame(
+        &self,
+        body: &mut Incoming,
+        reservation: &Reservation,
+    ) -> Result<Option<hyper::Result<Frame<Bytes>>>, Problem> {
+        let mut frame = poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
+        if reservation.bytes() == 0 {
+            return Ok(frame.await);
+        }
+        loop {
+            match timeout(self.limits.stall, &mut frame).await {
+                Ok(frame) => return Ok(frame),
+                Err(_) if self.requests.is_contended() => return Err(slow()),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Whether a response is waiting for memory.
+    pub fn has_waiting_response(&self) -> bool {
+        self.responses.is_contended()
     }
 
     /// Waits for the memory of a response. `None` if none becomes free.
@@ -124,6 +146,10 @@ async fn counted(response: Response<Body>, length: usize, share: Reservation) ->
             Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response()
         }
     }
+}
+
+fn slow() -> Problem {
+    Problem::new(StatusCode::REQUEST_TIMEOUT, "the request's body came too slowly")
 }
 
 fn full() -> Problem {

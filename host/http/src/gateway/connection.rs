@@ -34,7 +34,7 @@ pub async fn serve(stream: TcpStream, claim: SlotGuard, frontend: Arc<Frontend>)
 
 async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>) {
     let Some(stream) = encrypted(stream, frontend).await else { return };
-    let stream = WriteTimeout::new(stream, frontend.limits.answer);
+    let stream = WriteTimeout::new(stream, Arc::clone(frontend));
     if let Some(protocol) = frontend.protocol.clone() {
         let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot));
         return protocol.serve(Box::new(stream), peer).await;

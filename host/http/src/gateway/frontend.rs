@@ -46,6 +46,11 @@ impl Frontend {
         self.certificate.is_some()
     }
 
+    /// Whether any response is waiting for memory that others hold.
+    pub fn is_short_of_memory(&self) -> bool {
+        self.bodies.has_waiting_response() || self.routes.has_waiting_stream()
+    }
+
     /// Waits until shutdown begins.
     pub async fn ended(&self) {
         let mut ending = self.ending.clone();

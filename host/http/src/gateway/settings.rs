@@ -96,6 +96,8 @@ pub struct Limits {
     pub queue: Duration,
     /// For a client that reads nothing.
     pub answer: Duration,
+    /// For a client that has stopped in a long body or response, while others wait for memory.
+    pub stall: Duration,
     /// The interval between checks for changed files.
     pub reload: Duration,
 }
@@ -107,6 +109,7 @@ impl Default for Limits {
             body: Duration::from_secs(30),
             queue: Duration::from_secs(10),
             answer: Duration::from_secs(30),
+            stall: Duration::from_secs(2),
             reload: Duration::from_secs(1),
         }
     }

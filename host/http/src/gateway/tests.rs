@@ -21,6 +21,7 @@ const SHORT: Limits = Limits {
     body: Duration::from_millis(300),
     queue: Duration::from_millis(300),
     answer: Duration::from_millis(300),
+    stall: Duration::from_millis(50),
     reload: Duration::from_millis(10),
 };
 const PATIENT: Limits = Limits {
@@ -28,6 +29,7 @@ const PATIENT: Limits = Limits {
     body: Duration::from_secs(60),
     queue: Duration::from_secs(60),
     answer: Duration::from_secs(60),
+    stall: Duration::from_secs(60),
     reload: Duration::from_millis(10),
 };
 

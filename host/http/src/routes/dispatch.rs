@@ -27,6 +27,11 @@ impl Dispatcher {
         Self { keys: Some(clients), ..router.into() }
     }
 
+    /// Whether a list or watch is waiting for memory.
+    pub fn has_waiting_stream(&self) -> bool {
+        self.keys.as_ref().is_some_and(|clients| clients.streams().is_contended())
+    }
+
     pub async fn call(&self, request: &Parts, body: Bytes) -> Response {
         let is_key = request.uri.path().strip_prefix("/v1/kv/").is_some_and(|key| !key.is_empty());
         match (self.keys.as_ref().filter(|_| is_key), &request.method) {

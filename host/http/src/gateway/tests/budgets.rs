@@ -27,6 +27,15 @@ fn upload(at: SocketAddr) -> String {
     ask(at, &format!("{head}: {MAX_BODY_BYTES}\r\n\r\n{}", "x".repeat(MAX_BODY_BYTES)))
 }
 
+/// Requests a response that takes the whole budget, and reads only its start.
+fn stall(at: SocketAddr) -> TcpStream {
+    let mut stream = connect(at);
+    stream.write_all(GET_LONG.as_bytes()).unwrap();
+    stream.read_exact(&mut [0; 12]).unwrap();
+    stream
+}
+
+const GET_LONG: &str = "GET /long HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 const FITTING: usize = BUFFER_BYTES / MAX_BODY_BYTES;
 const LAST_HELLO: &str = "GET / HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 
@@ -56,21 +65,46 @@ fn an_upload_that_waits_too_long_is_refused() {
 
 #[test]
 fn a_long_response_waits_until_a_stalled_one_is_gone() {
-    let request = "GET /long HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
-    let stall = |at| {
-        let mut stream = connect(at);
-        stream.write_all(request.as_bytes()).unwrap();
-        stream.read_exact(&mut [0; 12]).unwrap();
-        stream
-    };
     let gateway = start(&local(), Limits { queue: SHORT.queue, ..PATIENT });
     let _stalled = stall(gateway.address());
-    expect(&ask(gateway.address(), request), "503", "too many long values");
+    expect(&ask(gateway.address(), GET_LONG), "503", "too many long values");
 
     let gateway = start(&local(), PATIENT);
     let (stalled, mut waiting) = (stall(gateway.address()), connect(gateway.address()));
-    waiting.write_all(request.as_bytes()).unwrap();
+    waiting.write_all(GET_LONG.as_bytes()).unwrap();
     expect(&ask(gateway.address(), LAST_HELLO), "200", "page");
     drop(stalled);
     assert!(rest(&mut waiting).len() > LONG);
+}
+
+#[test]
+fn a_stalled_reader_is_closed_only_if_another_needs_its_memory() {
+    let gateway = start(&local(), Limits { stall: SHORT.stall, ..PATIENT });
+    let mut undisturbed = stall(gateway.address());
+    std::thread::sleep(4 * SHORT.stall);
+    assert!(rest(&mut undisturbed).len() > LONG);
+
+    let mut stalled = stall(gateway.address());
+    assert!(ask(gateway.address(), GET_LONG).len() > LONG);
+    assert!(rest(&mut stalled).len() < LONG);
+}
+
+#[test]
+fn stalled_uploads_make_way_for_one_that_waits() {
+    let gateway = start(&local(), Limits { stall: SHORT.stall, ..PATIENT });
+    let head = "PUT /length HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length";
+    let request = |sent| format!("{head}: {MAX_BODY_BYTES}\r\n\r\n{}", "x".repeat(sent));
+    let (report, responses) = channel();
+    // All stop halfway, and the budget lacks room for one of them.
+    for _ in 0..=FITTING {
+        let (at, report, half) = (gateway.address(), report.clone(), request(MAX_BODY_BYTES / 2));
+        std::thread::spawn(move || {
+            let (mut stream, mut status) = (connect(at), [0; 12]);
+            // The others stay open until the gateway stops.
+            if stream.write_all(half.as_bytes()).is_ok() && stream.read_exact(&mut status).is_ok() {
+                let _over = report.send(status);
+            }
+        });
+    }
+    assert_eq!(&responses.recv_timeout(PATIENT.body / 2).unwrap(), b"HTTP/1.1 408");
 }
