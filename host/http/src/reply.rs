@@ -72,7 +72,9 @@ impl From<Unmet> for Problem {
 
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
-        Self::new(status(&error), error.to_string())
+        let effect =
+            if matches!(error, StoreError::TooLong { .. }) { "; nothing happened" } else { "" };
+        Self::new(status(&error), format!("{error}{effect}"))
     }
 }
 

@@ -119,6 +119,9 @@ pub fn applied<R: DeserializeOwned>(outcome: Outcome<'_>) -> Result<(EntryId, R)
             Some(response) => Ok((entry, response)),
             None => Err(Failure::Unknown("the answer is not understood".to_owned())),
         },
+        Outcome::AnswerTooLong { bytes } => Err(Effect::MayHave.after(format_args!(
+            "its response of {bytes} or more bytes is too long for the member's `command_bytes`"
+        ))),
         other => Err(ended(&other)),
     }
 }

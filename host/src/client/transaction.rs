@@ -213,6 +213,7 @@ fn describe_operation(operation: &Do) -> String {
         }
         Do::Set { key, value, .. } => format!("set {} {}", printable(key), printable(value)),
         Do::Delete { key } => format!("del {}", printable(key)),
+        Do::DeletePrefix { prefix } if prefix.is_empty() => "del-prefix ''".to_owned(),
         Do::DeletePrefix { prefix } => format!("del-prefix {}", printable(prefix)),
         _ => "an unknown operation".to_owned(),
     }
