@@ -297,6 +297,12 @@ impl Sim {
         self.machine(id).process.as_ref().map(|process| process.status())
     }
 
+    /// How often a machine has synced its files.
+    #[must_use]
+    pub fn syncs(&self, id: u32) -> u64 {
+        self.machine(id).disk.borrow().files.syncs()
+    }
+
     /// A handle of a running store. Call [`serve_handles`](Self::serve_handles) after using it.
     #[must_use]
     pub fn handle(&self, id: u32) -> Option<coracle_server::Handle<coracle_store::Store>> {

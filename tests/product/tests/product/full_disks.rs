@@ -114,7 +114,9 @@ fn a_new_leader_whose_followers_are_full_hands_over_so_that_reads_go_on() {
         trio(sim);
         let leader = until_leader(sim);
         others(leader).into_iter().for_each(|id| sim.limit_disk(id, Some(0)));
-        fill(&mut sim.client(&[1, 2, 3]));
+        let (_, error) = fill(&mut sim.client(&[1, 2, 3]));
+        let is_named = |id| error.contains(&format!("the disk of node {id} is full"));
+        assert!(others(leader).into_iter().any(is_named), "{error}");
         // It is elected again, with entries that the others cannot store.
         others(leader).into_iter().for_each(|id| sim.pause(id, Duration::from_millis(400)));
         sim.start(leader);

@@ -53,6 +53,19 @@ fn with_up_to_half_lost_each_way_every_command_is_applied_once() {
 }
 
 #[test]
+fn with_three_of_ten_lost_every_write_is_acknowledged_within_five_seconds() {
+    Sim::test(|sim| {
+        sim.cluster(3, &Spec::default());
+        sim.set_weather(losing(300));
+        let mut client = sim.client(&all(sim));
+        client.session().limit(5 * SECOND);
+        for number in 0..100 {
+            client.change(&Change::new().set("key", number.to_string())).unwrap();
+        }
+    });
+}
+
+#[test]
 fn doubled_datagrams_double_nothing_however_late_the_copy_is() {
     works_in(Weather { doubled: 100, ..FAIR }, 180);
     works_in(Weather { replayed: 300, replayed_by: Micros(100_000), ..disorderly(0) }, 120);

@@ -66,12 +66,16 @@ fn transfer(sim: &Sim, snapshot_chunks: Option<u16>, lost: u64) -> (u32, u32) {
 
     sim.set_weather(Weather { lost, ..FAIR });
     add_learner(sim, spec);
-    let (mut before, mut commits) = (first, 0);
+    let (mut before, mut commits, mut committed_at) = (first, 0, sim.now());
     sim.until("the snapshot is installed", || {
         let now = status(sim, leader);
         check_pace(&before.counters, &now.counters, chunks);
         let is_sending = now.counters.chunks_sent > before.counters.chunks_sent;
         commits += u32::from(is_sending && now.commit > before.commit);
+        if now.commit > before.commit {
+            committed_at = sim.now();
+        }
+        assert!(sim.now() - committed_at < 5 * SECOND, "the transfer starves commands");
         before = now;
         sim.sleep(SECOND / 20);
         status(sim, 4).counters.snapshots_installed > 0

@@ -1,7 +1,8 @@
-//! Members whose storage differs from that of the others.
+//! The cost of storage, and members whose storage differs from that of the others.
 
 use coracle::RoleName;
 use coracle_product::{Entry, Sim, Spec};
+use coracle_store::Change;
 use serde_json::json;
 
 use crate::{
@@ -35,6 +36,27 @@ fn a_member_without_its_directory_is_not_added_and_continues_with_it() {
         sim.start(lost);
         until_settled(sim);
         assert_eq!(get(sim, lost, "key").unwrap(), "first");
+    });
+}
+
+#[test]
+fn a_lone_command_costs_each_member_one_sync() {
+    Sim::test(|sim| {
+        trio(sim);
+        let mut client = sim.client(&[1, 2, 3]);
+        // This opens the session.
+        client.change(&Change::new().set("key", "value")).unwrap();
+        let syncs = || [1, 2, 3].map(|id| sim.syncs(id));
+        for _ in 0..10 {
+            // An idle disk syncs the end of its log, so each count starts after that.
+            sim.sleep(SECOND);
+            let before = syncs();
+            for _ in 0..5 {
+                client.change(&Change::new().set("key", "value")).unwrap();
+                sim.sleep(SECOND / 200);
+            }
+            assert_eq!(syncs(), before.map(|count| count + 5));
+        }
     });
 }
 
