@@ -59,7 +59,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/bench/figures --write", BY_HAND),
     ("tests/bench/http --grpc --seconds 5 --rounds 7 --write", BY_HAND),
     ("tests/bench/http --grpc --weeks 6", BY_HAND),
-    ("tests/bench/http --write", BY_HAND),
+    ("tests/bench/http --rounds 5 --seconds 3 --write", BY_HAND),
     ("tests/failover/gaps MANAGER FAILOVERS", BY_HAND),
     ("tests/failover/peers --write", BY_HAND),
     ("tests/failover/profiles --write", BY_HAND),
