@@ -123,10 +123,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if let Role::PreCandidate(campaign) | Role::Candidate(campaign) = &mut self.role {
             campaign.resend_at = next;
             self.sends = voters.without(campaign.answered);
-            // A silent voter may have restarted and forgotten our tag.
-            for (peer, link) in self.links.iter_mut().enumerate() {
-                link.inside &= !self.sends.contains(peer);
-            }
         }
         self.ask_lenders_again();
     }
