@@ -44,3 +44,14 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 }
+
+/// A backend for tests whose requests need no cluster.
+#[cfg(test)]
+pub(crate) struct NoCluster;
+
+#[cfg(test)]
+impl Backend for NoCluster {
+    fn session(&self) -> io::Result<Session> {
+        Err(io::Error::other("no cluster"))
+    }
+}

@@ -93,7 +93,7 @@ impl Default for Settings {
             priority: 100,
             log_bytes: 16 << 20,
             log_entries: 1 << 19,
-            // Twice as much would overflow a follower's socket under Linux's default limits.
+            // Twice as much could overflow a follower's socket under Linux's default limits.
             window_bytes: 128 << 10,
             command_bytes: COMMAND_BYTES,
             snapshot_chunks: 256,

@@ -1,25 +1,15 @@
 //! The OpenAPI description against the router, in both directions.
 
 use std::collections::BTreeSet;
-use std::io;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response};
-use coracle_server::Session;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use serde_json::Value;
 
 use super::*;
-use crate::Backend;
-
-struct NoCluster;
-
-impl Backend for NoCluster {
-    fn session(&self) -> io::Result<Session> {
-        Err(io::Error::other("no cluster"))
-    }
-}
+use crate::backend::NoCluster;
 
 async fn call(method: &str, target: &str) -> Response<Body> {
     let router = all(Clients::new(Arc::new(NoCluster)), Arc::default(), 100);

@@ -4,10 +4,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 use axum::body::Bytes;
+use futures_util::stream::once;
 use tokio::sync::Semaphore;
 
 use super::*;
+use crate::backend::NoCluster;
 use crate::budget::BUFFER_BYTES;
+use crate::clients::Clients;
+use crate::routes::Dispatcher;
 
 /// A gateway that reports each upload that it has read, and answers one for each permit.
 fn gated(queue: Duration) -> (Gateway, Receiver<()>, Arc<Semaphore>) {
@@ -84,6 +88,22 @@ fn a_stalled_reader_is_closed_only_if_another_needs_its_memory() {
     std::thread::sleep(4 * SHORT.stall);
     assert!(rest(&mut undisturbed).len() > LONG);
 
+    let mut stalled = stall(gateway.address());
+    assert!(ask(gateway.address(), GET_LONG).len() > LONG);
+    assert!(rest(&mut stalled).len() < LONG);
+}
+
+#[test]
+fn a_stalled_stream_makes_way_for_one_that_waits() {
+    let clients = Clients::new(Arc::new(NoCluster));
+    let shared = Arc::clone(&clients);
+    let long = async move || {
+        let part = shared.streams().reserve(LONG).await.attach(vec![b'x'; LONG]);
+        Body::from_stream(once(async { Ok::<_, std::io::Error>(part) }))
+    };
+    let routes = Dispatcher::with_store(Router::new().route("/long", get(long)), clients);
+    let limits = Limits { stall: SHORT.stall, ..PATIENT };
+    let gateway = Gateway::serve(&local(), limits, routes).unwrap();
     let mut stalled = stall(gateway.address());
     assert!(ask(gateway.address(), GET_LONG).len() > LONG);
     assert!(rest(&mut stalled).len() < LONG);
