@@ -276,6 +276,12 @@ impl<F: Files> Reserve<F> {
         Ok(())
     }
 
+    /// Whether the file system has space for the next snapshot and several segments, as far as it tells.
+    pub(crate) fn has_plenty(&self) -> Result<bool, DiskError> {
+        let wanted = self.next_snapshot_bytes()? + 4 * self.options.segment_bytes;
+        Ok(self.files.free().is_none_or(|free| free >= wanted))
+    }
+
     /// Estimates the next snapshot's size as slightly more than the last one's.
     fn next_snapshot_bytes(&self) -> Result<u64, DiskError> {
         let last = match self.files.open(SNAPSHOT).and_then(|file| file.length()) {

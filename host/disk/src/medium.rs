@@ -354,6 +354,18 @@ impl<F: Files> Medium<F> {
         Ok(())
     }
 
+    /// Whether [`allocate`](Self::allocate) has work to do.
+    pub(crate) fn is_running_low(&self) -> bool {
+        !self.is_prepared() || self.room() < self.reserve.options.segment_bytes / 2
+    }
+
+    /// Allocates the next segment early if space is plentiful, and otherwise when it is needed.
+    /// A burst of commands that outruns the allocation is refused, and forces a snapshot.
+    pub(crate) fn allocate(&mut self) -> Result<(), DiskError> {
+        let is_due = !self.is_prepared() || self.is_running_low() && self.reserve.has_plenty()?;
+        if is_due { self.prepare() } else { Ok(()) }
+    }
+
     /// Whether the file system has refused the space that is needed now.
     pub(crate) fn is_out_of_space(&self) -> bool {
         self.has_missed && !self.is_prepared()

@@ -186,8 +186,8 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
 
     fn write_all(self: &Arc<Self>, wake: &impl Fn(), saving: &mut Option<PendingSave<F>>) {
         let mut queue = self.queue();
-        // When allocating the next segment last failed.
-        let mut missed_at: Option<Instant> = None;
+        // When allocating the next segment was last put off, and when it last failed.
+        let (mut deferred_at, mut missed_at) = (None, None);
         loop {
             queue = self.notify(queue, wake);
             if queue.failure.is_some() {
@@ -200,14 +200,16 @@ impl<F: Files, T: Copy + Send + 'static> Shared<F, T> {
             } else if queue.is_at_end() {
                 return drop(self.work(queue, |medium, _| medium.settle()));
             }
-            let (is_settled, is_prepared) = {
+            let (is_settled, is_prepared, is_low) = {
                 let medium = self.medium();
-                (medium.is_settled(), medium.is_prepared())
+                (medium.is_settled(), medium.is_prepared(), medium.is_running_low())
             };
             let is_idle = queue.is_idle();
-            if !is_prepared && missed_at.is_none_or(|at| at.elapsed() >= RESERVE_INTERVAL) {
+            let is_due = |at: Option<Instant>| at.is_none_or(|at| at.elapsed() >= RESERVE_INTERVAL);
+            if is_low && is_due(if is_prepared { deferred_at } else { missed_at }) {
                 // Do this even when busy: without a reserve, commands are eventually refused.
-                queue = self.work(queue, |medium, _| medium.prepare());
+                queue = self.work(queue, |medium, _| medium.allocate());
+                deferred_at = self.medium().is_running_low().then(Instant::now);
                 missed_at = (!self.medium().is_prepared()).then(Instant::now);
             } else if is_idle && !is_settled {
                 queue = self.wait(queue, Some(SETTLE_AFTER));

@@ -45,8 +45,8 @@ impl<F: Files, T: Copy + Send + 'static> Steps for Stepped<F, T> {
         let mut queue = self.shared.queue();
         queue.finish_job(done, news, &self.shared.medium());
         queue.is_saving = self.saving.is_some();
-        if !self.shared.medium().is_prepared() {
-            drop(self.shared.work(queue, |medium, _| medium.prepare()));
+        if self.shared.medium().is_running_low() {
+            drop(self.shared.work(queue, |medium, _| medium.allocate()));
         }
     }
 
@@ -59,9 +59,7 @@ impl<F: Files, T: Copy + Send + 'static> Steps for Stepped<F, T> {
         let queue = self.shared.queue();
         if !queue.is_writing {
             drop(self.shared.work(queue, |medium, _| {
-                if !medium.is_prepared() {
-                    medium.prepare()?;
-                }
+                medium.allocate()?;
                 medium.settle()
             }));
         }

@@ -10,7 +10,7 @@ use crate::fake::Fake;
 use crate::script::{IDENTITY, OPTIONS, Picture, Player, State, Step, open, with_snapshot};
 use crate::slow::{begin as begin_disk, name_of, picture, wait_for};
 
-fn command(term: u8, length: u8) -> Vec<u8> {
+pub fn command(term: u8, length: u8) -> Vec<u8> {
     [&[length + 2, 0, term, 2][..], &vec![7; usize::from(length)]].concat()
 }
 

@@ -9,6 +9,7 @@ use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::fake::Fake;
+use crate::full::command;
 use crate::script::{IDENTITY, OPTIONS, open, summary, with_snapshot};
 use crate::slow::picture;
 
@@ -76,4 +77,29 @@ fn a_witness_takes_the_same_steps() {
     assert_eq!((stored(), disk.take_durable().unwrap()), (Some(LAST), None));
     stepper.complete();
     assert_eq!(disk.take_durable().unwrap(), Some(receipt));
+}
+
+/// Writes commands across several segments, and returns the least room that the disk reported.
+fn least_room(files: &Fake, commands: u64) -> usize {
+    let (first, receipt) = first_write();
+    let (mut disk, stepper, _) = Disk::open_stepped(files.clone(), IDENTITY, OPTIONS).unwrap();
+    disk.persist(&first, receipt).unwrap();
+    let command = command(1, 100);
+    let rooms = (2..2 + commands).map(Index).map(|index| {
+        let (runs, last) = ([&command[..], &[]], EntryId { index, ..LAST });
+        disk.persist(&Write { hard: None, first: index, runs, last }, receipt).unwrap();
+        stepper.flush();
+        disk.room()
+    });
+    rooms.min().unwrap()
+}
+
+/// A burst that finds no room is refused, and forces a snapshot.
+#[test]
+fn half_a_segment_is_kept_ready_only_while_space_is_plentiful() {
+    let half = usize::try_from(OPTIONS.segment_bytes / 2).unwrap();
+    assert!(least_room(&Fake::default(), 100) >= half);
+    let scarce = Fake::default();
+    scarce.limit(Some(16 * half));
+    assert!((1..half).contains(&least_room(&scarce, 100)));
 }
