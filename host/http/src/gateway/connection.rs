@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Request, StatusCode};
+use futures_util::FutureExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -39,10 +40,7 @@ async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>)
         let peer = Peer::new(Arc::clone(frontend), Arc::clone(slot));
         return protocol.serve(Box::new(stream), peer).await;
     }
-    let service = service_fn(|request| {
-        let (frontend, slot) = (Arc::clone(frontend), Arc::clone(slot));
-        Box::pin(async move { Ok::<_, hyper::Error>(frontend.answer(request, &slot).await) })
-    });
+    let service = service_fn(|request| frontend.answer(request, slot).map(Ok::<_, Infallible>));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(frontend.limits.head)
@@ -50,12 +48,11 @@ async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>)
         .max_buf_size(4 * MAX_HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let result = select! {
-        result = poll_fn(|context| connection.poll_without_shutdown(context)) => result,
+        result = &mut connection => result,
         () = frontend.ended() => {
             Pin::new(&mut connection).graceful_shutdown();
             let moment = if slot.is_answering() { GRACE_PERIOD } else { BRIEF_LINGER };
-            let rest = poll_fn(|context| connection.poll_without_shutdown(context));
-            timeout(moment, rest).await.unwrap_or(Ok(()))
+            timeout(moment, &mut connection).await.unwrap_or(Ok(()))
         }
     };
     let rest = connection.into_parts();
