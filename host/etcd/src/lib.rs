@@ -26,7 +26,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_http::{Gateway, Settings};
+use coracle_http::{Batcher, Gateway, Settings};
 use coracle_server::Handle;
 use coracle_store::Store;
 
@@ -56,8 +56,10 @@ impl Options {
 /// # Errors
 /// As for [`Gateway::start`].
 pub fn start(settings: &Settings, member: Handle<Store>, options: Options) -> io::Result<Gateway> {
-    let member = Arc::new(Member::new(member, options));
+    let batcher = Batcher::new(&member);
+    let member = Arc::new(Member::new(batcher.handle().clone(), options));
     let gateway = Gateway::with_protocol(settings, Arc::<Member>::clone(&member))?;
+    gateway.spawn(batcher.run());
     gateway.spawn(Arc::clone(&member).track_leader());
     gateway.spawn(member.advertise());
     Ok(gateway)

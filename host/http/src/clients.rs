@@ -16,6 +16,7 @@ use coracle::Status;
 use coracle_store::{Client, CommandError, LocalClient, StoreError};
 
 use crate::backend::Backend;
+use crate::batcher::Batcher;
 use crate::budget::{BUFFER_BYTES, Budget, SHORT_BYTES};
 use member::Member;
 use sessions::{Purpose, Sessions};
@@ -55,6 +56,11 @@ impl Clients {
     /// The client of the member in this process, whatever its state.
     pub fn local(&self) -> Option<&LocalClient> {
         self.member.as_ref().map(Member::client)
+    }
+
+    /// The batcher of the member in this process, which the gateway must run.
+    pub fn batcher(&self) -> Option<&Batcher> {
+        self.member.as_ref().map(Member::batcher)
     }
 
     /// The status of the member in this process, if there is one and it is running.

@@ -60,6 +60,9 @@ impl Gateway {
             routes::all(Arc::clone(&clients), Arc::clone(&failovers), settings.connections);
         let routes = Dispatcher::with_store(routes, Arc::clone(&clients));
         let gateway = Self::serve(settings, Limits::default(), routes)?;
+        if let Some(batcher) = clients.batcher() {
+            gateway.spawn(batcher.clone().run());
+        }
         gateway.spawn(failovers.record(clients));
         Ok(gateway)
     }

@@ -8,6 +8,7 @@
 #![deny(missing_docs)]
 
 mod backend;
+mod batcher;
 mod budget;
 mod clients;
 mod gateway;
@@ -17,6 +18,7 @@ mod reply;
 mod routes;
 
 pub use backend::Backend;
+pub use batcher::Batcher;
 pub use budget::Reservation;
 pub use gateway::{
     Busy, Certificate, Ending, Gateway, Peer, Protocol, Settings, Stream, Tokens, operator_token,

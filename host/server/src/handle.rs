@@ -29,6 +29,8 @@ pub struct Handle<M: ThreadMachine> {
     waker: Waker,
     /// Set from a wake-up until the loop reads its requests, so that one wake-up serves many.
     is_woken: Arc<AtomicBool>,
+    /// Woken instead of the member, if the program batches its requests.
+    on_queued: Option<Waker>,
     ending: Arc<Ending>,
     /// Asks for the end when the last handle that has it is gone.
     _guard: Option<Arc<Guard<M>>>,
@@ -66,7 +68,7 @@ impl<M: ThreadMachine> Handle<M> {
         is_woken: Arc<AtomicBool>,
         ending: Arc<Ending>,
     ) -> Self {
-        Self { requests, waker, is_woken, ending, _guard: None }
+        Self { requests, waker, is_woken, on_queued: None, ending, _guard: None }
     }
 
     /// Makes the member end with this handle and its clones.
@@ -292,14 +294,27 @@ impl<M: ThreadMachine> Handle<M> {
         self.thread() == thread::current().id() && self.is_running()
     }
 
+    /// Returns a handle that wakes `on_queued` instead of the member when it queues a request.
+    /// Call [`wake`](Self::wake) after a batch of requests, so that they share a sync and a round of
+    /// datagrams. Without that call they wait until something else wakes the member.
+    #[must_use]
+    pub fn deferring(&self, on_queued: Waker) -> Self {
+        Self { on_queued: Some(on_queued), ..self.clone() }
+    }
+
     pub(crate) fn pending<T>(&self, broken: fn(String) -> Failure) -> (Promise<T>, Pending<T>) {
         Pending::on(self.thread(), broken)
     }
 
     /// A request to a member that has ended is dropped, and its `Pending` fails.
     fn ask(&self, request: Request<M>) {
-        if self.requests.send(request).is_ok() && !self.is_woken.swap(true, Ordering::SeqCst) {
-            self.waker.wake_by_ref();
+        if self.requests.send(request).is_err() {
+            return;
+        }
+        if let Some(on_queued) = &self.on_queued {
+            on_queued.wake_by_ref();
+        } else if !self.is_woken.swap(true, Ordering::SeqCst) {
+            self.wake();
         }
     }
 }
@@ -310,6 +325,7 @@ impl<M: ThreadMachine> Clone for Handle<M> {
             requests: self.requests.clone(),
             waker: self.waker.clone(),
             is_woken: Arc::clone(&self.is_woken),
+            on_queued: self.on_queued.clone(),
             ending: Arc::clone(&self.ending),
             _guard: self._guard.clone(),
         }

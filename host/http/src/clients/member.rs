@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use coracle::Epoch;
 use coracle_server::{Failure, Handle};
 use coracle_store::{Applied, Change, CommandError, Do, Is, LocalClient, Store, StoreError};
-use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::RequestError;
 use super::sessions::TIMEOUT;
+use crate::batcher::Batcher;
 use crate::budget::Budget;
 
 /// A [`LocalClient`] with the gateway's limits.
 pub struct Member {
-    handle: Handle<Store>,
+    batcher: Batcher,
     client: LocalClient,
     /// When the member lost its leader, if it has none.
     leaderless_since: Arc<Mutex<Option<Instant>>>,
@@ -31,9 +31,10 @@ impl Member {
             let mut since = shared.lock().unwrap_or_else(PoisonError::into_inner);
             *since = view.leader.is_none().then(|| since.unwrap_or_else(Instant::now));
         });
-        let client = LocalClient::new(handle.clone()).with_timeout(TIMEOUT);
+        let batcher = Batcher::new(&handle);
+        let client = LocalClient::new(batcher.handle().clone()).with_timeout(TIMEOUT);
         let commands = Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES);
-        Self { handle, client, leaderless_since, commands }
+        Self { batcher, client, leaderless_since, commands }
     }
 
     pub const fn client(&self) -> &LocalClient {
@@ -41,7 +42,11 @@ impl Member {
     }
 
     pub const fn handle(&self) -> &Handle<Store> {
-        &self.handle
+        self.batcher.handle()
+    }
+
+    pub const fn batcher(&self) -> &Batcher {
+        &self.batcher
     }
 
     /// Whether it has a leader, or an election may be about to provide one.
@@ -53,8 +58,6 @@ impl Member {
     /// Commits a change. A long one first waits for its turn.
     pub async fn change(&self, change: &Arc<Change>) -> Result<(Applied, Epoch), RequestError> {
         let bytes = size(change);
-        // Requests that have arrived together are then submitted together, and share a sync.
-        yield_now().await;
         if self.commands.is_exempt(bytes) {
             return command(self.client.change(change)).await;
         }
