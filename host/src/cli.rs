@@ -31,7 +31,7 @@ use crate::node::NodeArguments;
 use crate::print::complain;
 use crate::recover::RecoverArguments;
 use crate::restore::RestoreArguments;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "service"))]
 use crate::service::ServiceArguments;
 use crate::setup::init::InitArguments;
 use crate::setup::join::JoinArguments;
@@ -202,7 +202,7 @@ pub enum Action {
     ///
     /// A service is active on one machine at a time. If that machine dies or is cut off, its
     /// processes and addresses are gone before another machine starts them.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", feature = "service"))]
     #[command(verbatim_doc_comment)]
     Service(ServiceArguments),
     /// Run a command on one machine at a time, under a lock
@@ -388,12 +388,18 @@ fn exit(error: &clap::Error, status: i32) -> ! {
 
 /// Replaces the error for a subcommand that this build lacks with one that names its feature.
 fn naming_the_feature(error: clap::Error) -> clap::Error {
-    let unknown = error.get(ContextKind::InvalidSubcommand);
-    if unknown.is_none_or(|name| name.to_string() != "zeromq-node") {
-        return error;
-    }
-    let why = "zeromq-node needs a build with the feature zeromq: \
-               cargo install --path host --features zeromq\n";
+    let unknown = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
+    let (name, feature) = match unknown.as_deref() {
+        Some(name @ "zeromq-node") => (name, "zeromq"),
+        Some(name @ "service") if cfg!(all(target_os = "linux", not(feature = "service"))) => {
+            (name, "service")
+        }
+        _ => return error,
+    };
+    let why = format!(
+        "{name} needs a build with the feature {feature}: \
+         cargo install --path host --features {feature}\n"
+    );
     clap::Error::raw(ErrorKind::InvalidSubcommand, why)
 }
 

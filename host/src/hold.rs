@@ -31,8 +31,10 @@ use crate::print::failed;
 use crate::servers::ServersArguments;
 use crate::timing::Span;
 
+#[cfg(all(target_os = "linux", feature = "service"))]
+pub use claim::prepare;
 #[cfg(target_os = "linux")]
-pub use claim::{Claim, Doubt, SHARED, check, own_directory, prepare, user_directories};
+pub use claim::{Claim, Doubt, SHARED, check, own_directory, user_directories};
 #[cfg(target_os = "linux")]
 pub use guard::GuardArguments;
 

@@ -42,7 +42,7 @@ mod prompt;
 mod recover;
 mod restore;
 mod servers;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", feature = "service"))]
 mod service;
 mod setup;
 mod signals;
@@ -133,7 +133,7 @@ fn run(action: Action) -> ExitCode {
         Action::Health(arguments) => health::run(&arguments),
         Action::Hold(arguments) => hold::run(&arguments),
         Action::Holds(arguments) => holds::run(&arguments),
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", feature = "service"))]
         Action::Service(arguments) => service::run(&arguments),
         Action::IsLeader(arguments) => is_leader::run(&arguments),
         Action::Key(arguments) => end(key::run(&arguments)),
@@ -184,7 +184,9 @@ const fn usual_level(action: &Action) -> LevelFilter {
         | Action::Manual(_)
         | Action::Floor(_) => LevelFilter::Warn,
         #[cfg(target_os = "linux")]
-        Action::Guard(_) | Action::Service(_) => LevelFilter::Warn,
+        Action::Guard(_) => LevelFilter::Warn,
+        #[cfg(all(target_os = "linux", feature = "service"))]
+        Action::Service(_) => LevelFilter::Warn,
     }
 }
 

@@ -44,6 +44,7 @@ impl Systemd {
 
     /// Where units are installed.
     #[cfg(target_os = "linux")]
+    #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "only services use it"))]
     pub fn directory(&self) -> &Path {
         &self.directory
     }

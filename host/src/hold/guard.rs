@@ -179,6 +179,7 @@ impl Guarded {
     ///
     /// # Errors
     /// When the FIFO exists already, or cannot be created.
+    #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "only services use it"))]
     pub fn through_fifo(path: &Path, deadline: Deadline) -> io::Result<Self> {
         mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?;
         // With a reader of its own it opens before the guard has started.

@@ -35,6 +35,7 @@ impl Fuse {
     ///
     /// # Errors
     /// Those of `work`, or when there is no timer.
+    #[cfg_attr(not(feature = "service"), expect(dead_code, reason = "only services use it"))]
     pub fn before<T>(end: Duration, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let mut fuse = Self::new()?;
         fuse.arm(end)?;
