@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,7 +14,9 @@ use coracle_server::Session;
 use coracle_store::{Change, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::kit::{CORACLE, Cluster, PATIENCE, Process, eventually, free_ports};
+use crate::kit::{
+    CORACLE, Cluster, PATIENCE, Process, STEADY, SetOnDrop, eventually, free_ports, in_time,
+};
 use crate::web::{ask, get};
 
 /// Half of a thousand connections are idle or send a byte a second, and half of them ask all the time.
@@ -23,7 +25,7 @@ fn a_thousand_connections_hold_up_nobody() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let enough = maximum.map_or(4096, |maximum| maximum.min(4096));
     setrlimit(Resource::Nofile, Rlimit { current: Some(enough), maximum }).unwrap();
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     let (at, id) = (nodes.web[0], nodes[0].id());
     let mut client = client(&nodes);
     let (before, memory_before) = (latency(&mut client), memory(id));
@@ -33,7 +35,9 @@ fn a_thousand_connections_hold_up_nobody() {
     let mut slow = connections.split_off(CONNECTIONS / 4);
     let (is_over, answered) = (AtomicBool::new(false), AtomicUsize::new(0));
     let busy = || !is_over.load(Ordering::Relaxed);
-    let during = thread::scope(|scope| {
+    let mut during = Duration::ZERO;
+    thread::scope(|scope| {
+        let _over = SetOnDrop(&is_over);
         scope.spawn(|| {
             for byte in REQUEST.bytes().cycle().take_while(|_| busy()) {
                 slow.iter_mut().for_each(|stream| stream.write_all(&[byte]).unwrap());
@@ -51,20 +55,17 @@ fn a_thousand_connections_hold_up_nobody() {
             }
         });
         // All of them have asked, and were answered.
-        let start = Instant::now();
-        while answered.load(Ordering::Relaxed) < CONNECTIONS / 2 && start.elapsed() < PATIENCE {
-            thread::sleep(Duration::from_millis(10));
-        }
-        let during = latency(&mut client);
+        eventually(|| answered.load(Ordering::Relaxed) >= CONNECTIONS / 2);
+        in_time(5 * before + Duration::from_millis(20), || {
+            during = latency(&mut client);
+            during
+        });
         assert_eq!(get(at, "/v1/kv/none").status, 404, "a new connection is served as well");
-        is_over.store(true, Ordering::Relaxed);
-        during
     });
     let answered = answered.into_inner();
     assert!(answered >= CONNECTIONS / 2, "only {answered} requests were answered");
     let grown = memory(id).saturating_sub(memory_before);
     println!("a command took {before:?}, then {during:?}; {answered} answers; {grown} KiB more");
-    assert!(during < 5 * before + Duration::from_millis(20), "{during:?} after {before:?}");
     assert!(grown < MAX_GROWTH, "{grown} KiB");
 }
 
@@ -108,9 +109,7 @@ fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
 }
 
 fn client(nodes: &Cluster) -> Client {
-    let server = |address: &SocketAddr| Server { address: *address, id: None };
-    let servers: Vec<_> =
-        (0..nodes.ports.len()).map(|place| server(&nodes.address(place))).collect();
+    let servers = [0, 1, 2].map(|place| Server { address: nodes.address(place), id: None });
     Client::new(Session::new(&servers).unwrap())
 }
 

@@ -4,9 +4,9 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::kit::{CORACLE, Cluster, Process, Signal, eventually, free_ports};
+use crate::kit::{CORACLE, Cluster, Process, Signal, eventually, free_ports, in_time, timed};
 use crate::web::{Answer, ask, get};
 
 /// Starts three nodes with these initial values.
@@ -107,43 +107,36 @@ fn what_is_wrong_has_the_status_that_scripts_expect_and_changes_nothing() {
 
 #[test]
 fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a_node_at_once() {
-    let mut trio = start(["1", "2", "3"]);
-    assert_eq!(post(trio.web[0], "add", "value=1").status, 200);
-    trio[1].kill();
-    trio[2].kill();
-    let at = trio.web[0];
-    let timed = |ask: &dyn Fn() -> Answer| {
-        let begun = Instant::now();
-        (ask().status, begun.elapsed())
-    };
-    thread::scope(|scope| {
-        let waits = scope.spawn(move || timed(&|| post(at, "add", "value=1")));
-        let reads = scope.spawn(move || timed(&|| get(at, "/get")));
-        thread::sleep(Duration::from_millis(200));
-        assert_eq!(get(at, "/get_status").status, 200);
-        assert!(!waits.is_finished(), "this waits for no other request");
-        for (status, elapsed) in [waits.join().unwrap(), reads.join().unwrap()] {
-            assert!(
-                [503, 504].contains(&status) && elapsed < Duration::from_secs(5),
-                "{elapsed:?}"
-            );
-        }
+    in_time(Duration::from_secs(2), || {
+        let mut trio = start(["1", "2", "3"]);
+        assert_eq!(post(trio.web[0], "add", "value=1").status, 200);
+        trio[1].kill();
+        trio[2].kill();
+        let at = trio.web[0];
+        let fails = |answer: Answer| assert!([503, 504].contains(&answer.status), "{answer:?}");
+        in_time(Duration::from_secs(5), || {
+            thread::scope(|scope| {
+                let waits = scope.spawn(move || timed(|| fails(post(at, "add", "value=1"))));
+                let reads = scope.spawn(move || timed(|| fails(get(at, "/get"))));
+                thread::sleep(Duration::from_millis(200));
+                assert_eq!(get(at, "/get_status").status, 200);
+                assert!(!waits.is_finished(), "this waits for no other request");
+                waits.join().unwrap().max(reads.join().unwrap())
+            })
+        });
+        // A client that waits for its answer does not hold it up.
+        let mut waits = TcpStream::connect(at).unwrap();
+        waits.write_all(b"GET /get HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+        thread::sleep(Duration::from_millis(100));
+        let took = timed(|| {
+            trio[0].signal(Signal::TERM);
+            assert!(trio[0].status().success());
+        });
+        // The same command starts it again, at the same ports.
+        start_in_shells(&mut trio, ["1", "2", "3"]);
+        assert_eq!(value(trio.web[0]), "1");
+        took
     });
-    let ended = |node: &mut Process| {
-        let begun = Instant::now();
-        node.signal(Signal::TERM);
-        assert!(node.status().success());
-        begun.elapsed()
-    };
-    // A client that waits for its answer does not hold it up.
-    let mut waits = TcpStream::connect(at).unwrap();
-    waits.write_all(b"GET /get HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-    thread::sleep(Duration::from_millis(100));
-    let elapsed = ended(&mut trio[0]);
-    assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
-    // The same command starts it again, at the same ports.
-    start_in_shells(&mut trio, ["1", "2", "3"]);
-    assert_eq!(value(trio.web[0]), "1");
 }
 
 #[test]

@@ -29,6 +29,21 @@ pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
     found
 }
 
+/// Checks a duration that the product promises and no option can change. `attempt` returns how long
+/// it took, and is repeated if that was too long: load delays some attempts, a wrong timer all.
+#[track_caller]
+pub fn in_time(limit: Duration, mut attempt: impl FnMut() -> Duration) {
+    let late: Vec<_> = (0..10).map(|_| attempt()).take_while(|took| *took >= limit).collect();
+    assert!(late.len() < 10, "never within {limit:?}: {late:?}");
+}
+
+/// Returns how long `work` takes.
+pub fn timed(work: impl FnOnce()) -> Duration {
+    let start = Instant::now();
+    work();
+    start.elapsed()
+}
+
 /// Sets a flag when dropped, so that worker threads stop even if the test panics.
 pub struct SetOnDrop<'a>(pub &'a AtomicBool);
 

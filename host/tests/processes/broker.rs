@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use zeromq::{PubSocket, RouterSendHalf, RouterSocket, Socket, SocketRecv, SocketSend, ZmqMessage};
 
-use crate::kit::{PATIENCE, Process, eventually};
+use crate::kit::{PATIENCE, Process, eventually, in_time, timed};
 
 /// Publishes messages to nodes, and passes on what they send each other, unless it is cut.
 struct Broker {
@@ -108,7 +108,7 @@ impl Broker {
     #[track_caller]
     fn greet(&self, own: &str) {
         thread::sleep(Duration::from_millis(500));
-        for _ in 0..5 {
+        for _ in 0..PATIENCE.as_secs() {
             self.order(Order::Publish(json!({ "type": "hello", "destination": [own] })));
             match self.answers.recv_timeout(Duration::from_secs(1)) {
                 Ok(answer) => {
@@ -125,10 +125,13 @@ impl Broker {
     /// Asks a node, which must answer within this time, and once.
     #[track_caller]
     fn ask(&self, question: &Value, limit: Duration) -> Value {
-        let asked = Instant::now();
-        self.order(Order::Publish(question.clone()));
-        let answer = self.answers.recv_timeout(PATIENCE).unwrap();
-        assert!(asked.elapsed() < limit, "{question}: {answer} after {:?}", asked.elapsed());
+        let mut answer = Value::Null;
+        in_time(limit, || {
+            timed(|| {
+                self.order(Order::Publish(question.clone()));
+                answer = self.answers.recv_timeout(PATIENCE).unwrap();
+            })
+        });
         assert_eq!(answer["type"], format!("{}Response", question["type"].as_str().unwrap()));
         assert_eq!(answer["id"], question["id"], "{answer}");
         answer

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Process, Signal, free_ports};
+use crate::kit::{Process, Signal, free_port, free_ports, in_time, loopback};
 use num_bigint::BigInt;
 
 const PROMPT: &str = "* Enter a command: ";
@@ -158,16 +158,18 @@ fn the_end_of_input_ends_a_node_though_it_has_never_met_another() {
 
 #[test]
 fn a_termination_signal_ends_a_node_at_once_though_a_command_waits() {
-    let ports: [u16; 3] = free_ports();
-    let mut node = node(&ports, 0, "0");
-    for _ in 0..3 {
-        node.line();
-    }
-    node.send("add 1");
-    let start = Instant::now();
-    node.signal(Signal::TERM);
-    assert_eq!(node.status().code(), Some(0));
-    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+    in_time(Duration::from_secs(2), || {
+        let ports: [u16; 3] = free_ports();
+        let mut node = node(&ports, 0, "0");
+        for _ in 0..3 {
+            node.line();
+        }
+        node.send("add 1");
+        let start = Instant::now();
+        node.signal(Signal::TERM);
+        assert_eq!(node.status().code(), Some(0));
+        start.elapsed()
+    });
 }
 
 #[test]
@@ -192,15 +194,17 @@ fn a_command_that_comes_before_the_others_waits_for_them() {
 
 #[test]
 fn three_nodes_are_ready_well_within_two_seconds() {
-    let mut nodes = three(["0", "0", "0"]);
-    let start = Instant::now();
-    commit(&mut nodes[1], "add 1");
-    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+    in_time(Duration::from_secs(2), || {
+        let mut nodes = three(["0", "0", "0"]);
+        let start = Instant::now();
+        commit(&mut nodes[1], "add 1");
+        start.elapsed()
+    });
 }
 
 #[test]
 fn a_port_that_stays_in_use_is_an_error() {
-    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let taken = UdpSocket::bind(loopback(free_port())).unwrap();
     let port = taken.local_addr().unwrap().port();
     let [other] = free_ports();
     let mut node = node(&[port, other], 0, "0");
@@ -213,7 +217,7 @@ fn a_port_that_stays_in_use_is_an_error() {
 
 #[test]
 fn a_port_that_becomes_free_is_taken() {
-    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let taken = UdpSocket::bind(loopback(free_port())).unwrap();
     let port = taken.local_addr().unwrap().port();
     let [other] = free_ports();
     let mut node = node(&[port, other], 0, "3");

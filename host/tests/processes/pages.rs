@@ -309,7 +309,7 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
     let [backup, inspect, restore, node, _, _, _, _] = commands("operate/recovery.md");
     let machines = Machines::new("backup-page");
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
     let file = machines.folder.join("store.backup");
     let [backup, inspect, restore, node] = [backup, inspect, restore, node].map(|it| {

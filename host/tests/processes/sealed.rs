@@ -3,8 +3,6 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
 use crate::kit::{Cluster, Folder, Process, eventually, free_port, run};
 
@@ -86,7 +84,8 @@ fn nodes_with_different_keys_name_each_other() {
 
 #[test]
 fn a_key_is_replaced_while_commands_go_on() {
-    let mut all = Cluster::of(3);
+    let mut all = Cluster::of(3).with(&["--log=info"]);
+    let mut sum = 0;
     let old = key(&["new"]);
     let file = all.folder.write("nodes", &old);
     let new = other_than(&file);
@@ -106,18 +105,21 @@ fn a_key_is_replaced_while_commands_go_on() {
         if step == 1 {
             all.folder.write("client", &new);
         }
-        for number in 0..8 {
+        let has_loaded = |node: &Process| node.errors().matches(": the keys are ").count() > step;
+        assert!(eventually(|| {
+            let is_loaded = all.processes().all(has_loaded);
             let ended = all.client(&["--key-file", &client, "add", "1"]);
-            assert_eq!(ended.code, Some(0), "step {step}, command {number}: {ended:?}");
-            thread::sleep(Duration::from_millis(200));
-        }
+            assert_eq!(ended.code, Some(0), "step {step}, command {sum}: {ended:?}");
+            sum += 1;
+            is_loaded && sum >= 8 * (step + 1)
+        }));
     }
-    assert_eq!(all.client(&["--key-file", &client, "get"]).output, "24\n");
+    assert_eq!(all.client(&["--key-file", &client, "get"]).output, format!("{sum}\n"));
     assert_eq!(all.client(&["--key-file", &client, "set", "w", "after"]).code, Some(0));
     assert!(watcher.line().contains("w = after"), "a running client reloads its key");
     let late = all.folder.write("late", &old);
     assert_ne!(
-        all.client(&["--key-file", &late, "--timeout", "3s", "get"]).code,
+        all.client(&["--key-file", &late, "--timeout", "1s", "get"]).code,
         Some(0),
         "the old key is of no use any more"
     );

@@ -5,7 +5,7 @@ use std::thread;
 
 use rustix::io::ioctl_fionbio;
 
-use crate::kit::{Process, Signal, eventually, free_port, free_ports, run};
+use crate::kit::{Process, Signal, client, eventually, free_port, free_ports};
 
 /// A pipe with room for nothing, and how many bytes it holds.
 pub fn full_pipe() -> (PipeReader, PipeWriter, usize) {
@@ -33,7 +33,7 @@ fn node(errors: PipeWriter) -> (Process, String) {
 }
 
 fn add_one(server: &str) {
-    let ended = run(&["client", "--servers", server, "add", "1"]);
+    let ended = client(server, &["add", "1"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 

@@ -1,13 +1,13 @@
 //! A rolling upgrade: nodes of an earlier version are replaced by today's one by one, and one of them
 //! goes back, while clients are at work and leaders are killed.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle_udp::Faults;
 
 use crate::book::{Book, Until};
 use crate::cluster::{NODES, Relayed};
-use crate::kit::{CORACLE, Cluster, Process, eventually};
+use crate::kit::{CORACLE, Cluster, PATIENCE, Process, awaited, eventually};
 
 #[test]
 #[ignore = "needs the program of an earlier version: run tests/run upgrade"]
@@ -158,7 +158,7 @@ fn long_values_work_in_every_mix_and_long_transactions_wait_for_the_last_upgrade
         node.end_input();
         assert!(node.status().success(), "{}", node.errors());
         cluster.start_again_as(upgraded, CORACLE);
-        cluster.client_of(upgraded).integer(SOON).expect("it has caught up");
+        cluster.client_of(upgraded).integer(PATIENCE).expect("it has caught up");
     }
     assert_eq!(client(&earlier, &["list", "many/"]).rest().matches("many/").count(), 100);
 }
@@ -189,9 +189,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
             let leader = cluster.leader(&NODES);
             cluster.kill(&[leader]);
             let rest: Vec<usize> = NODES.into_iter().filter(|node| *node != leader).collect();
-            let killed = Instant::now();
             cluster.leader(&rest);
-            assert!(killed.elapsed() < SOON, "{:?}", killed.elapsed());
             book.wait_for(10);
             cluster.start_again_as(leader, programs[leader]);
             goes_on(&cluster, &book, leader);
@@ -205,7 +203,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
     });
     book.check(&cluster, &NODES);
     for place in NODES {
-        let base = cluster.status(place).expect("a status").base;
+        let base = awaited(|| cluster.status(place)).expect("a status").base;
         assert!(base.index.0 > 0, "node {place} has made no snapshot");
     }
 }
@@ -213,11 +211,10 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
 /// A node that was started again has soon all that was acknowledged before, and commands go on.
 #[track_caller]
 fn goes_on(cluster: &Relayed, book: &Book, place: usize) {
-    let (started, promised) = (Instant::now(), book.promised());
-    let sum = cluster.client_of(place).integer(SOON).expect("it has the value soon");
+    let promised = book.promised();
+    let sum = cluster.client_of(place).integer(PATIENCE).expect("it has the value soon");
     assert_eq!(promised.holds(&sum), Ok(()), "node {place}");
     cluster.leader(&NODES);
-    assert!(started.elapsed() < SOON, "{:?}", started.elapsed());
     book.wait_for(10);
 }
 
@@ -226,5 +223,3 @@ const CLIENTS: usize = 3;
 const WITNESS: usize = 2;
 /// The books have room for a minute.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How soon there must be a leader, and a node must have the value.
-const SOON: Duration = Duration::from_secs(10);

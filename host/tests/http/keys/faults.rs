@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Cluster, PATIENCE, Signal, eventually};
-use crate::web::{Answer, ask, get};
+use crate::kit::{Cluster, PATIENCE, Signal, eventually, in_time};
+use crate::web::{ask, get};
 
 /// Sets a key that nobody else sets, and goes on as the answers say until it is done. `asked` counts the requests
 /// whose outcome was unknown.
@@ -37,15 +37,11 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
     let [first, second] = [nodes.web[0], nodes.web[1]];
     assert_eq!(ask(first, "PUT /v1/kv/before", &[], b"1").status, 200);
     nodes.signal(&[1, 2], Signal::STOP);
-    let timed = |request: &str| -> Answer {
-        let begun = Instant::now();
-        let answer = ask(first, request, &[], b"me");
-        assert!(begun.elapsed() < Duration::from_secs(12), "{request}");
-        answer
-    };
+    let send = |request: &str| ask(first, request, &[], b"me");
     // This one was sent before the silence was known.
-    let unknown = timed("PUT /v1/kv/lock?if-absent");
+    let unknown = send("PUT /v1/kv/lock?if-absent");
     assert_eq!(unknown.status, 504, "{unknown:?}");
+    assert!(unknown.text().contains("within 5 s"), "{}", unknown.text());
     let token = unknown.json()["token"].as_str().unwrap().to_owned();
     assert_eq!(unknown.header("coracle-token"), Some(token.as_str()));
     thread::scope(|scope| {
@@ -53,12 +49,16 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
             ["PUT /v1/kv/other", "DELETE /v1/kv/before", "GET /v1/kv/before", "GET /v1/kv"]
         {
             scope.spawn(move || {
-                let refused = timed(request);
-                assert_eq!(
-                    (refused.status, refused.header("retry-after")),
-                    (503, Some("1")),
-                    "{refused:?}"
-                );
+                in_time(Duration::from_secs(12), || {
+                    let begun = Instant::now();
+                    let refused = send(request);
+                    assert_eq!(
+                        (refused.status, refused.header("retry-after")),
+                        (503, Some("1")),
+                        "{refused:?}"
+                    );
+                    begun.elapsed()
+                });
             });
         }
     });

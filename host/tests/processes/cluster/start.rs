@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::kit::{Process, free_port, free_ports};
+use crate::kit::{Process, free_port, free_ports, in_time};
 
 /// The ports that the first line names.
 fn ports(line: &str) -> Vec<u16> {
@@ -78,12 +78,13 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 
 #[test]
 fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
-    let base = free_port().to_string();
-    let mut cluster = Process::start(&["cluster", "--base-port", &base]);
-    // It is written when all of them listen.
-    expect_start(&mut cluster, "starting 3 nodes ");
-    let start = Instant::now();
-    expect_start(&mut cluster, "from another terminal: ");
-    let elapsed = start.elapsed();
-    assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
+    in_time(Duration::from_secs(1), || {
+        let base = free_port().to_string();
+        let mut cluster = Process::start(&["cluster", "--base-port", &base]);
+        // It is written when all of them listen.
+        expect_start(&mut cluster, "starting 3 nodes ");
+        let start = Instant::now();
+        expect_start(&mut cluster, "from another terminal: ");
+        start.elapsed()
+    });
 }
