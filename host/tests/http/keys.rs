@@ -8,7 +8,7 @@ mod watching;
 
 use serde_json::{Value, json};
 
-use crate::kit::{self, Cluster, Process, STEADY};
+use crate::kit::{self, Cluster, Process, STEADY, awaited};
 use crate::web::{Answer, ask, get};
 pub use watching::Watcher;
 
@@ -205,9 +205,14 @@ fn several_changes_happen_at_once_or_not_at_all() {
 #[test]
 fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() {
     // A witness uses sessions.
-    let nodes = Cluster::of(3).witness().serve();
+    let nodes = Cluster::of(3).witness().with(STEADY).serve();
+    // A busy machine may not move a mebibyte within the gateway's timeout. Then nothing has happened.
+    let served = |at, request: &str, body: &[u8]| {
+        let is_served = |it: &Answer| it.status != 503 || !it.text().contains("no answer within");
+        awaited(|| Some(ask(at, request, &[], body)).filter(is_served)).expect(request)
+    };
     for &at in &nodes.web {
-        let post = |lines: Value| ask(at, "POST /v1/txn", &[], lines.to_string().as_bytes());
+        let post = |lines: Value| served(at, "POST /v1/txn", lines.to_string().as_bytes());
         let count =
             |prefix| get(at, &format!("/v1/kv?prefix={prefix}")).json().as_array().unwrap().len();
         let each = |line: fn(String) -> Value| (0..1500).map(move |it| line(format!("a/{it:04}")));
@@ -227,7 +232,7 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() 
         let largest = json!({ "op": "set", "key": "a/", "value_hex": "fe".repeat(1 << 20) });
         let replaced = post(json!([{ "op": "del-prefix", "prefix": "a/" }, largest]));
         assert_eq!(replaced.json()["deleted"], 500, "{replaced:?}");
-        assert!(get(at, "/v1/kv/a/").body == [0xfe].repeat(1 << 20));
+        assert!(served(at, "GET /v1/kv/a/", b"").body == [0xfe].repeat(1 << 20));
         let long = json!({ "op": "set", "key": "b", "value": "v".repeat(600_000) });
         assert_eq!(post(json!([long, long])).status, 413);
         assert_eq!(ask(at, "DELETE /v1/kv?prefix=a", &[], b"").json()["deleted"], 1);

@@ -178,7 +178,7 @@ fn a_learner_behind_a_wildcard_joins_over_ipv6_with_and_without_an_address_to_ad
     });
     let servers = [0, 1, 2].map(address).join(",");
     let client = |words: &[&str]| {
-        let ended = run(&[&["client", "--servers", &servers], words].concat());
+        let ended = crate::kit::client(&servers, words);
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
         ended.output
     };

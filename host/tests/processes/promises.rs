@@ -76,7 +76,7 @@ fn goes_on_from(table: &Path) {
         let leads = || status(port).is_some_and(|status| status["role"] == "leader");
         assert!(eventually(leads), "{name}: {}", node.errors());
         let ask = |words: &[&str]| {
-            let ended = run(&[&["client", "--servers", &server], words].concat());
+            let ended = crate::kit::client(&server, words);
             assert_eq!(ended.code, Some(0), "{name}: {words:?}: {ended:?}");
             ended.output.trim_end_matches('\n').to_owned()
         };
@@ -100,27 +100,33 @@ fn goes_on_from(table: &Path) {
 /// Server 2 lacks a command that the others have confirmed. So the witness must remember that there is one.
 #[test]
 fn a_witness_goes_on_from_every_directory_that_an_earlier_version_has_left() {
-    for archive in kept("witnesses", ".tar.gz") {
-        let name = archive.file_name().unwrap().to_str().unwrap();
-        let folder = unpacked(&archive, name);
-        let ended = run(&["inspect", "--json", &folder.join("3")]);
-        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
-        let sound: Value = serde_json::from_str(&ended.output).unwrap();
-        assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
-
-        let mut cluster = Cluster::of(3).durable().witness().no_console();
-        cluster.folder = folder;
-        let ask = |timeout: &str, key: &str| cluster.client(&["--timeout", timeout, "get", key]);
-        let _witness = cluster.spawn(2, &[]);
-        let mut second = cluster.spawn(1, &[]);
-        let ended = ask("2s", "both");
-        assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
-        second.kill();
-        let _first = cluster.spawn(0, &[]);
-        for (key, value) in [("both", "of them"), ("late", "on one server")] {
-            let ended = ask("20s", key);
-            assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");
+    thread::scope(|scope| {
+        for archive in kept("witnesses", ".tar.gz") {
+            scope.spawn(move || witness_goes_on(&archive));
         }
+    });
+}
+
+fn witness_goes_on(archive: &Path) {
+    let name = archive.file_name().unwrap().to_str().unwrap();
+    let folder = unpacked(archive, name);
+    let ended = run(&["inspect", "--json", &folder.join("3")]);
+    assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
+    let sound: Value = serde_json::from_str(&ended.output).unwrap();
+    assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
+
+    let mut cluster = Cluster::of(3).durable().witness().no_console();
+    cluster.folder = folder;
+    let ask = |timeout: &str, key: &str| cluster.client(&["--timeout", timeout, "get", key]);
+    let _witness = cluster.spawn(2, &[]);
+    let mut second = cluster.spawn(1, &[]);
+    let ended = ask("2s", "both");
+    assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
+    second.kill();
+    let _first = cluster.spawn(0, &[]);
+    for (key, value) in [("both", "of them"), ("late", "on one server")] {
+        let ended = ask("20s", key);
+        assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");
     }
 }
 

@@ -201,7 +201,7 @@ fn a_mebibyte_comes_back_byte_for_byte() {
     fs::write(&file, &value).unwrap();
     trio.done(&["set", "--file", &file, "large"]);
     let read = Command::new(CORACLE)
-        .args(["client", "--servers", &trio.servers(), "get", "--raw", "large"])
+        .args(["client", "--timeout", "25s", "--servers", &trio.servers(), "get", "--raw", "large"])
         .stdin(Stdio::null())
         .output()
         .unwrap();

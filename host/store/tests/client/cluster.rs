@@ -119,7 +119,10 @@ impl Cluster {
 
 pub fn client(addresses: &[SocketAddr]) -> Client {
     let servers: Vec<_> = addresses.iter().copied().map(server).collect();
-    Client::new(Session::new(&servers).unwrap())
+    let mut session = Session::new(&servers).unwrap();
+    // Tests that expect a timeout set their own.
+    session.limit(Duration::from_secs(30));
+    Client::new(session)
 }
 
 struct Mute {

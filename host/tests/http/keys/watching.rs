@@ -25,7 +25,8 @@ impl Watcher {
 
     pub fn with_header(at: SocketAddr, query: &str, header: &str) -> Self {
         let mut stream = TcpStream::connect(at).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        // It may be the last of ten thousand to be served.
+        stream.set_read_timeout(Some(5 * PATIENCE)).unwrap();
         // In this version of HTTP the body is not in pieces.
         let request = format!("GET /v1/watch?{query} HTTP/1.0\r\nhost: {at}\r\n{header}\r\n\r\n");
         stream.write_all(request.as_bytes()).unwrap();

@@ -68,7 +68,7 @@ fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
     let taken = |status: &serde_json::Value| status["counters"]["chunks_taken"].as_u64() > Some(3);
     nodes.until(2, "sent a snapshot", taken);
     let own = nodes.server(2);
-    let asked = |words: &[&str]| run(&[&["client", "--servers", &own], words].concat());
+    let asked = |words: &[&str]| crate::kit::client(&own, words);
     let ended = asked(&["set", "through", "3"]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert_eq!(nodes.done(&["get", "through"]), "through = 3");
