@@ -182,7 +182,7 @@ fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
     let [of_readme, install, test] = commands("../README.md");
     assert_eq!([install.command, test.command], ["cargo install --path host", "cargo test"]);
     assert_eq!(start.command, of_readme.command);
-    let words = start.command.strip_prefix("cargo run -- ").unwrap();
+    let words = start.command.strip_prefix("cargo run --no-default-features -- ").unwrap();
     let base = free_port().to_string();
     let mut cluster = Process::start(&[words, "--base-port", &base]);
     for line in &start.printed {
