@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,10 +14,8 @@ use coracle_server::Session;
 use coracle_store::{Change, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::kit::{
-    CORACLE, Cluster, PATIENCE, Process, STEADY, SetOnDrop, eventually, free_ports, in_time,
-};
-use crate::web::{ask, get};
+use crate::process::{CORACLE, PATIENCE, Process, eventually, free_ports};
+use crate::web::{Nodes, ask, get};
 
 /// Half of a thousand connections are idle or send a byte a second, and half of them ask all the time.
 #[test]
@@ -25,8 +23,8 @@ fn a_thousand_connections_hold_up_nobody() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let enough = maximum.map_or(4096, |maximum| maximum.min(4096));
     setrlimit(Resource::Nofile, Rlimit { current: Some(enough), maximum }).unwrap();
-    let nodes = Cluster::of(3).with(STEADY).serve();
-    let (at, id) = (nodes.web[0], nodes[0].id());
+    let nodes = Nodes::start(3, &[]);
+    let (at, id) = (nodes.web[0], nodes.processes[0].id());
     let mut client = client(&nodes);
     let (before, memory_before) = (latency(&mut client), memory(id));
     let mut connections: Vec<_> =
@@ -35,9 +33,7 @@ fn a_thousand_connections_hold_up_nobody() {
     let mut slow = connections.split_off(CONNECTIONS / 4);
     let (is_over, answered) = (AtomicBool::new(false), AtomicUsize::new(0));
     let busy = || !is_over.load(Ordering::Relaxed);
-    let mut during = Duration::ZERO;
-    thread::scope(|scope| {
-        let _over = SetOnDrop(&is_over);
+    let during = thread::scope(|scope| {
         scope.spawn(|| {
             for byte in REQUEST.bytes().cycle().take_while(|_| busy()) {
                 slow.iter_mut().for_each(|stream| stream.write_all(&[byte]).unwrap());
@@ -55,17 +51,20 @@ fn a_thousand_connections_hold_up_nobody() {
             }
         });
         // All of them have asked, and were answered.
-        eventually(|| answered.load(Ordering::Relaxed) >= CONNECTIONS / 2);
-        in_time(5 * before + Duration::from_millis(20), || {
-            during = latency(&mut client);
-            during
-        });
+        let start = Instant::now();
+        while answered.load(Ordering::Relaxed) < CONNECTIONS / 2 && start.elapsed() < PATIENCE {
+            thread::sleep(Duration::from_millis(10));
+        }
+        let during = latency(&mut client);
         assert_eq!(get(at, "/v1/kv/none").status, 404, "a new connection is served as well");
+        is_over.store(true, Ordering::Relaxed);
+        during
     });
     let answered = answered.into_inner();
     assert!(answered >= CONNECTIONS / 2, "only {answered} requests were answered");
     let grown = memory(id).saturating_sub(memory_before);
     println!("a command took {before:?}, then {during:?}; {answered} answers; {grown} KiB more");
+    assert!(during < 5 * before + Duration::from_millis(20), "{during:?} after {before:?}");
     assert!(grown < MAX_GROWTH, "{grown} KiB");
 }
 
@@ -81,14 +80,13 @@ fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
     write(&keys, "plain", 0o600);
     write(&tokens, "first-first-first", 0o600);
     let [key_file, token_file] = [&keys, &tokens].map(|path| path.to_str().unwrap());
-    let nodes =
-        Cluster::of(1).with(&["--key-file", key_file, "--http-token-file", token_file]).serve();
+    let nodes = Nodes::start(1, &["--key-file", key_file, "--http-token-file", token_file]);
     let with = |token: &str, path: &str| {
         let header = format!("authorization: Bearer {token}");
         ask(nodes.web[0], &format!("GET {path}"), &[&header], &[])
     };
     let warns = |text: &str| {
-        let server = nodes.server(0);
+        let server = nodes.addresses[0].to_string();
         let status = Command::new(CORACLE).args(["status", "--server", &server]).output().unwrap();
         String::from_utf8(status.stdout).unwrap().contains(text)
     };
@@ -108,8 +106,9 @@ fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
     assert_eq!(with("first-first-first", "/metrics").status, 401);
 }
 
-fn client(nodes: &Cluster) -> Client {
-    let servers = [0, 1, 2].map(|place| Server { address: nodes.address(place), id: None });
+fn client(nodes: &Nodes) -> Client {
+    let server = |address: &SocketAddr| Server { address: *address, id: None };
+    let servers: Vec<_> = nodes.addresses.iter().map(server).collect();
     Client::new(Session::new(&servers).unwrap())
 }
 
@@ -227,7 +226,7 @@ fn a_node_with_a_key_wants_the_token_that_is_made_of_it() {
     fs::write(&file, key(&["new"])).unwrap();
     Command::new("chmod").arg("600").arg(&file).status().unwrap();
     let file = file.to_str().unwrap();
-    let nodes = Cluster::of(1).with(&["--key-file", file]).serve();
+    let nodes = Nodes::start(1, &["--key-file", file]);
     let refused = get(nodes.web[0], "/v1/kv/a");
     assert_eq!(refused.status, 401);
     assert_eq!(refused.header("www-authenticate"), Some("Bearer realm=\"coracle\""));

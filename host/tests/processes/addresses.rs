@@ -2,9 +2,9 @@
 
 use std::os::unix::net::UnixDatagram;
 
-use crate::kit::{
-    Cluster, Folder, PATIENCE, Process, Scratch, eventually, free_ports, run, run_in,
-};
+use crate::process::{PATIENCE, Process, eventually, free_ports};
+use crate::scratch::{Folder, Scratch};
+use crate::trio::{Trio, run, run_in};
 
 /// No name has a part of more than 63 letters, so nobody is asked for it.
 fn nowhere() -> String {
@@ -13,7 +13,7 @@ fn nowhere() -> String {
 
 #[test]
 fn one_unknown_name_stops_no_client_and_no_joining_node() {
-    let trio = Cluster::steady(&[]);
+    let trio = Trio::start(&[]);
     let servers = format!("{},{}", nowhere(), trio.servers());
     for words in [
         &["client", "--servers", &servers, "add", "5"][..],
@@ -40,7 +40,7 @@ fn one_unknown_name_stops_no_client_and_no_joining_node() {
 #[test]
 fn a_service_manager_does_not_wait_for_the_address_of_a_node() {
     let folder = Folder::new("node-notify");
-    let socket = folder.join("notify");
+    let socket = format!("{}/notify", folder.path());
     let manager = UnixDatagram::bind(&socket).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let [port] = free_ports();

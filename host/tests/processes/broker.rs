@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use zeromq::{PubSocket, RouterSendHalf, RouterSocket, Socket, SocketRecv, SocketSend, ZmqMessage};
 
-use crate::kit::{PATIENCE, Process, eventually, in_time, timed};
+use crate::process::{PATIENCE, Process, eventually};
 
 /// Publishes messages to nodes, and passes on what they send each other, unless it is cut.
 struct Broker {
@@ -108,7 +108,7 @@ impl Broker {
     #[track_caller]
     fn greet(&self, own: &str) {
         thread::sleep(Duration::from_millis(500));
-        for _ in 0..PATIENCE.as_secs() {
+        for _ in 0..5 {
             self.order(Order::Publish(json!({ "type": "hello", "destination": [own] })));
             match self.answers.recv_timeout(Duration::from_secs(1)) {
                 Ok(answer) => {
@@ -125,13 +125,10 @@ impl Broker {
     /// Asks a node, which must answer within this time, and once.
     #[track_caller]
     fn ask(&self, question: &Value, limit: Duration) -> Value {
-        let mut answer = Value::Null;
-        in_time(limit, || {
-            timed(|| {
-                self.order(Order::Publish(question.clone()));
-                answer = self.answers.recv_timeout(PATIENCE).unwrap();
-            })
-        });
+        let asked = Instant::now();
+        self.order(Order::Publish(question.clone()));
+        let answer = self.answers.recv_timeout(PATIENCE).unwrap();
+        assert!(asked.elapsed() < limit, "{question}: {answer} after {:?}", asked.elapsed());
         assert_eq!(answer["type"], format!("{}Response", question["type"].as_str().unwrap()));
         assert_eq!(answer["id"], question["id"], "{answer}");
         answer
@@ -244,7 +241,7 @@ fn a_node_ends_with_the_bench() {
     let broker = Broker::start();
     let line = "\"$0\" \"$@\" & echo $!; read line";
     let own = broker.arguments("a", &["a"]);
-    let words = [&["-c".to_owned(), line.to_owned(), crate::kit::CORACLE.to_owned()], &own[..]];
+    let words = [&["-c".to_owned(), line.to_owned(), crate::process::CORACLE.to_owned()], &own[..]];
     let mut bench = Process::start_program("sh", &words.concat());
     let node: u32 = bench.line().parse().unwrap();
     broker.greet("a");

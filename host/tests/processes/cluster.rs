@@ -10,15 +10,19 @@ mod start;
 mod terminal;
 
 use std::fs;
+use std::time::Instant;
 
-use crate::kit::{Process, Signal, free_port, run, signal_process};
+use crate::process::{Process, eventually, free_ports};
+use crate::trio::run;
+use rustix::process::{Pid, Signal, kill_process};
 
 /// Why nodes that are there do nothing.
 const NO_LEADER: &str = "nodes can be reached, but none of them leads";
 
 /// A cluster that is ready, and its nodes' process ids.
 fn cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
-    let base = free_port().to_string();
+    let [base] = free_ports();
+    let base = base.min(u16::MAX - 100).to_string();
     let all = [&["cluster", "--base-port", &base], arguments].concat();
     let mut cluster = Process::start(&all);
     for start in ["starting ", "from another terminal: ", "ready: node "] {
@@ -80,6 +84,11 @@ fn children(cluster: &Process) -> Vec<u32> {
 fn has_ended(id: u32) -> bool {
     fs::read_to_string(format!("/proc/{id}/stat"))
         .map_or(true, |stat| stat.rsplit(')').next().is_some_and(|rest| rest.starts_with(" Z")))
+}
+
+fn signal(id: u32, signal: Signal) {
+    let id = Pid::from_raw(i32::try_from(id).unwrap()).unwrap();
+    kill_process(id, signal).unwrap();
 }
 
 #[test]
@@ -300,14 +309,18 @@ fn two_of_three_serve_and_one_of_three_says_that_it_cannot() {
     let none = "; no node can lead: of 3 voters, 2 must reach each other, and 1 can";
     assert!(line.ends_with(none), "{line}");
     let missing = "(no majority, with 2 of 3 voters missing)";
+    let start = Instant::now();
     cluster.send("get");
     cluster.expect_error(&format!(
         "refused: no answer within 3 s: {NO_LEADER} {missing}; nothing happened\n"
     ));
+    let read = start.elapsed();
     cluster.send("add 7");
     cluster.expect_error(&format!(
         "outcome unknown: no answer within 5 s: {NO_LEADER} {missing}; it may still take effect"
     ));
+    let write = start.elapsed().saturating_sub(read);
+    assert!(read.as_secs_f32() < 4.0 && write.as_secs_f32() < 6.0, "{read:?} {write:?}");
     cluster.send("kill leader");
     cluster.expect_error("refused: no node can lead: of 3 voters, 2 must reach each other");
     cluster.send("quit");
@@ -336,7 +349,7 @@ fn a_command_whose_outcome_is_unknown_takes_effect_once_when_it_is_retried() {
 #[test]
 fn a_node_that_ends_by_itself_is_told_from_one_that_was_killed() {
     let (mut cluster, nodes) = cluster(&[]);
-    signal_process(nodes[2], Signal::KILL);
+    signal(nodes[2], Signal::KILL);
     answer(&mut cluster, "kill 2", "killed node 2; no node can lead: ");
     let rows = table(&mut cluster, 3);
     assert!(rows[1].ends_with("  down"), "{rows:?}");

@@ -3,7 +3,9 @@
 use std::net::UdpSocket;
 use std::os::unix::process::ExitStatusExt;
 
-use crate::kit::{Process, Signal, free_ports};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::process::{Process, free_ports};
 
 /// A node under control, one of two, that has said that it listens.
 fn controlled(port: u16, other: u16) -> Process {
@@ -61,7 +63,8 @@ fn a_signal_ends_a_node_that_is_paused() {
     let mut node = controlled(port, other);
     node.send("pause");
     node.expect("ok pause");
-    node.signal(Signal::TERM);
+    let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
+    kill_process(id, Signal::TERM).unwrap();
     assert_eq!(node.status().signal(), Some(Signal::TERM.as_raw()));
 }
 

@@ -1,20 +1,23 @@
 //! All nodes that store nothing are started again: the next epoch begins empty, and whoever asked the
 //! one before is told.
 
-use crate::kit::{Cluster, Ended, Process, eventually};
+use crate::process::Process;
 use crate::relay::Relay;
+use crate::trio::{Ended, Trio, run, status_of};
 
 #[test]
 fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_so() {
-    let mut trio = Cluster::trio(&["-i", "4"]);
+    let mut trio = Trio::start(&["-i", "4"]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "A", "42"]);
     let token = token_of_add_7(&trio);
     let before = epoch(&trio);
 
-    trio.kill_all();
-    trio.start_all();
-    trio.leader();
+    trio.nodes.iter_mut().for_each(Process::kill);
+    for place in 0..3 {
+        trio.nodes[place] = Process::start(&trio.arguments(place, &["-i", "4"]));
+    }
+    trio.leader_of(3);
     assert_ne!(epoch(&trio), before);
     for _time in 0..2 {
         let Ended { code, output, errors } = trio.client(&["--retry", &token]);
@@ -35,30 +38,34 @@ fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_s
 
 #[test]
 fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
-    let mut trio = Cluster::trio(&[]);
+    let mut trio = Trio::start(&[]);
     let set = trio.done(&["set", "--json", "--if-absent", "A", "1"]);
     let from = set.parse::<serde_json::Value>().unwrap()["index"].to_string();
-    let servers = trio.servers();
+    let servers = trio.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
     let mut watch =
         Process::start(&["client", "--servers", &servers, "watch", "A", "--from", &from]);
     assert!(watch.line().ends_with("A = 1"));
 
-    trio.kill_all();
-    trio.start_all();
+    trio.nodes.iter_mut().for_each(Process::kill);
+    for place in 0..3 {
+        trio.nodes[place] = Process::start(&trio.arguments(place, &[]));
+    }
     watch.expect_error("forgotten: the cluster was formed anew");
     assert_eq!(watch.status().code(), Some(6));
 }
 
 /// What a client has got for a command that was applied, and of which it was not told.
-fn token_of_add_7(trio: &Cluster) -> String {
+fn token_of_add_7(trio: &Trio) -> String {
     let relay = Relay::start(trio.ports[trio.leader()]);
-    let ended = relay.client(&["add", "7"]);
-    assert!(ended.code == Some(3) && eventually(|| relay.kept() > 0), "{ended:?}");
+    let server = relay.address.to_string();
+    let limited = ["client", "--servers", &server, "--timeout", "700ms", "add", "7"];
+    let ended = run(&limited);
+    assert!(ended.code == Some(3) && relay.kept() > 0, "{ended:?}");
     let (_, token) = ended.errors.split_once(" --retry ").expect("a token");
     token.trim_end().to_owned()
 }
 
-fn epoch(trio: &Cluster) -> String {
-    let status = trio.status_of(0);
+fn epoch(trio: &Trio) -> String {
+    let status = status_of(trio.ports[0]);
     status["epoch"].as_str().expect("an epoch").to_owned()
 }

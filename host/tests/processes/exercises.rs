@@ -5,7 +5,8 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::examples::{page, run, steps, with_ports};
-use crate::kit::{Folder, free_ports};
+use crate::process::free_ports;
+use crate::scratch::Folder;
 
 /// A directory whose `.pid` files name nodes in the background, which end with it.
 struct Background(Folder);
@@ -44,7 +45,7 @@ fn nodes_join_and_a_client_adds_as_the_page_shows() {
     let folder = Folder::new("joining-node");
     let page = page("use/exercises.md#a-joining-node");
     let page = with_ports(&page, &["50051", "50052", "50053"], free_ports::<3>().into_iter());
-    let steps = steps(&page.replace("./data", &folder.join("data")));
+    let steps = steps(&page.replace("./data", &format!("{}/data", folder.path())));
     assert_eq!(steps.len(), 5, "{steps:#?}");
     run(&steps);
 }

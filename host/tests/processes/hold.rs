@@ -13,24 +13,24 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
+use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::kit::{
-    CORACLE, Cluster, Ended, Folder, PATIENCE, Process, Signal, free_ports, in_time, run,
-    signal_process,
-};
+use crate::process::{CORACLE, PATIENCE, Process, free_ports};
+use crate::scratch::Folder;
+use crate::trio::{Ended, Trio, run};
 
 /// Three nodes, and a directory for what `hold` tells `holds`.
 struct Locks {
-    trio: Cluster,
+    trio: Trio,
     folder: Folder,
 }
 
 impl Locks {
     fn start(name: &str) -> Self {
-        Self { trio: Cluster::steady(&[]), folder: Folder::new(name) }
+        Self { trio: Trio::start(&[]), folder: Folder::new(name) }
     }
 
     fn words(&self, words: &[&str]) -> Vec<String> {
@@ -77,6 +77,10 @@ impl Locks {
     }
 }
 
+fn signal(process: u32, signal: Signal) {
+    kill_process(Pid::from_raw(process.try_into().unwrap()).unwrap(), signal).unwrap();
+}
+
 /// The guard of the command, below the reaper.
 fn guard(hold: &Process) -> u32 {
     child(child(hold.id()))
@@ -97,7 +101,7 @@ fn child(parent: u32) -> u32 {
 fn the_first_comes_first_and_each_has_a_higher_token() {
     let locks = Locks::start("hold-order");
     let script = "echo $CORACLE_LOCK $CORACLE_TOKEN; read line; exit $line";
-    let start = |who: &str| locks.start_hold(&["--who", who, "the db", "--", "sh", "-c", script]);
+    let start = |who: &str| locks.hold(&["--who", who, "the db", "--", "sh", "-c", script]);
     let token = |line: String| line.strip_prefix("the db ").unwrap().parse::<u64>().unwrap();
     let mut ann = start("ann");
     let first = token(ann.line());
@@ -123,7 +127,7 @@ fn the_first_comes_first_and_each_has_a_higher_token() {
     ann.send("7");
     assert_eq!(ann.status().code(), Some(7), "{}", ann.errors());
     let second = token(bob.line());
-    eve.signal(Signal::TERM);
+    signal(eve.id(), Signal::TERM);
     assert_eq!(eve.status().code(), Some(143));
     bob.send("0");
     assert_eq!(bob.status().code(), Some(0));
@@ -164,13 +168,15 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
     });
     for (_, to_hold, to_guard, first, _) in &pairs {
         let guard = guard(first);
-        to_guard.iter().for_each(|it| signal_process(guard, *it));
-        to_hold.iter().for_each(|it| first.signal(*it));
+        to_guard.iter().for_each(|it| signal(guard, *it));
+        to_hold.iter().for_each(|it| signal(first.id(), *it));
     }
+    let begun = Instant::now();
     for (name, to_hold, _, first, second) in &mut pairs {
         let next: f64 = second.line().parse().unwrap();
+        assert!(begun.elapsed() < Duration::from_secs(12), "{name}: {:?}", begun.elapsed());
         if to_hold.contains(&Signal::STOP) {
-            first.signal(Signal::CONT);
+            signal(first.id(), Signal::CONT);
         }
         // Its output ends once nobody can write any more.
         let beats = first.rest();
@@ -186,32 +192,25 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
 
 #[test]
 fn a_command_ends_by_itself_when_the_cluster_is_lost() {
-    in_time(Duration::from_secs(2), || {
-        let mut locks = Locks::start("hold-lost");
-        let script = "trap 'echo asked; exit 0' TERM; echo begun; while :; do sleep 0.02; done";
-        let mut hold = locks.hold(&["db", "--on-loss", "echo cleared", "--", "sh", "-c", script]);
-        hold.expect("begun");
-        assert_eq!(locks.holds("db"), Some(0));
-        locks.trio.kill_all();
-        let begun = Instant::now();
-        hold.expect("asked");
-        let took = begun.elapsed();
-        assert_ne!(locks.holds("db"), Some(0));
-        hold.expect("cleared");
-        assert_eq!(hold.status().code(), Some(2));
-        assert!(
-            hold.errors().contains("db: lost, and the command is ended: "),
-            "{}",
-            hold.errors()
-        );
-        took
-    });
+    let mut locks = Locks::start("hold-lost");
+    let script = "trap 'echo asked; exit 0' TERM; echo begun; while :; do sleep 0.02; done";
+    let mut hold = locks.hold(&["db", "--on-loss", "echo cleared", "--", "sh", "-c", script]);
+    hold.expect("begun");
+    assert_eq!(locks.holds("db"), Some(0));
+    locks.trio.nodes.iter_mut().for_each(Process::kill);
+    let begun = Instant::now();
+    hold.expect("asked");
+    assert!(begun.elapsed() < Duration::from_millis(2000), "{:?}", begun.elapsed());
+    assert_ne!(locks.holds("db"), Some(0));
+    hold.expect("cleared");
+    assert_eq!(hold.status().code(), Some(2));
+    assert!(hold.errors().contains("db: lost, and the command is ended: "), "{}", hold.errors());
 }
 
 #[test]
 fn a_command_has_its_streams_its_status_and_its_signals() {
     let locks = Locks::start("hold-streams");
-    let mut cat = locks.start_hold(&["a", "--", "cat"]);
+    let mut cat = locks.hold(&["a", "--", "cat"]);
     cat.send("through");
     cat.expect("through");
     cat.end_input();
@@ -224,16 +223,16 @@ fn a_command_has_its_streams_its_status_and_its_signals() {
     assert!(missing.errors.contains("error: /nowhere/at-all: No such file"), "{missing:?}");
 
     let script = "trap 'echo usr1' USR1; trap 'echo term; exit 3' TERM; echo up; while :; do sleep 0.02; done";
-    let mut hold = locks.start_hold(&["a", "--", "sh", "-c", script]);
+    let mut hold = locks.hold(&["a", "--", "sh", "-c", script]);
     hold.expect("up");
-    hold.signal(Signal::USR1);
+    signal(hold.id(), Signal::USR1);
     hold.expect("usr1");
-    hold.signal(Signal::TERM);
+    signal(hold.id(), Signal::TERM);
     hold.expect("term");
     assert_eq!(hold.status().code(), Some(3));
-    let mut hold = locks.start_hold(&["a", "--", "sh", "-c", "echo up; exec sleep 100"]);
+    let mut hold = locks.hold(&["a", "--", "sh", "-c", "echo up; exec sleep 100"]);
     hold.expect("up");
-    hold.signal(Signal::TERM);
+    signal(hold.id(), Signal::TERM);
     assert_eq!(hold.status().code(), Some(143));
 }
 
@@ -244,16 +243,16 @@ fn hooks_run_while_the_lock_is_held() {
     let (gain, loss) = (tell("gain"), tell("loss"));
     let hooks = ["ip", "--on-gain", &gain, "--on-loss", &loss];
     // As for an address: nothing runs meanwhile.
-    let mut hold = locks.start_hold(&hooks);
+    let mut hold = locks.hold(&hooks);
     hold.expect("gain ip");
-    let mut next = locks.start_hold(&hooks);
+    let mut next = locks.hold(&hooks);
     next.expect_error("waiting behind 1");
-    hold.signal(Signal::TERM);
+    signal(hold.id(), Signal::TERM);
     hold.expect("loss ip");
     assert_eq!(hold.status().code(), Some(0), "{}", hold.errors());
     next.expect("gain ip");
     // An address must go though the guard could not see to it.
-    signal_process(guard(&next), Signal::KILL);
+    signal(guard(&next), Signal::KILL);
     next.expect("loss ip");
     assert_eq!(next.status().code(), Some(2), "{}", next.errors());
 
@@ -266,10 +265,9 @@ fn hooks_run_while_the_lock_is_held() {
 #[test]
 fn a_service_manager_does_not_wait_for_the_lock() {
     let locks = Locks::start("hold-notify");
-    let mut first =
-        locks.start_hold(&["a", "--linger", "700ms", "--", "sh", "-c", "echo up; read line"]);
+    let mut first = locks.hold(&["a", "--linger", "700ms", "--", "sh", "-c", "echo up; read line"]);
     first.expect("up");
-    let socket = locks.folder.join("notify");
+    let socket = format!("{}/notify", locks.folder.path());
     let manager = UnixDatagram::bind(&socket).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let told = || {

@@ -4,7 +4,8 @@ use std::fs;
 use std::process::Command;
 
 use crate::examples::{page, run, steps, with_ports};
-use crate::kit::{Folder, free_ports};
+use crate::process::free_ports;
+use crate::scratch::Folder;
 
 /// Where Debian has packages for Node.js.
 const PACKAGES: &str = "NODE_PATH=/usr/share/nodejs";

@@ -3,8 +3,9 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Process, Signal, free_port, free_ports, in_time, loopback};
+use crate::process::{Process, free_ports};
 use num_bigint::BigInt;
+use rustix::process::{Pid, Signal, kill_process};
 
 const PROMPT: &str = "* Enter a command: ";
 
@@ -49,6 +50,11 @@ fn value(node: &mut Process, expected: &str) {
     node.expect(&format!("* current value is: {expected}"));
     node.expect(expected);
     node.expect(PROMPT);
+}
+
+fn terminate(node: &Process) {
+    let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
+    kill_process(id, Signal::TERM).unwrap();
 }
 
 #[test]
@@ -158,18 +164,16 @@ fn the_end_of_input_ends_a_node_though_it_has_never_met_another() {
 
 #[test]
 fn a_termination_signal_ends_a_node_at_once_though_a_command_waits() {
-    in_time(Duration::from_secs(2), || {
-        let ports: [u16; 3] = free_ports();
-        let mut node = node(&ports, 0, "0");
-        for _ in 0..3 {
-            node.line();
-        }
-        node.send("add 1");
-        let start = Instant::now();
-        node.signal(Signal::TERM);
-        assert_eq!(node.status().code(), Some(0));
-        start.elapsed()
-    });
+    let ports: [u16; 3] = free_ports();
+    let mut node = node(&ports, 0, "0");
+    for _ in 0..3 {
+        node.line();
+    }
+    node.send("add 1");
+    let start = Instant::now();
+    terminate(&node);
+    assert_eq!(node.status().code(), Some(0));
+    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
 }
 
 #[test]
@@ -194,17 +198,15 @@ fn a_command_that_comes_before_the_others_waits_for_them() {
 
 #[test]
 fn three_nodes_are_ready_well_within_two_seconds() {
-    in_time(Duration::from_secs(2), || {
-        let mut nodes = three(["0", "0", "0"]);
-        let start = Instant::now();
-        commit(&mut nodes[1], "add 1");
-        start.elapsed()
-    });
+    let mut nodes = three(["0", "0", "0"]);
+    let start = Instant::now();
+    commit(&mut nodes[1], "add 1");
+    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
 }
 
 #[test]
 fn a_port_that_stays_in_use_is_an_error() {
-    let taken = UdpSocket::bind(loopback(free_port())).unwrap();
+    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let [other] = free_ports();
     let mut node = node(&[port, other], 0, "0");
@@ -217,7 +219,7 @@ fn a_port_that_stays_in_use_is_an_error() {
 
 #[test]
 fn a_port_that_becomes_free_is_taken() {
-    let taken = UdpSocket::bind(loopback(free_port())).unwrap();
+    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let [other] = free_ports();
     let mut node = node(&[port, other], 0, "3");

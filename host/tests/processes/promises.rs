@@ -9,7 +9,9 @@ use std::thread;
 use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
-use crate::kit::{Cluster, Folder, Process, Scratch, eventually, free_ports, run, status};
+use crate::process::{Process, eventually, free_ports};
+use crate::scratch::{Folder, Scratch};
+use crate::trio::{run, status};
 
 /// The files of one kind, by name.
 fn kept(folder: &str, ending: &str) -> Vec<PathBuf> {
@@ -51,7 +53,7 @@ fn a_node_goes_on_from_every_directory_that_an_earlier_version_has_left() {
 fn goes_on_from(table: &Path) {
     let name = table.file_stem().unwrap().to_str().unwrap();
     let folder = unpacked(&table.with_extension("tar.gz"), name);
-    let directory = folder.join("node");
+    let directory = format!("{}/node", folder.path());
 
     let ended = run(&["inspect", "--json", &directory]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
@@ -76,7 +78,7 @@ fn goes_on_from(table: &Path) {
         let leads = || status(port).is_some_and(|status| status["role"] == "leader");
         assert!(eventually(leads), "{name}: {}", node.errors());
         let ask = |words: &[&str]| {
-            let ended = crate::kit::client(&server, words);
+            let ended = run(&[&["client", "--servers", &server], words].concat());
             assert_eq!(ended.code, Some(0), "{name}: {words:?}: {ended:?}");
             ended.output.trim_end_matches('\n').to_owned()
         };
@@ -100,33 +102,43 @@ fn goes_on_from(table: &Path) {
 /// Server 2 lacks a command that the others have confirmed. So the witness must remember that there is one.
 #[test]
 fn a_witness_goes_on_from_every_directory_that_an_earlier_version_has_left() {
-    thread::scope(|scope| {
-        for archive in kept("witnesses", ".tar.gz") {
-            scope.spawn(move || witness_goes_on(&archive));
+    for archive in kept("witnesses", ".tar.gz") {
+        let name = archive.file_name().unwrap().to_str().unwrap();
+        let folder = unpacked(&archive, name);
+        let ended = run(&["inspect", "--json", &format!("{}/3", folder.path())]);
+        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
+        let sound: Value = serde_json::from_str(&ended.output).unwrap();
+        assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
+
+        let ports: [u16; 3] = free_ports();
+        let servers = ports.map(|port| format!("127.0.0.1:{port}"));
+        let start = |id: usize, more: &[&str]| {
+            let mut words = vec!["node".to_owned(), "--no-console".to_owned()];
+            for (other, server) in (1..).zip(&servers) {
+                let (option, peer) = match other == id {
+                    true => ("--listen", server.clone()),
+                    false => ("--peer", format!("{other}={server}")),
+                };
+                words.extend([option.to_owned(), peer]);
+            }
+            let (id, directory) = (id.to_string(), format!("{}/{id}", folder.path()));
+            words.extend(["--id".to_owned(), id, "--data-dir".to_owned(), directory]);
+            words.extend(more.iter().map(|word| (*word).to_owned()));
+            Process::start(&words)
+        };
+        let ask = |timeout: &str, key: &str| {
+            run(&["client", "--servers", &servers.join(","), "--timeout", timeout, "get", key])
+        };
+        let _witness = start(3, &["--witness"]);
+        let mut second = start(2, &[]);
+        let ended = ask("2s", "both");
+        assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
+        second.kill();
+        let _first = start(1, &[]);
+        for (key, value) in [("both", "of them"), ("late", "on one server")] {
+            let ended = ask("20s", key);
+            assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");
         }
-    });
-}
-
-fn witness_goes_on(archive: &Path) {
-    let name = archive.file_name().unwrap().to_str().unwrap();
-    let folder = unpacked(archive, name);
-    let ended = run(&["inspect", "--json", &folder.join("3")]);
-    assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
-    let sound: Value = serde_json::from_str(&ended.output).unwrap();
-    assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
-
-    let mut cluster = Cluster::of(3).durable().witness().no_console();
-    cluster.folder = folder;
-    let ask = |timeout: &str, key: &str| cluster.client(&["--timeout", timeout, "get", key]);
-    let _witness = cluster.spawn(2, &[]);
-    let mut second = cluster.spawn(1, &[]);
-    let ended = ask("2s", "both");
-    assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
-    second.kill();
-    let _first = cluster.spawn(0, &[]);
-    for (key, value) in [("both", "of them"), ("late", "on one server")] {
-        let ended = ask("20s", key);
-        assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");
     }
 }
 

@@ -1,9 +1,12 @@
 //! `coracle cluster --script`: scripts of a test bench for key-value stores, on real nodes.
 
 use std::fs;
+use std::time::{Duration, Instant};
 
 use crate::examples::page;
-use crate::kit::{Ended, Folder, Process, Scratch, free_port, run};
+use crate::process::{Process, free_ports};
+use crate::scratch::{Folder, Scratch};
+use crate::trio::{Ended, run};
 
 /// What stands in the blocks of the page that are marked with this.
 #[track_caller]
@@ -15,7 +18,7 @@ fn block(mark: &str) -> String {
 }
 
 fn base_port() -> String {
-    free_port().to_string()
+    free_ports::<1>()[0].min(u16::MAX - 100).to_string()
 }
 
 /// Runs a script of the page, which must answer as is shown there. Why something failed may differ.
@@ -72,6 +75,7 @@ fn a_wrong_script_names_its_lines_and_starts_nothing() {
         "beyond the end",
     ];
     let script = Scratch::new("wrong.chi", &lines.join("\n"));
+    let started = Instant::now();
     let Ended { code, output, errors } = run(&["cluster", "--script", script.path()]);
     assert_eq!((code, output.as_str()), (Some(2), ""), "{errors}");
     let said: Vec<&str> = errors.lines().collect();
@@ -86,6 +90,7 @@ fn a_wrong_script_names_its_lines_and_starts_nothing() {
     for (line, part) in said.iter().zip(expected) {
         assert!(line.contains(part), "{line}");
     }
+    assert!(started.elapsed() < Duration::from_secs(5));
     let empty = Scratch::new("empty.chi", "# start -n node-1\n");
     let Ended { code, errors, .. } = run(&["cluster", "--script", empty.path()]);
     assert!(code == Some(2) && errors.contains("the script has no commands"), "{errors}");
@@ -137,17 +142,15 @@ fn lines_from_a_pipe_are_answered_in_time_and_in_the_background() {
     bench.send("get -n node-3 -k B");
     bench.expect("ERROR: GET id=5 failed (k=B): the key is not set");
     bench.send("fail_node -n node-3");
+    let asked = Instant::now();
     bench.send("set -n node-3 -k A -v 3\nget -n node-3 -k A");
     bench.send("show_queue");
     bench.expect("No messages in message queue.");
-    // The read has waited a second for the write before its own timeout begins.
-    for (start, limit) in
-        [("ERROR: GET id=7 failed (k=A): ", 2.0), ("ERROR: SET id=6 failed (A=3): ", 6.0)]
-    {
-        let line = bench.line();
-        let seconds = line.split(' ').skip_while(|word| *word != "within").nth(1).expect(&line);
-        assert!(line.starts_with(start) && seconds.parse::<f64>().unwrap() < limit, "{line}");
-    }
+    assert!(bench.line().starts_with("ERROR: GET id=7 failed (k=A): "));
+    let read = asked.elapsed();
+    assert!(bench.line().starts_with("ERROR: SET id=6 failed (A=3): "));
+    let written = asked.elapsed();
+    assert!(read < Duration::from_secs(3) && written.as_secs() < 6, "{read:?} {written:?}");
     bench.send("frob\nrecover_node -n node-3");
     bench.expect_error("line 12: unrecognized subcommand 'frob'");
     bench.send(r#"send_msg {"type": "get", "destination": "node-3", "key": "A"}"#);

@@ -9,9 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::kit::{Cluster, Ended, Folder, Process, Signal, awaited, eventually, run_in};
+use crate::process::{Process, awaited, eventually};
+use crate::scratch::Folder;
+use crate::trio::{Ended, Trio, run_in};
 
 /// The configurations of the machines a and b.
 struct Pair {
@@ -99,9 +102,13 @@ impl Pair {
     }
 }
 
+fn signal(process: &Process, signal: Signal) {
+    kill_process(Pid::from_raw(process.id().try_into().unwrap()).unwrap(), signal).unwrap();
+}
+
 #[test]
 fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
-    let trio = Cluster::steady(&[]);
+    let trio = Trio::start(&[]);
     let pair = Pair::new("service-moves", &trio.servers());
     let hook =
         format!("echo $CORACLE_STATE $CORACLE_REASON >>{}.$CORACLE_MACHINE", pair.path("hook"));
@@ -142,7 +149,7 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
     ]);
 
     pair.refused("a", &["remove", "shop"], "is running: stop it first");
-    a.signal(Signal::TERM);
+    signal(&a, Signal::TERM);
     assert!(a.status().success(), "{}", a.errors());
     pair.expect(&["running on b", "a: offline", "last move: a: shut down"]);
     pair.expect_runs("b\na\nb\nb\na\nb\n");
@@ -153,7 +160,7 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
 
 #[test]
 fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
-    let trio = Cluster::steady(&[]);
+    let trio = Trio::start(&[]);
     let pair = Pair::new("service-suspended", &trio.servers());
     let start = |machine: &str| {
         let device = pair.path(&format!("watchdog.{machine}"));
@@ -164,20 +171,20 @@ fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
     pair.expect_runs("a\n");
     let _b = start("b");
     pair.expect(&["running on a", "b: standby"]);
-    a.signal(Signal::STOP);
+    signal(&a, Signal::STOP);
     pair.expect(&["running on b", "a: offline", "last move: a: stopped answering"]);
     pair.expect_runs("a\nb\n");
     let fed = pair.read("watchdog.a").len();
-    a.signal(Signal::CONT);
+    signal(&a, Signal::CONT);
     pair.expect(&["a: standby"]);
     assert!(fed > 0 && eventually(|| pair.read("watchdog.a").len() > fed));
-    a.signal(Signal::TERM);
+    signal(&a, Signal::TERM);
     assert!(a.status().success() && pair.read("watchdog.a").ends_with(".V"), "{}", a.errors());
 }
 
 #[test]
 fn a_failing_check_moves_the_service_unless_that_is_in_maintenance() {
-    let trio = Cluster::steady(&[]);
+    let trio = Trio::start(&[]);
     let pair = Pair::new("service-check", &trio.servers());
     let (listener, status) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicU16::new(200)));

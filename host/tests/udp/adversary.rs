@@ -14,14 +14,14 @@ use num_bigint::BigInt;
 use tempfile::TempDir;
 
 use crate::book::{Book, Until};
-use crate::cluster::{NODES, Relayed};
+use crate::cluster::{Cluster, NODES};
 use crate::flood::key_file;
-use crate::kit::{CORACLE, PATIENCE, eventually};
+use crate::process::{CORACLE, PATIENCE, eventually};
 
 /// Three nodes with a key that store everything, and what they store.
 struct Sealed {
     // The processes end before their files go.
-    cluster: Relayed,
+    cluster: Cluster,
     folder: TempDir,
 }
 
@@ -34,7 +34,7 @@ impl Sealed {
             let told = ["--data-dir", &own, "--key-file", &key, "--log", "info"];
             told.map(str::to_owned).to_vec()
         };
-        let mut cluster = Relayed::start_with(seed, 3, CLIENTS, faults, CORACLE, more);
+        let mut cluster = Cluster::start_with(seed, &["0"; 3], CLIENTS, faults, CORACLE, more);
         cluster.keys = Some(Keyring::open(&key).unwrap());
         Self { cluster, folder }
     }
@@ -52,7 +52,7 @@ impl Sealed {
 
     /// Waits until a node has the value that all have, and everybody has a vote.
     fn wait_for(&self, place: usize) {
-        let Relayed { addresses, keys, .. } = &self.cluster;
+        let Cluster { addresses, keys, .. } = &self.cluster;
         let servers: Vec<Server<SocketAddr>> =
             addresses.iter().map(|address| Server { address: *address, id: None }).collect();
         let mut session = Session::sealed(&servers, keys.as_ref().unwrap()).unwrap();
@@ -120,7 +120,6 @@ fn heartbeats_of_a_dead_leader_that_are_repeated_delay_no_election() {
         thread::scope(|scope| {
             let elected =
                 scope.spawn(|| client.add(&BigInt::from(1), PATIENCE).map(|()| killed.elapsed()));
-            // The replay lasts until the election, so a node that believed it would never campaign.
             for passed in last.iter().rev().cycle() {
                 if elected.is_finished() {
                     break;
@@ -142,6 +141,9 @@ fn heartbeats_of_a_dead_leader_that_are_repeated_delay_no_election() {
     println!(
         "until a new leader took a command, without and with heartbeats of the old one: {spans:?}"
     );
+    for span in spans.iter().flatten() {
+        assert!(*span < LONGEST_ELECTION, "{spans:?}");
+    }
 }
 
 #[test]
@@ -254,3 +256,5 @@ fn is_greeting(datagram: &[u8]) -> bool {
 
 const CLIENTS: usize = 3;
 const ELECTIONS: usize = 3;
+/// Some ten times as long as one takes, for busy machines.
+const LONGEST_ELECTION: Duration = Duration::from_secs(5);

@@ -9,10 +9,10 @@ use std::time::Duration;
 use coracle_udp::{ChangeHistory, Client, Failure, Faults, KeyChange, Values};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
+use rustix::process::Signal;
 
 use crate::book::{READ_LIMIT, WRITE_LIMIT};
-use crate::cluster::{NODES, Relayed};
-use crate::kit::Signal;
+use crate::cluster::{Cluster, NODES};
 
 #[test]
 fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pauses() {
@@ -25,9 +25,10 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
         hold: Duration::from_millis(10),
         ..Faults::default()
     };
-    let mut trio = Relayed::start_with(7, 3, CLIENTS, faults, crate::kit::CORACLE, |place| {
-        vec!["--data-dir".to_owned(), data(place)]
-    });
+    let mut trio =
+        Cluster::start_with(7, &["0"; 3], CLIENTS, faults, crate::process::CORACLE, |place| {
+            vec!["--data-dir".to_owned(), data(place)]
+        });
     trio.leader(&NODES);
     let clients: Vec<Client> = (0..CLIENTS).map(|place| trio.client(place)).collect();
     let (history, is_over) = (Mutex::new(ChangeHistory::default()), AtomicBool::new(false));
@@ -39,7 +40,7 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
         let wait_for = |more: usize| {
             let answered = || history.lock().unwrap().counts().iter().sum::<usize>();
             let goal = answered() + more;
-            assert!(crate::kit::eventually(|| answered() >= goal), "the clients stand still");
+            assert!(crate::process::eventually(|| answered() >= goal), "the clients stand still");
         };
         for _ in 0..3 {
             wait_for(20);
@@ -49,9 +50,9 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
             trio.start_again(leader);
             wait_for(20);
             let leader = trio.leader(&NODES);
-            trio.nodes[leader].signal(Signal::STOP);
+            trio.signal(leader, Signal::STOP);
             wait_for(20);
-            trio.nodes[leader].signal(Signal::CONT);
+            trio.signal(leader, Signal::CONT);
         }
         is_over.store(true, Ordering::Relaxed);
     });

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::kit::CORACLE;
+use crate::process::CORACLE;
 
 #[test]
 #[ignore = "needs root, ip, nft and Python: run tests/run namespaces"]

@@ -38,17 +38,16 @@ fn local() -> Settings {
 }
 
 fn start(settings: &Settings, limits: Limits) -> Gateway {
+    let slow = async || {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        "slow"
+    };
     let routes = Router::new()
         .route("/", get(async || "page"))
         .route("/slow", get(slow))
         .route("/long", get(async || Body::from(vec![b'x'; LONG])))
         .route("/length", put(async |body: String| body.len().to_string()));
     Gateway::serve(settings, limits, routes.into()).unwrap()
-}
-
-async fn slow() -> &'static str {
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    "slow"
 }
 
 /// More than a socket buffers.
@@ -177,27 +176,15 @@ fn a_client_that_does_not_take_its_answer_is_closed() {
 
 #[test]
 fn a_request_under_way_is_answered_before_the_end_and_no_other_one_is_waited_for() {
-    // The grace period is fixed at 1 s. Load delays some attempts that long, a fault all.
-    let is_prompt = (0..10).any(|_| {
-        let (enter, entered) = std::sync::mpsc::channel();
-        let slow = move || {
-            enter.send(()).unwrap();
-            slow()
-        };
-        let routes = Router::new().route("/slow", get(slow));
-        let gateway = Gateway::serve(&local(), PATIENT, routes.into()).unwrap();
-        let (_idle, mut asking) = (connect(gateway.address()), connect(gateway.address()));
-        asking.write_all(b"GET /slow HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-        entered.recv_timeout(PATIENT.head).unwrap();
-        let start = Instant::now();
-        drop(gateway);
-        let is_prompt = start.elapsed() < Duration::from_millis(900);
-        if is_prompt {
-            expect(&rest(&mut asking), "200", "slow");
-        }
-        is_prompt
-    });
-    assert!(is_prompt, "it waits for the idle connection");
+    let gateway = start(&local(), PATIENT);
+    let (mut asking, idle) = (connect(gateway.address()), connect(gateway.address()));
+    asking.write_all(b"GET /slow HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    std::thread::sleep(Duration::from_millis(50));
+    let start = Instant::now();
+    drop(gateway);
+    assert!(start.elapsed() < Duration::from_millis(900), "{:?}", start.elapsed());
+    expect(&rest(&mut asking), "200", "slow");
+    drop(idle);
 }
 
 #[test]

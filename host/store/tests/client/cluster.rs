@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use coracle::message::Message;
 use coracle::{Checksum, Ticks, wire};
@@ -67,7 +67,6 @@ impl Cluster {
             .id(id(place))
             .listen(address(place))
             .heartbeat(Duration::from_millis(20))
-            .election(Duration::from_millis(300)..=Duration::from_millis(500))
             .log(1 << 16, 128)
             .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())
@@ -95,14 +94,7 @@ impl Cluster {
 
     pub fn leader(&self) -> usize {
         let leads = |member: &Handle<Store>| member.view().is_ok_and(|view| view.leads());
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            if let Some(leader) = self.members.iter().position(leads) {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "no member leads");
-            thread::sleep(Duration::from_millis(5));
-        }
+        self.members.iter().position(leads).unwrap()
     }
 
     /// All members lose everything, for they store nothing.
@@ -119,10 +111,7 @@ impl Cluster {
 
 pub fn client(addresses: &[SocketAddr]) -> Client {
     let servers: Vec<_> = addresses.iter().copied().map(server).collect();
-    let mut session = Session::new(&servers).unwrap();
-    // Tests that expect a timeout set their own.
-    session.limit(Duration::from_secs(30));
-    Client::new(session)
+    Client::new(Session::new(&servers).unwrap())
 }
 
 struct Mute {

@@ -93,19 +93,12 @@ fn a_holder_and_the_line_outlive_a_leader() {
         assert_eq!(bob.next(Duration::from_millis(50)), None);
     }
     // Those in the middle may go, and nothing changes for the others.
+    let left = Instant::now();
     bob.leave();
+    assert!(left.elapsed() < Duration::from_secs(1), "{:?}", left.elapsed());
     waits(&eve, 1);
-    // Load delays some attempts, a missed wakeup all.
-    let leaves_at_once = (0..10).any(|_| {
-        let last = stand(&cluster, "lamp", "last");
-        waits(&last, 2);
-        let left = Instant::now();
-        last.leave();
-        left.elapsed() < Duration::from_secs(1)
-    });
-    assert!(leaves_at_once);
-    let abandoned = Instant::now();
     ann.abandon();
+    let abandoned = Instant::now();
     held(&eve);
     assert!(abandoned.elapsed() > Duration::from_secs(2), "the place has ended by itself");
 }

@@ -35,7 +35,7 @@ impl Drop for Over<'_> {
 }
 
 fn next(watch: &mut Watch) -> (String, What) {
-    let event = watch.next_within(Duration::from_secs(30)).unwrap().expect("nothing has changed");
+    let event = watch.next_within(Duration::from_secs(10)).unwrap().expect("nothing has changed");
     (String::from_utf8(event.key).unwrap(), event.what)
 }
 

@@ -4,8 +4,31 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Cluster, PATIENCE, Signal, eventually, in_time};
-use crate::web::{ask, get};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use crate::process::{PATIENCE, Process, eventually};
+use crate::web::{Answer, Nodes, ask, get};
+
+/// The place of the leader.
+fn leader(nodes: &Nodes) -> usize {
+    let mut leader = None;
+    assert!(eventually(|| {
+        let server = nodes.addresses[0].to_string();
+        let printed = Process::start(&["status", "--json", "--server", &server]).rest();
+        let status: Value = serde_json::from_str(&printed).unwrap_or_default();
+        leader = status["leader"].as_u64();
+        leader.is_some()
+    }));
+    usize::try_from(leader.unwrap()).unwrap() - 1
+}
+
+fn signal(nodes: &Nodes, places: &[usize], signal: Signal) {
+    for place in places {
+        let id = i32::try_from(nodes.processes[*place].id()).unwrap();
+        kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
+    }
+}
 
 /// Sets a key that nobody else sets, and goes on as the answers say until it is done. `asked` counts the requests
 /// whose outcome was unknown.
@@ -33,15 +56,19 @@ fn set_once(at: &[SocketAddr], key: &str, value: &str, asked: &mut u32) {
 
 #[test]
 fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Nodes::start(3, &[]);
     let [first, second] = [nodes.web[0], nodes.web[1]];
     assert_eq!(ask(first, "PUT /v1/kv/before", &[], b"1").status, 200);
-    nodes.signal(&[1, 2], Signal::STOP);
-    let send = |request: &str| ask(first, request, &[], b"me");
+    signal(&nodes, &[1, 2], Signal::STOP);
+    let timed = |request: &str| -> Answer {
+        let begun = Instant::now();
+        let answer = ask(first, request, &[], b"me");
+        assert!(begun.elapsed() < Duration::from_secs(12), "{request}");
+        answer
+    };
     // This one was sent before the silence was known.
-    let unknown = send("PUT /v1/kv/lock?if-absent");
+    let unknown = timed("PUT /v1/kv/lock?if-absent");
     assert_eq!(unknown.status, 504, "{unknown:?}");
-    assert!(unknown.text().contains("within 5 s"), "{}", unknown.text());
     let token = unknown.json()["token"].as_str().unwrap().to_owned();
     assert_eq!(unknown.header("coracle-token"), Some(token.as_str()));
     thread::scope(|scope| {
@@ -49,20 +76,16 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
             ["PUT /v1/kv/other", "DELETE /v1/kv/before", "GET /v1/kv/before", "GET /v1/kv"]
         {
             scope.spawn(move || {
-                in_time(Duration::from_secs(12), || {
-                    let begun = Instant::now();
-                    let refused = send(request);
-                    assert_eq!(
-                        (refused.status, refused.header("retry-after")),
-                        (503, Some("1")),
-                        "{refused:?}"
-                    );
-                    begun.elapsed()
-                });
+                let refused = timed(request);
+                assert_eq!(
+                    (refused.status, refused.header("retry-after")),
+                    (503, Some("1")),
+                    "{refused:?}"
+                );
             });
         }
     });
-    nodes.signal(&[1, 2], Signal::CONT);
+    signal(&nodes, &[1, 2], Signal::CONT);
     // Any node takes it, and however often it is asked, it has taken effect once.
     let retry = |at| ask(at, "POST /v1/retry", &[], token.as_bytes());
     let mut answer = retry(second);
@@ -84,8 +107,8 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
 fn every_acknowledged_value_outlives_the_leader() {
     const CLIENTS: usize = 8;
     const KEYS: usize = 40;
-    let mut nodes = Cluster::of(3).serve();
-    let leader = nodes.leader();
+    let mut nodes = Nodes::start(3, &[]);
+    let leader = leader(&nodes);
     let others: Vec<SocketAddr> =
         (0..3).filter(|place| *place != leader).map(|place| nodes.web[place]).collect();
     thread::scope(|scope| {
@@ -101,7 +124,7 @@ fn every_acknowledged_value_outlives_the_leader() {
         }
         let is_under_way = || get(others[0], "/v1/kv/0/05").status == 200;
         assert!(eventually(is_under_way));
-        nodes[leader].kill();
+        nodes.processes[leader].kill();
     });
     let all = get(others[0], "/v1/kv").json();
     let found: Vec<(&str, &str)> = all

@@ -1,6 +1,6 @@
 //! Nodes that are killed under load, with a ledger of what they have acknowledged.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -9,7 +9,9 @@ use num_bigint::BigUint;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::kit::{Cluster, SetOnDrop, client, eventually, run};
+use super::Cluster;
+use crate::process::eventually;
+use crate::trio::run;
 
 /// What is known of each operation, by its number.
 struct Ledger {
@@ -19,7 +21,7 @@ struct Ledger {
     allowed: AtomicUsize,
     acknowledged: AtomicUsize,
     outcomes: Mutex<Vec<(usize, Outcome)>>,
-    is_over: AtomicBool,
+    is_over: AtomicUsize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,24 +41,24 @@ impl Ledger {
             allowed: AtomicUsize::new(0),
             acknowledged: AtomicUsize::new(0),
             outcomes: Mutex::new(Vec::with_capacity(MOST)),
-            is_over: AtomicBool::new(false),
+            is_over: AtomicUsize::new(0),
         }
     }
 
     /// A client that begins one operation after another.
     fn keep(&self) {
-        while !self.is_over.load(Ordering::Relaxed) {
+        while self.is_over.load(Ordering::Relaxed) == 0 {
             let number = self.begun.fetch_add(1, Ordering::Relaxed);
             while number >= self.allowed.load(Ordering::Relaxed) {
-                if self.is_over.load(Ordering::Relaxed) {
+                if self.is_over.load(Ordering::Relaxed) != 0 {
                     return;
                 }
                 thread::sleep(Duration::from_millis(1));
             }
             let words = words(number);
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            let options = ["client", "--servers", &self.servers, "--timeout", "1s"];
-            let ended = run(&[&options[..], &words].concat());
+            let client = ["client", "--servers", &self.servers, "--timeout", "1s"];
+            let ended = run(&[&client[..], &words].concat());
             let outcome = match ended.code {
                 Some(0) => Outcome::Acknowledged,
                 Some(3) => Outcome::Unknown,
@@ -111,12 +113,12 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
     let mut random = ChaCha8Rng::seed_from_u64(SEED);
     // A short log, so that there are snapshots too.
     let mut nodes =
-        Cluster::of(3).durable().with(&["--log-entries", "256", "--log-bytes", "64KiB"]).form();
+        Cluster::form_with::<3>("ledger", &["--log-entries", "256", "--log-bytes", "64KiB"]);
     let ledger = Ledger::new(nodes.servers());
     let mut kills = 0;
     let mut blackouts = 0;
     thread::scope(|scope| {
-        let over = SetOnDrop(&ledger.is_over);
+        let over = Over(&ledger);
         for _ in 0..CLIENTS {
             scope.spawn(|| ledger.keep());
         }
@@ -126,7 +128,7 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
                 nodes.kill_all();
                 (kills, blackouts) = (kills + 3, blackouts + 1);
             } else {
-                nodes[random.next_u32() as usize % 3].kill();
+                nodes.kill(random.next_u32() as usize % 3);
                 kills += 1;
             }
             thread::sleep(Duration::from_millis(u64::from(random.next_u32() % 50)));
@@ -143,6 +145,15 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
     for place in 0..3 {
         let first = nodes.status_of(place)["log"]["first"].as_u64();
         assert!(first > Some(1), "node {} has made no snapshot", place + 1);
+    }
+}
+
+/// Ends the clients, whatever becomes of the test.
+struct Over<'a>(&'a Ledger);
+
+impl Drop for Over<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(1, Ordering::Relaxed);
     }
 }
 
@@ -180,9 +191,9 @@ fn check(nodes: &mut Cluster, outcomes: &[(usize, Outcome)]) {
 fn check_keys(nodes: &Cluster, place: usize, outcomes: &[(usize, Outcome)]) {
     nodes.hand_to(place);
     let id = place + 1;
-    let server = nodes.server(place);
+    let server = format!("127.0.0.1:{}", nodes.ports[place]);
     for (number, outcome) in outcomes.iter().filter(|(number, _)| is_key(*number)) {
-        let ended = client(&server, &["get", &key(*number)]);
+        let ended = run(&["client", "--servers", &server, "get", &key(*number)]);
         let said = ended.output.trim_end();
         let is_there = said == format!("{} = {}", key(*number), value(*number));
         let is_missing = said == format!("{} is not set", key(*number));

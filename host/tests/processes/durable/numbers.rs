@@ -5,13 +5,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, run};
+use super::Cluster;
+use crate::trio::run;
 
 #[test]
 fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {
-    let mut cluster = Cluster::of(3).durable().form();
+    let mut cluster = Cluster::form::<3>("numbers");
     let (servers, claims) = (cluster.servers(), cluster.data(3));
-    let client = |words: &[&str]| crate::kit::client(&servers, words);
+    let client = |words: &[&str]| run(&[&["client", "--servers", &servers], words].concat());
     let token = || -> u64 {
         let place = ["hold", "db", "--servers", &servers, "--directory", claims.to_str().unwrap()];
         let held = run(&[&place[..], &["--", "sh", "-c", "echo $CORACLE_TOKEN"]].concat());
@@ -24,7 +25,7 @@ fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {
     };
     let first = token();
     cluster.settle();
-    cluster[2].kill();
+    cluster.kill(2);
     cluster.leader();
     let (lease, lost) = write(&cluster, "lost");
     let last = token();

@@ -2,14 +2,15 @@
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, eventually};
+use super::Cluster;
+use crate::process::eventually;
 
 /// Section 5.4.1: a voter refuses a candidate that lacks entries, and its log says so.
 #[test]
 fn a_node_that_lacks_entries_is_refused_a_vote_for_that_reason() {
-    let mut nodes = Cluster::of(3).durable().with(&["--log", "debug"]).form();
+    let mut nodes = Cluster::form_with::<3>("lacks", &["--log", "debug"]);
     let behind = (nodes.leader() + 1) % 3;
-    nodes[behind].kill();
+    nodes.kill(behind);
     nodes.done(&["add", "7"]);
     let voter = nodes.running()[0];
     nodes.kill_all();
@@ -20,7 +21,7 @@ fn a_node_that_lacks_entries_is_refused_a_vote_for_that_reason() {
         line.contains(&format!("sent to Node {}: pre-vote refused for term ", behind + 1))
             && line.contains(", since its own log is newer: it ends with ")
     };
-    let node = &mut nodes[voter];
+    let node = nodes.node(voter);
     assert!(eventually(|| node.errors().lines().any(refused)), "{}", node.errors());
     nodes.leader();
     assert_eq!(nodes.done(&["get"]), "7", "any leader has it");

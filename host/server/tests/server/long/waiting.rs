@@ -12,7 +12,6 @@ use coracle_server::{Failure, Handle, Keyring, Questions, Server, Session};
 use serde::{Deserialize, Serialize};
 
 use super::{client, member, ports};
-use crate::members::NEVER;
 
 /// Counts.
 #[derive(Default)]
@@ -89,7 +88,7 @@ fn waiting(ports: &[u16], place: usize) -> (Server<Counter>, Receiver<usize>) {
 fn trio(ports: [u16; 3]) -> Vec<(Handle<Counter>, Receiver<usize>)> {
     let start = |place| {
         let (server, told) = waiting(&ports, place);
-        (server.election(NEVER).start().unwrap(), told)
+        (server.start().unwrap(), told)
     };
     let members: Vec<_> = (0..3).map(start).collect();
     members[0].0.command(&Command::Add(1)).unwrap();
@@ -106,26 +105,22 @@ fn ask(session: &mut Session, query: &Query) -> u64 {
 fn a_query_waits_at_any_member_until_there_is_something_to_tell() {
     let ports = ports();
     for (place, (member, told)) in trio(ports).iter().enumerate() {
-        // The wait has a fixed timeout of 2 s. Load delays some attempts that long, a fault all.
-        let is_woken = (0..10).any(|_| {
-            let before = member.query::<u64>(&Query::Now).unwrap();
-            let mut session = client(ports[place]);
-            // One request is enough.
-            session.pace(Duration::from_secs(60), Duration::from_secs(60));
-            let since = Instant::now();
-            let asked = thread::spawn(move || {
-                assert_eq!(ask(&mut session, &Query::Now), before, "this one does not wait");
-                ask(&mut session, &Query::Above(before + 1))
-            });
-            assert_eq!(told.recv(), Ok(1));
-            member.command(&Command::Add(1)).unwrap();
-            assert_eq!(told.try_recv().ok(), None, "that is not enough");
-            member.command(&Command::Add(1)).unwrap();
-            assert_eq!(asked.join().unwrap(), before + 2);
-            assert_eq!(told.recv(), Ok(0));
-            since.elapsed() < Duration::from_millis(1900)
+        let before = member.query::<u64>(&Query::Now).unwrap();
+        let mut session = client(ports[place]);
+        // One request is enough.
+        session.pace(Duration::from_secs(60), Duration::from_secs(60));
+        let since = Instant::now();
+        let asked = thread::spawn(move || {
+            assert_eq!(ask(&mut session, &Query::Now), before, "this one does not wait");
+            ask(&mut session, &Query::Above(before + 1))
         });
-        assert!(is_woken, "only its timeout ends the wait");
+        assert_eq!(told.recv(), Ok(1));
+        member.command(&Command::Add(1)).unwrap();
+        assert_eq!(told.try_recv().ok(), None, "that is not enough");
+        member.command(&Command::Add(1)).unwrap();
+        assert_eq!(asked.join().unwrap(), before + 2);
+        assert!(since.elapsed() < Duration::from_millis(1900), "it was not its time that ended it");
+        assert_eq!(told.recv(), Ok(0));
     }
 }
 
@@ -133,12 +128,12 @@ fn a_query_waits_at_any_member_until_there_is_something_to_tell() {
 fn a_query_without_news_is_answered_in_the_end_however_often_it_is_sent() {
     let ports = ports();
     let members = trio(ports);
-    // It is sent again after 20 to 200 ms, so it would never be answered if that restarted its timer.
+    // It is sent again after 20 to 200 ms.
     let mut session = client(ports[1]);
     let since = Instant::now();
     assert_eq!(ask(&mut session, &Query::Above(100)), 1);
     let took = since.elapsed();
-    assert!(took >= Duration::from_secs(2), "{took:?}");
+    assert!(took >= Duration::from_secs(2) && took < Duration::from_secs(4), "{took:?}");
     assert_eq!(members[1].1.iter().take(2).collect::<Vec<_>>(), [1, 0], "it was kept once");
 }
 

@@ -3,10 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::super::{Locks, child};
+use rustix::process::Signal;
+
+use super::super::{Locks, child, signal};
 use super::{done, output};
 use crate::examples::page;
-use crate::kit::{CORACLE, Process, Signal, awaited, eventually};
+use crate::process::{CORACLE, Process, awaited, eventually};
 
 /// A service manager that knows only the test's units.
 struct Systemd {
@@ -111,7 +113,7 @@ impl Systemd {
 impl Drop for Systemd {
     fn drop(&mut self) {
         if self.unshare.is_running() {
-            self.unshare.signal(Signal::KILL);
+            signal(self.unshare.id(), Signal::KILL);
         }
         let cgroup = self.cgroup.to_str().unwrap();
         let remove = ["find", cgroup, "-type", "d", "-delete"];

@@ -1,35 +1,35 @@
-//! Child processes whose output is collected, and which are killed when dropped.
+//! Real processes under test: each has its lines collected, and ends with its guard.
 
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, UdpSocket};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-pub use rustix::process::Signal;
-use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{PATIENCE, awaited, eventually};
+/// How long anything may take. Nothing comes near it unless it hangs.
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The program under test.
+/// Today's program.
 pub const CORACLE: &str = env!("CARGO_BIN_EXE_coracle");
 
 /// A `coracle` process.
 pub struct Process {
     child: Child,
-    /// Whether the test has killed it or waited for its exit.
-    pub(super) is_reaped: bool,
     input: Option<ChildStdin>,
     lines: Receiver<String>,
-    /// The standard output that the test has read so far.
+    /// All of its standard output that was taken.
     pub output: String,
     errors: Arc<Mutex<String>>,
     /// Closed when its standard error has ended.
     errors_end: Receiver<()>,
-    /// Its `TMPDIR`, so that a killed process leaves no files behind.
+    /// Where it makes temporary files: what it leaves there when it is killed goes with its guard.
     _temporary: TempDir,
 }
 
@@ -41,20 +41,21 @@ impl Process {
 
     /// Starts `coracle` with these arguments in this environment.
     pub fn start_in<A: AsRef<str>>(arguments: &[A], environment: &[(&str, &str)]) -> Self {
-        Self::spawn(CORACLE, arguments, environment, Stdio::piped()).collect_lines()
+        Self::spawn(CORACLE, arguments, environment, Stdio::piped()).heard()
     }
 
     /// Starts another program.
     pub fn start_program<A: AsRef<str>>(program: &str, arguments: &[A]) -> Self {
-        Self::spawn(program, arguments, &[], Stdio::piped()).collect_lines()
+        Self::spawn(program, arguments, &[], Stdio::piped()).heard()
     }
 
     /// Starts `coracle` with a standard error of the test's own.
     pub fn start_with_errors<A: AsRef<str>>(arguments: &[A], errors: impl Into<Stdio>) -> Self {
-        Self::spawn(CORACLE, arguments, &[], errors.into()).collect_lines()
+        Self::spawn(CORACLE, arguments, &[], errors.into()).heard()
     }
 
-    fn collect_lines(self) -> Self {
+    /// With its lines collected.
+    fn heard(self) -> Self {
         let mut process = self;
         let (sender, lines) = channel();
         let mut output = BufReader::new(process.child.stdout.take().unwrap());
@@ -108,16 +109,7 @@ impl Process {
         }
         let input = child.stdin.take();
         let (lines, output) = (channel().1, String::new());
-        Self {
-            child,
-            is_reaped: false,
-            input,
-            lines,
-            output,
-            errors,
-            errors_end,
-            _temporary: temporary,
-        }
+        Self { child, input, lines, output, errors, errors_end, _temporary: temporary }
     }
 
     pub fn id(&self) -> u32 {
@@ -130,7 +122,7 @@ impl Process {
         input.write_all(format!("{line}\n").as_bytes()).unwrap();
     }
 
-    /// Like `send`, but returns whether the write succeeded.
+    /// Writes to its standard input whatever becomes of it.
     pub fn try_send(&mut self, line: &str) -> bool {
         let input = self.input.as_mut().unwrap();
         input.write_all(format!("{line}\n").as_bytes()).is_ok()
@@ -151,7 +143,7 @@ impl Process {
         self.line_within(PATIENCE)
     }
 
-    /// Like `line`, with another deadline.
+    /// The same, of one that has much to do before it.
     pub fn line_within(&mut self, limit: Duration) -> String {
         match self.lines.recv_timeout(limit) {
             Ok(line) => {
@@ -184,12 +176,12 @@ impl Process {
         }
     }
 
-    /// Returns its standard error so far.
+    /// What it has written to standard error.
     pub fn errors(&self) -> String {
         self.errors.lock().unwrap().clone()
     }
 
-    /// Waits until its standard error contains `part`.
+    /// Waits until this stands on its standard error.
     #[track_caller]
     pub fn expect_error(&self, part: &str) {
         if !eventually(|| self.errors().contains(part)) {
@@ -203,7 +195,6 @@ impl Process {
         let Some(status) = awaited(|| self.child.try_wait().unwrap()) else {
             self.fail("it does not end");
         };
-        self.is_reaped = true;
         if self.errors_end.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
             self.fail("a process that it started does not end");
         }
@@ -218,11 +209,6 @@ impl Process {
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
-        self.is_reaped = true;
-    }
-
-    pub fn signal(&self, signal: Signal) {
-        signal_process(self.id(), signal);
     }
 
     #[track_caller]
@@ -236,46 +222,91 @@ impl Drop for Process {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             self.kill();
-            // Its children use the temporary directory until they exit.
+            // What it started ends by itself, and uses its temporary files so long.
             let _ended = self.errors_end.recv_timeout(PATIENCE);
         }
     }
 }
 
-/// The exit code and output of a process.
-#[derive(Debug)]
-pub struct Ended {
-    pub code: Option<i32>,
-    pub output: String,
-    pub errors: String,
+/// Whether this holds before patience ends.
+pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
+    let deadline = Instant::now() + PATIENCE;
+    while Instant::now() < deadline {
+        if holds() {
+            return true;
+        }
+        thread::sleep(Duration::from_millis(2));
+    }
+    holds()
 }
 
-impl Ended {
-    /// Expects exit code 0 and an empty standard error, and returns the output.
-    #[track_caller]
-    pub fn success(self) -> String {
-        assert_eq!((self.code, self.errors.as_str()), (Some(0), ""), "{self:?}");
-        self.output
+/// What this finds before patience ends.
+pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
+    let mut found = None;
+    eventually(|| {
+        found = find();
+        found.is_some()
+    });
+    found
+}
+
+/// Ports that were free a moment ago, in ascending order.
+pub fn free_ports<const N: usize>() -> [u16; N] {
+    let mut ports = [(); N].map(|()| free_port());
+    ports.sort_unstable();
+    ports
+}
+
+/// A port that was free a moment ago, for datagrams and for connections. The system gives it to no client: these
+/// have ports above, and tests have thousands of them. No other test gets it, in this process or another.
+pub fn free_port() -> u16 {
+    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        let random = RandomState::new().build_hasher().finish() % u64::from(MOST_PORTS);
+        let port = FIRST_PORT + u16::try_from(random).unwrap();
+        // A port is reserved before it is probed: the probe could make its owner's bind fail.
+        let is_free = GIVEN.lock().unwrap().insert(port)
+            && reserve(port)
+            && UdpSocket::bind(("127.0.0.1", port)).is_ok()
+            && TcpListener::bind(("127.0.0.1", port)).is_ok();
+        if is_free {
+            return port;
+        }
     }
 }
 
-/// Runs `coracle` until it exits.
-#[track_caller]
-pub fn run(arguments: &[&str]) -> Ended {
-    run_in(arguments, &[])
+/// Reserves a port against other test processes until this one ends, by locking one byte of a shared file.
+/// A port is unbound before its node starts and while the node is down, so binding alone cannot tell.
+#[cfg(target_os = "linux")]
+fn reserve(port: u16) -> bool {
+    use std::fs::File;
+    use std::sync::LazyLock;
+
+    use nix::errno::Errno;
+    use nix::fcntl::{FcntlArg, fcntl};
+    use nix::libc::{F_WRLCK, SEEK_SET, flock};
+
+    static PORTS: LazyLock<File> = LazyLock::new(|| {
+        let path =
+            std::env::temp_dir().join(format!("coracle-test-ports-{}", nix::unistd::geteuid()));
+        File::options().create(true).append(true).open(path).unwrap()
+    });
+    let (l_type, l_whence) = (F_WRLCK.try_into().unwrap(), SEEK_SET.try_into().unwrap());
+    let lock = flock { l_type, l_whence, l_start: port.into(), l_len: 1, l_pid: 0 };
+    match fcntl(&*PORTS, FcntlArg::F_SETLK(&lock)) {
+        Ok(_) => true,
+        Err(Errno::EACCES | Errno::EAGAIN) => false,
+        Err(error) => panic!("cannot reserve port {port}: {error}"),
+    }
 }
 
-/// Like `run`, with these environment variables.
-#[track_caller]
-pub fn run_in(arguments: &[&str], environment: &[(&str, &str)]) -> Ended {
-    let mut process = Process::start_in(arguments, environment);
-    let code = process.status().code();
-    Ended { code, output: process.rest(), errors: process.errors() }
+#[cfg(not(target_os = "linux"))]
+fn reserve(_: u16) -> bool {
+    true
 }
 
-pub fn signal_process(id: u32, signal: Signal) {
-    kill_process(Pid::from_raw(id.try_into().unwrap()).unwrap(), signal).unwrap();
-}
+const FIRST_PORT: u16 = 11_000;
+const MOST_PORTS: u16 = 21_000;
 
 /// Runs `coracle bench` to success, and returns its JSON report.
 pub fn measured(arguments: &[&str]) -> Value {
