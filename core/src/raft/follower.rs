@@ -185,7 +185,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                     // can free that space only if the commit index survives the restart.
                     let is_known = self.applied <= self.hard.commit;
                     if kind == EntryKind::Noop && !is_known && !self.log.leaves_reserve() {
-                        self.hard_changed();
+                        self.store_commit();
                     }
                 }
                 Some((EntryKind::Command, _)) => return,

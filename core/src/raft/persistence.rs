@@ -55,6 +55,13 @@ impl Durability {
         self.hard = self.hard.wrapping_add(1);
     }
 
+    /// Asks for the hard state to be written again, without holding back any message for it.
+    fn resubmit_hard(&mut self) {
+        if self.is_hard_submitted() {
+            self.hard_submitted = self.hard.wrapping_sub(1);
+        }
+    }
+
     /// Records that the entries from `from` on were removed.
     pub(crate) fn truncated(&mut self, from: Index) {
         self.truncations = self.truncations.wrapping_add(1);
@@ -166,12 +173,21 @@ impl Durability {
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
-    /// Marks the hard state for writing. Its commit index covers only durable entries, because
-    /// beyond those the storage may still hold truncated ones.
+    /// Marks the hard state for writing. Nothing is sent until it is durable.
     #[inline(never)]
     pub(super) fn hard_changed(&mut self) {
-        self.hard.commit = self.commit.min(self.durability.durable_last());
         self.durability.hard_changed();
+        self.store_commit();
+    }
+
+    /// Marks the commit index for writing. No peer relies on that, so heartbeats continue.
+    ///
+    /// It covers only durable entries, because beyond those the storage may still hold truncated
+    /// ones.
+    #[inline(never)]
+    pub(super) fn store_commit(&mut self) {
+        self.hard.commit = self.commit.min(self.durability.durable_last());
+        self.durability.resubmit_hard();
     }
 
     /// Reports that the write with this receipt is durable.

@@ -106,6 +106,22 @@ fn where_a_log_is_nearly_full_of_first_entries_the_disk_knows_that_they_are_comm
     }
 }
 
+/// Silence on a slow disk would cause an election, whose first entry would cause the next one.
+#[test]
+fn a_node_keeps_answering_while_it_stores_the_commit_index() {
+    let mut bench = Bench::limited(640, 16);
+    let mut run = Run::new();
+    (0..12).for_each(|_| run.push(1, EntryKind::Noop, &[]));
+    bench.answers(ONE, append(1, at(1, 1), 1, run.bytes()));
+    let last = bench.raft.last();
+    bench.persisting = Persisting::Submitted;
+    assert!(bench.answers(ONE, heartbeat(1, last, last.index.0)).has_to(ONE));
+    assert!(bench.answers(ONE, heartbeat(2, last, last.index.0)).is_empty());
+    bench.finish(0);
+    assert_eq!(bench.disk.hard.commit, last.index);
+    assert!(bench.drive().is_empty(), "that write did not hold the new term");
+}
+
 #[test]
 fn only_a_leader_says_who_waits_for_a_place() {
     let mut bench = Bench::leader_of_five(&[1]);
