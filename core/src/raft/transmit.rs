@@ -327,7 +327,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             }
             Role::Blank(_) | Role::Follower(_) | Role::Leader(_) => return None,
         };
-        self.seal(peer, &message, buffer)
+        // The voter may have restarted since it was last heard, and forgotten our tag.
+        let to = self.links.get(peer)?.incarnation;
+        self.seal_outside(peer, to, self.hard.epoch, &message, buffer)
     }
 
     #[cold]

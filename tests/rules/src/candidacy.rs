@@ -125,6 +125,17 @@ pub fn a_candidate_repeats_its_requests_to_those_who_have_not_answered() {
     assert!(!sent.has_to(ONE), "it has answered");
 }
 
+/// A voter that has restarted since it was last heard may not know the candidate's tag.
+pub fn a_candidate_repeats_its_requests_with_full_headers() {
+    let mut bench = Bench::follower(&[1]);
+    bench.stand();
+    // A late reply from an earlier term.
+    bench.hears(THREE, granted(1));
+    let sent = bench.pass(HEARTBEAT);
+    assert!(sent.vote_to(THREE).is_some());
+    assert!(sent.messages().all(|(_, header, _)| matches!(header.route, Route::Full(_))));
+}
+
 /// Pre-votes are repeated too.
 pub fn a_pre_candidate_repeats_its_requests_to_those_who_have_not_answered() {
     let mut bench = Bench::follower_of_five(&[1]);

@@ -46,6 +46,7 @@ macro_rules! for_each_rule {
                 a_candidate_raises_its_term_votes_for_itself_and_asks_everybody,
                 a_candidate_does_not_ask_before_its_own_vote_is_durable,
                 a_candidate_repeats_its_requests_to_those_who_have_not_answered,
+                a_candidate_repeats_its_requests_with_full_headers,
                 a_pre_candidate_repeats_its_requests_to_those_who_have_not_answered,
                 a_candidate_with_the_votes_of_a_majority_leads,
                 a_minority_of_pre_votes_starts_no_election,
