@@ -1,10 +1,8 @@
 //! A few runs of the real program for `cargo test`. They need no other tool and no privileges.
 
-#[allow(dead_code, reason = "the other suites use the rest")]
-#[path = "processes/process.rs"]
-mod process;
+mod kit;
 
-use process::{Process, free_port};
+use kit::{Process, free_port};
 
 /// Runs a client to its end, and returns its output.
 #[track_caller]
@@ -45,7 +43,7 @@ fn a_durable_node_keeps_its_keys_when_it_is_killed() {
         let node = Process::start(&["node", "--id", "1", "--listen", &server, "--data-dir", data]);
         // A client gives up early on an address where nothing listens.
         let answers = || Process::start(&["status", "--server", &server]).status().success();
-        assert!(process::eventually(answers), "{}", node.errors());
+        assert!(kit::eventually(answers), "{}", node.errors());
         node
     };
     let mut node = start();

@@ -14,7 +14,7 @@ use coracle_server::Session;
 use coracle_store::{Change, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::process::{CORACLE, PATIENCE, Process, eventually, free_ports};
+use crate::kit::{CORACLE, PATIENCE, Process, eventually, free_ports};
 use crate::web::{Nodes, ask, get};
 
 /// Half of a thousand connections are idle or send a byte a second, and half of them ask all the time.

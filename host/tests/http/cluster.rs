@@ -13,7 +13,7 @@ use coracle_http::{Backend, Gateway, Settings};
 use coracle_server::Session;
 use serde_json::{Value, json};
 
-use crate::process::{CORACLE, eventually};
+use crate::kit::{CORACLE, eventually};
 use crate::web::{Nodes, ask, get};
 
 /// The answer to a probe.

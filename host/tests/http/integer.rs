@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{CORACLE, Process, eventually, free_ports};
+use crate::kit::{CORACLE, Process, eventually, free_ports};
 use crate::web::{Answer, ask, get};
 
 /// Three nodes on one machine.

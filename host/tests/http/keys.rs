@@ -8,7 +8,7 @@ mod watching;
 
 use serde_json::{Value, json};
 
-use crate::process::Process;
+use crate::kit::Process;
 use crate::web::{Answer, Nodes, ask, get};
 pub use watching::Watcher;
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::process::{PATIENCE, Process, free_ports};
+use crate::kit::{PATIENCE, Process, free_ports};
 use crate::web::{Answer, Nodes, ask};
 
 /// A local cluster with its page.

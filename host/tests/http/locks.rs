@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::process::{Process, awaited, eventually};
+use crate::kit::{Process, awaited, eventually};
 use crate::web::{Answer, Nodes, ask, get};
 
 fn send(at: SocketAddr, request: &str) -> Answer {

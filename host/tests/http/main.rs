@@ -4,12 +4,11 @@ mod access;
 mod cluster;
 mod integer;
 mod keys;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod live;
 mod locks;
 mod operating;
 mod page;
-#[allow(dead_code, reason = "it is shared with the other tests of processes")]
-#[path = "../processes/process.rs"]
-mod process;
 mod script;
 mod web;

@@ -15,7 +15,7 @@ use coracle_store::Backup;
 use serde_json::{Value, json};
 
 use crate::keys::Watcher;
-use crate::process::{CORACLE, Process, eventually, free_ports};
+use crate::kit::{CORACLE, Process, eventually, free_ports};
 use crate::web::{Nodes, ask, get};
 
 #[track_caller]

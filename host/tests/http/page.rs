@@ -8,8 +8,8 @@ use std::fs::File;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use crate::kit::{Process, free_ports};
 use crate::locks::hold;
-use crate::process::{Process, free_ports};
 use crate::web::Nodes;
 use browser::Browser;
 

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::process::{Command, Output};
 use std::thread;
 
-use crate::process::free_port;
+use crate::kit::free_port;
 use crate::web::{Nodes, get};
 
 fn run(nodes: &[String]) -> Output {

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use crate::process::{PATIENCE, Process, eventually, free_port};
+use crate::kit::{PATIENCE, Process, eventually, free_port};
 
 /// An answer.
 #[derive(Debug)]

@@ -2,9 +2,7 @@
 
 use std::os::unix::net::UnixDatagram;
 
-use crate::process::{PATIENCE, Process, eventually, free_ports};
-use crate::scratch::{Folder, Scratch};
-use crate::trio::{Trio, run, run_in};
+use crate::kit::{Folder, PATIENCE, Process, Scratch, Trio, eventually, free_ports, run, run_in};
 
 /// No name has a part of more than 63 letters, so nobody is asked for it.
 fn nowhere() -> String {

@@ -6,9 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::process::{CORACLE, Process, eventually, free_port};
-use crate::scratch::Folder;
-use crate::trio::{Trio, run};
+use crate::kit::{CORACLE, Folder, Process, Trio, eventually, free_port, run};
 
 /// Runs a line of the shell in `folder`, with this program as `coracle`.
 fn shell(folder: &Folder, line: &str) -> Output {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use zeromq::{PubSocket, RouterSendHalf, RouterSocket, Socket, SocketRecv, SocketSend, ZmqMessage};
 
-use crate::process::{PATIENCE, Process, eventually};
+use crate::kit::{PATIENCE, Process, eventually};
 
 /// Publishes messages to nodes, and passes on what they send each other, unless it is cut.
 struct Broker {
@@ -241,7 +241,7 @@ fn a_node_ends_with_the_bench() {
     let broker = Broker::start();
     let line = "\"$0\" \"$@\" & echo $!; read line";
     let own = broker.arguments("a", &["a"]);
-    let words = [&["-c".to_owned(), line.to_owned(), crate::process::CORACLE.to_owned()], &own[..]];
+    let words = [&["-c".to_owned(), line.to_owned(), crate::kit::CORACLE.to_owned()], &own[..]];
     let mut bench = Process::start_program("sh", &words.concat());
     let node: u32 = bench.line().parse().unwrap();
     broker.greet("a");

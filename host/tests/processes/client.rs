@@ -7,10 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::process::{Process, eventually, free_ports};
+use crate::kit::{Ended, Folder, Process, Trio, eventually, free_ports, run, run_in, status};
 use crate::relay::Relay;
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run, run_in, status};
 
 #[test]
 fn the_sum_of_two_numbers_has_its_form() {

@@ -12,8 +12,7 @@ mod terminal;
 use std::fs;
 use std::time::Instant;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::trio::run;
+use crate::kit::{Process, eventually, free_ports, run};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Why nodes that are there do nothing.

@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{Process, free_ports};
+use crate::kit::{Process, free_ports};
 
 /// A node under control, one of two, that has said that it listens.
 fn controlled(port: u16, other: u16) -> Process {

@@ -20,9 +20,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, run, status, status_of};
+use crate::kit::{Ended, Folder, Process, eventually, free_ports, run, status, status_of};
 
 /// A cluster of nodes with directories, some of which run. Ids begin with 1.
 struct Cluster {

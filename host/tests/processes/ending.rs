@@ -6,8 +6,7 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::process::{CORACLE, Process, awaited, eventually, free_ports};
-use crate::trio::{Trio, run};
+use crate::kit::{CORACLE, Process, Trio, awaited, eventually, free_ports, run};
 
 fn signal(process: &Process, signal: Signal) {
     let id = Pid::from_raw(i32::try_from(process.id()).unwrap()).unwrap();

@@ -1,9 +1,8 @@
 //! All nodes that store nothing are started again: the next epoch begins empty, and whoever asked the
 //! one before is told.
 
-use crate::process::Process;
+use crate::kit::{Ended, Process, Trio, run, status_of};
 use crate::relay::Relay;
-use crate::trio::{Ended, Trio, run, status_of};
 
 #[test]
 fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_so() {

@@ -9,8 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::{Folder, Scratch};
+use crate::kit::{Folder, Process, Scratch, eventually, free_ports};
 
 /// Ports of the examples; the test takes others, which are free.
 const PORTS: [&str; 6] = ["50051", "50052", "50053", "50059", "8004", "8005"];

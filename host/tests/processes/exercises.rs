@@ -5,8 +5,7 @@ use std::fs;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::examples::{page, run, steps, with_ports};
-use crate::process::free_ports;
-use crate::scratch::Folder;
+use crate::kit::{Folder, free_ports};
 
 /// A directory whose `.pid` files name nodes in the background, which end with it.
 struct Background(Folder);

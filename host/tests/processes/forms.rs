@@ -1,8 +1,6 @@
 //! The three ways to say which nodes a cluster has.
 
-use crate::process::{Process, free_ports};
-use crate::scratch::Scratch;
-use crate::trio::run;
+use crate::kit::{Process, Scratch, free_ports, run};
 
 const PROMPT: &str = "* Enter a command: ";
 

@@ -2,9 +2,7 @@
 
 use serde_json::Value;
 
-use crate::process::{Process, awaited, eventually};
-use crate::scratch::Folder;
-use crate::trio::{Trio, run, status_of};
+use crate::kit::{Folder, Process, Trio, awaited, eventually, run, status_of};
 
 /// Waits for a result with this exit status and this part in its text.
 #[track_caller]

@@ -18,9 +18,7 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::process::{CORACLE, PATIENCE, Process, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run};
+use crate::kit::{CORACLE, Ended, Folder, PATIENCE, Process, Trio, free_ports, run};
 
 /// Three nodes, and a directory for what `hold` tells `holds`.
 struct Locks {

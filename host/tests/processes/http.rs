@@ -4,8 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::examples::{page, run, steps, with_ports};
-use crate::process::free_ports;
-use crate::scratch::Folder;
+use crate::kit::{Folder, free_ports};
 
 /// Where Debian has packages for Node.js.
 const PACKAGES: &str = "NODE_PATH=/usr/share/nodejs";

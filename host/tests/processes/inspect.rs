@@ -7,8 +7,7 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-use crate::process::{Process, free_ports};
-use crate::scratch;
+use crate::kit::{self, Process, free_ports};
 
 const PROMPT: &str = "* Enter a command: ";
 const SEGMENT: &str = "log-00000001";
@@ -16,13 +15,13 @@ const SEGMENT: &str = "log-00000001";
 /// The directory of a node, in one that goes away with its guard.
 struct Folder {
     path: PathBuf,
-    _around: scratch::Folder,
+    _around: kit::Folder,
 }
 
 impl Folder {
     /// A directory that is not there.
     fn missing(name: &str) -> Self {
-        let around = scratch::Folder::new(&format!("inspect-{name}"));
+        let around = kit::Folder::new(&format!("inspect-{name}"));
         let path = Path::new(around.path()).canonicalize().unwrap().join("node");
         Self { path, _around: around }
     }

@@ -1,8 +1,6 @@
 //! `coracle is-leader` against real nodes.
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::Scratch;
-use crate::trio::run;
+use crate::kit::{Process, Scratch, eventually, free_ports, run};
 
 #[test]
 fn one_node_of_a_file_leads_and_the_others_do_not() {

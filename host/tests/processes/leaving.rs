@@ -2,8 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::Process;
-use crate::trio::{Trio, status};
+use crate::kit::{Process, Trio, status};
 
 fn signal(node: &Process, signal: Signal) {
     let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();

@@ -1,8 +1,6 @@
 //! What nodes say on standard error.
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::{Folder, Scratch};
-use crate::trio::{Trio, run, status, status_of};
+use crate::kit::{Folder, Process, Scratch, Trio, eventually, free_ports, run, status, status_of};
 
 /// What stands behind time and level in a line of the log; none if it has another form.
 fn said<'a>(line: &'a str, level: &str) -> Option<&'a str> {

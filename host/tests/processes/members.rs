@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::{Folder, Scratch};
-use crate::trio::{Ended, Trio, run, status, status_of};
+use crate::kit::{
+    Ended, Folder, Process, Scratch, Trio, eventually, free_ports, run, status, status_of,
+};
 
 fn ask(trio: &Trio, words: &[&str]) -> Ended {
     run(&[words, &["--servers", &trio.servers()]].concat())

@@ -2,9 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run, status};
+use crate::kit::{Ended, Folder, Process, Trio, eventually, free_ports, run, status};
 
 /// Nodes 1 to 3, which keep themselves in a folder, and addresses for 4 to 6.
 struct Lasting {

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-use crate::process::{Process, free_ports};
+use crate::kit::{Process, free_ports};
 use num_bigint::BigInt;
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -8,9 +8,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::examples::{page, pages_in, run as run_steps, shape, steps, with_ports};
-use crate::process::{CORACLE, Process, eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run, status};
+use crate::kit::{CORACLE, Ended, Folder, Process, Trio, eventually, free_ports, run, status};
 
 /// The pages with commands, all of which some test runs.
 const PAGES: [&str; 17] = [

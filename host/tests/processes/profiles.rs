@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::trio::{Trio, run, status_of};
+use crate::kit::{Trio, run, status_of};
 
 fn heartbeats(port: u16) -> u64 {
     let status = status_of(port);

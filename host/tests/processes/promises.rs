@@ -9,9 +9,7 @@ use std::thread;
 use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::{Folder, Scratch};
-use crate::trio::{run, status};
+use crate::kit::{Folder, Process, Scratch, eventually, free_ports, run, status};
 
 /// The files of one kind, by name.
 fn kept(folder: &str, ending: &str) -> Vec<PathBuf> {

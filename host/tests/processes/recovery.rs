@@ -3,8 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::process::{Process, eventually};
-use crate::trio::{Ended, Trio, run, status, status_of};
+use crate::kit::{Ended, Process, Trio, eventually, run, status, status_of};
 
 /// Long enough for many elections.
 const A_WHILE: Duration = Duration::from_secs(2);

@@ -1,7 +1,6 @@
 //! Nodes that come back with nothing stored, started again with the same arguments.
 
-use crate::process::{Process, eventually};
-use crate::trio::{Trio, status, status_of};
+use crate::kit::{Process, Trio, eventually, status, status_of};
 
 /// What a node's console says that it holds.
 fn value_at(trio: &mut Trio, place: usize) -> String {

@@ -4,9 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use crate::examples::page;
-use crate::process::{Process, free_ports};
-use crate::scratch::{Folder, Scratch};
-use crate::trio::{Ended, run};
+use crate::kit::{Ended, Folder, Process, Scratch, free_ports, run};
 
 /// What stands in the blocks of the page that are marked with this.
 #[track_caller]

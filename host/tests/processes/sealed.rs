@@ -6,9 +6,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, run};
+use crate::kit::{Ended, Folder, Process, eventually, free_ports, run};
 
 /// Three nodes, and the files of keys for them and for a client.
 struct Sealed {

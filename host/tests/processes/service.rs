@@ -12,9 +12,7 @@ use std::thread;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::process::{Process, awaited, eventually};
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run_in};
+use crate::kit::{Ended, Folder, Process, Trio, awaited, eventually, run_in};
 
 /// The configurations of the machines a and b.
 struct Pair {

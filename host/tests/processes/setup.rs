@@ -5,9 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 
-use crate::process::{Process, eventually, free_port};
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio};
+use crate::kit::{Ended, Folder, Process, Trio, eventually, free_port};
 
 /// A machine: a directory for its files, a port, and its node.
 struct Machine {
@@ -340,7 +338,7 @@ fn flags_and_the_environment_override_the_file() {
     assert_eq!(a.done(&["client", "--servers", &trio.servers(), "--raw", "get", "k"]), "elsewhere");
     let variables = [("CORACLE_CONFIG", path.as_str()), ("CORACLE_SERVERS", &trio.servers())];
     assert_eq!(
-        crate::trio::run_in(&["client", "--raw", "get", "k"], &variables).output,
+        crate::kit::run_in(&["client", "--raw", "get", "k"], &variables).output,
         "elsewhere"
     );
 

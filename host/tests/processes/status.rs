@@ -4,8 +4,7 @@ use std::net::UdpSocket;
 
 use serde_json::Value;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::trio::{Trio, run, status, status_of};
+use crate::kit::{Process, Trio, eventually, free_ports, run, status, status_of};
 
 #[test]
 fn a_leader_knows_how_far_each_follower_is() {

@@ -8,10 +8,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::process::{CORACLE, Process, eventually, free_ports};
+use crate::kit::{CORACLE, Ended, Folder, Process, Trio, eventually, free_ports, run};
 use crate::relay::Relay;
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run};
 
 /// A client that goes on while the test does other things.
 fn start(trio: &Trio, words: &[&str]) -> Process {

@@ -4,9 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use crate::process::{CORACLE, Process, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, Trio, run, run_in};
+use crate::kit::{CORACLE, Ended, Folder, Process, Trio, free_ports, run, run_in};
 
 fn shell(line: &str) -> Ended {
     let output = Command::new("sh").env("CORACLE", CORACLE).args(["-c", line]).output().unwrap();

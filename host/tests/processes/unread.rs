@@ -6,8 +6,7 @@ use std::thread;
 use rustix::io::ioctl_fionbio;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{Process, eventually, free_ports};
-use crate::trio::run;
+use crate::kit::{Process, eventually, free_ports, run};
 
 /// A pipe with room for nothing, and how many bytes it holds.
 pub fn full_pipe() -> (PipeReader, PipeWriter, usize) {

@@ -12,9 +12,7 @@ use rand_core::SeedableRng as _;
 use serde_json::Value;
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::process::{Process, awaited, eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{Ended, run, status_of};
+use crate::kit::{Ended, Folder, Process, awaited, eventually, free_ports, run, status_of};
 
 /// Nodes 1 and 2 with data, and node 3, which is a witness.
 pub struct Team {

@@ -8,7 +8,7 @@ use coracle::{Checksum, ClientId, ClusterId, Epoch};
 use coracle_udp::Client;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{PATIENCE, Process, free_ports};
+use crate::kit::{PATIENCE, Process, free_ports};
 
 #[test]
 fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {

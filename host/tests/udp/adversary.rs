@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::book::{Book, Until};
 use crate::cluster::{Cluster, NODES};
 use crate::flood::key_file;
-use crate::process::{CORACLE, PATIENCE, eventually};
+use crate::kit::{CORACLE, PATIENCE, eventually};
 
 /// Three nodes with a key that store everything, and what they store.
 struct Sealed {

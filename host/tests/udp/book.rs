@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use coracle_udp::{Client, Failure, History, Ledger};
 
 use crate::cluster::Cluster;
-use crate::process::PATIENCE;
+use crate::kit::PATIENCE;
 
 /// How long a read may take, and a write.
 pub const READ_LIMIT: Duration = Duration::from_secs(3);

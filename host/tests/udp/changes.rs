@@ -26,7 +26,7 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
         ..Faults::default()
     };
     let mut trio =
-        Cluster::start_with(7, &["0"; 3], CLIENTS, faults, crate::process::CORACLE, |place| {
+        Cluster::start_with(7, &["0"; 3], CLIENTS, faults, crate::kit::CORACLE, |place| {
             vec!["--data-dir".to_owned(), data(place)]
         });
     trio.leader(&NODES);
@@ -40,7 +40,7 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
         let wait_for = |more: usize| {
             let answered = || history.lock().unwrap().counts().iter().sum::<usize>();
             let goal = answered() + more;
-            assert!(crate::process::eventually(|| answered() >= goal), "the clients stand still");
+            assert!(crate::kit::eventually(|| answered() >= goal), "the clients stand still");
         };
         for _ in 0..3 {
             wait_for(20);

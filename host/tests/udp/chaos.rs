@@ -12,7 +12,7 @@ use std::time::Instant;
 use coracle_udp::{Client, Faults};
 
 use crate::cluster::{Cluster, NODES};
-use crate::process::{PATIENCE, eventually};
+use crate::kit::{PATIENCE, eventually};
 use disks::Disks;
 use troubles::Troubles;
 use work::{CLIENTS, Work};

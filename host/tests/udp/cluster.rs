@@ -10,7 +10,7 @@ use coracle_server::Keyring;
 use coracle_udp::{Client, Faults, Relay, Way};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::process::{CORACLE, PATIENCE, Process, free_port};
+use crate::kit::{CORACLE, PATIENCE, Process, free_port};
 
 /// The places among the ends of three nodes.
 pub const NODES: [usize; 3] = [0, 1, 2];

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use tempfile::TempDir;
 
-use crate::process::{Process, measured};
+use crate::kit::{Process, measured};
 
 /// A file with a new key, which goes with its directory.
 pub fn key_file() -> (TempDir, String) {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::process::CORACLE;
+use crate::kit::CORACLE;
 
 #[test]
 #[ignore = "needs root, ip, nft and Python: run tests/run namespaces"]

@@ -8,12 +8,11 @@ mod chaos;
 mod cluster;
 mod flood;
 mod hold;
+#[path = "../kit/mod.rs"]
+mod kit;
 mod loss;
 mod moving;
 mod namespace;
 mod narrow;
-#[allow(dead_code, reason = "it is shared with the other tests of processes")]
-#[path = "../processes/process.rs"]
-mod process;
 mod soak;
 mod upgrade;

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
+use crate::kit::{CORACLE, Process, eventually};
 use crate::namespace::{Namespace, run};
-use crate::process::{CORACLE, Process, eventually};
 
 /// Machines on one switch, each with an address and with names of its own.
 struct Machines {

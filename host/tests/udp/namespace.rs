@@ -10,7 +10,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::book::{Book, Until};
 use crate::cluster::{Cluster, NODES};
-use crate::process::PATIENCE;
+use crate::kit::PATIENCE;
 
 /// A network namespace with a loopback interface; it goes with its guard.
 pub struct Namespace {

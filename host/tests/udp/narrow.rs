@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use coracle_udp::{Faults, Way};
 
 use crate::cluster::{Cluster, NODES};
+use crate::kit::{CORACLE, PATIENCE, Process};
 use crate::namespace::{Namespace, run};
-use crate::process::{CORACLE, PATIENCE, Process};
 
 #[test]
 fn a_follower_that_gets_no_large_datagrams_catches_up_and_the_log_says_why() {

@@ -12,7 +12,7 @@ use coracle::NodeId;
 use coracle_udp::Faults;
 
 use crate::cluster::{Cluster, NODES};
-use crate::process::{CORACLE, PATIENCE, Process, eventually};
+use crate::kit::{CORACLE, PATIENCE, Process, eventually};
 use load::Load;
 use usage::Used;
 

@@ -7,7 +7,7 @@ use coracle_udp::Faults;
 
 use crate::book::{Book, Until};
 use crate::cluster::{Cluster, NODES};
-use crate::process::{CORACLE, Process, free_ports};
+use crate::kit::{CORACLE, Process, free_ports};
 
 #[test]
 #[ignore = "needs the program of an earlier version: run tests/run upgrade"]

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::watching::Watcher;
 use super::{put, transact};
-use crate::process::Process;
+use crate::kit::Process;
 use crate::web::{Nodes, ask, get};
 
 /// What a client keeps.

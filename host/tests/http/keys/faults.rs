@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::process::{PATIENCE, Process, eventually};
+use crate::kit::{PATIENCE, Process, eventually};
 use crate::web::{Answer, Nodes, ask, get};
 
 /// The place of the leader.

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use super::{put, threads, transact};
-use crate::process::{PATIENCE, eventually};
+use crate::kit::{PATIENCE, eventually};
 use crate::web::{Nodes, ask, get};
 
 /// A client that is told of changes.

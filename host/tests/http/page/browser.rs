@@ -6,7 +6,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::process::{PATIENCE, Process, eventually};
+use crate::kit::{PATIENCE, Process, eventually};
 
 /// A browser with one page.
 pub struct Browser {

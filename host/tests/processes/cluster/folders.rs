@@ -1,7 +1,7 @@
 //! Where the nodes of a cluster keep themselves.
 
 use super::*;
-use crate::scratch::Folder;
+use crate::kit::Folder;
 
 #[test]
 fn nodes_that_are_all_killed_go_on_with_what_was_committed() {

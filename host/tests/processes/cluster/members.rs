@@ -1,9 +1,7 @@
 //! Nodes that come and go at the prompt.
 
 use super::*;
-use crate::process::{eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{run, status};
+use crate::kit::{Folder, eventually, free_ports, run, status};
 
 /// The rows of `members`, without the version.
 fn members(cluster: &mut Process, count: usize) -> Vec<String> {

@@ -9,7 +9,7 @@ use std::thread;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
 use super::*;
-use crate::process::awaited;
+use crate::kit::awaited;
 
 const INTERRUPT: &str = "\x03";
 const END: &str = "\x04";

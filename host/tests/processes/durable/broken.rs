@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{Cluster, signal};
-use crate::process::Process;
+use crate::kit::Process;
 
 /// What `strace` makes of the syncs of files of a process; it goes with its guard.
 ///
@@ -30,7 +30,7 @@ fn inject_into(id: u32, calls: &str, what: &str) -> Option<Process> {
     let mut strace = Process::start_program("strace", &arguments);
     let is_decided =
         |strace: &mut Process| strace.errors().contains(" attached") || !strace.is_running();
-    assert!(crate::process::eventually(|| is_decided(&mut strace)), "{}", strace.errors());
+    assert!(crate::kit::eventually(|| is_decided(&mut strace)), "{}", strace.errors());
     if strace.errors().contains("not permitted") {
         println!("skipped: {}", strace.errors());
         return None;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use rustix::process::Signal;
 
 use super::{Cluster, signal};
-use crate::process::{Process, free_ports};
+use crate::kit::{Process, free_ports};
 
 const NAME: &str = "log-00000001";
 

@@ -1,7 +1,7 @@
 //! The first start of nodes with directories, without one of them.
 
 use super::Cluster;
-use crate::process::Process;
+use crate::kit::Process;
 
 #[test]
 fn a_node_that_is_in_a_cluster_says_that_its_first_start_is_over() {

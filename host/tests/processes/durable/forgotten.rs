@@ -1,8 +1,7 @@
 //! A member that is started without its `--data-dir`.
 
 use super::Cluster;
-use crate::process::Process;
-use crate::trio::run;
+use crate::kit::{Process, run};
 
 #[test]
 fn an_operator_may_have_it_taken_in_without() {

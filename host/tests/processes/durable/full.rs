@@ -6,8 +6,7 @@ use std::process::Command;
 use std::thread;
 
 use super::Cluster;
-use crate::process::{awaited, eventually};
-use crate::trio::{Ended, run};
+use crate::kit::{Ended, awaited, eventually, run};
 
 /// A file system in memory; it goes with its guard.
 struct Mount(PathBuf);

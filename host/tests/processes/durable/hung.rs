@@ -8,8 +8,7 @@ use std::thread;
 use rustix::process::Signal;
 
 use super::{Cluster, signal};
-use crate::process::eventually;
-use crate::trio::run;
+use crate::kit::{eventually, run};
 
 /// A file system in a file, whose writes can be made to hang. It goes with its guard.
 struct Volume(PathBuf);

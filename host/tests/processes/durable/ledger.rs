@@ -10,8 +10,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::Cluster;
-use crate::process::eventually;
-use crate::trio::run;
+use crate::kit::{eventually, run};
 
 /// What is known of each operation, by its number.
 struct Ledger {

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde_json::Value;
 
 use super::Cluster;
-use crate::trio::run;
+use crate::kit::run;
 
 #[test]
 fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {

@@ -8,8 +8,7 @@ use coracle_disk::{Batch, Directory, Medium, Options, Recovered};
 use serde_json::Value;
 
 use super::Cluster;
-use crate::process::{Process, eventually};
-use crate::trio::{Ended, run};
+use crate::kit::{Ended, Process, eventually, run};
 
 impl Cluster {
     /// Three nodes with a value, of which only the last one's directory is left. None runs.

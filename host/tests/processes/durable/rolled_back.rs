@@ -4,9 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::Cluster;
-use crate::process::{Process, eventually, free_port};
-use crate::scratch::Folder;
-use crate::trio::status;
+use crate::kit::{Folder, Process, eventually, free_port, status};
 
 #[test]
 fn a_clone_of_a_follower_loses_its_identity_even_in_an_idle_cluster() {

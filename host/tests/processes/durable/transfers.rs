@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use super::Cluster;
-use crate::process::eventually;
+use crate::kit::eventually;
 
 impl Cluster {
     /// Node 3 is down, and lacks more than any log holds.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Cluster;
-use crate::process::eventually;
+use crate::kit::eventually;
 
 /// Section 5.4.1: a voter refuses a candidate that lacks entries, and its log says so.
 #[test]

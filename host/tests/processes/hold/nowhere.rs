@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use super::{Locks, signal};
 use crate::examples::page;
-use crate::process::{Process, eventually};
+use crate::kit::{Process, eventually};
 use crate::unread::full_pipe;
 
 #[test]

@@ -4,9 +4,7 @@ use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
-use crate::process::{Process, eventually, free_ports};
-use crate::scratch::Folder;
-use crate::trio::{self, Trio, run, status_of};
+use crate::kit::{self, Folder, Process, Trio, eventually, free_ports, run, status_of};
 use crate::witness::Team;
 
 /// Starts `hold` with a directory of its own.
@@ -114,7 +112,7 @@ fn clients_keep_working_when_the_key_is_replaced() {
     let new = run(&["key", "new", "--replacing", &file]).output;
     let ports: [u16; 3] = free_ports();
     let nodes = [0, 1, 2].map(|place| {
-        Process::start(&trio::arguments(ports, place, &["--key-file", &file, "--log", "info"]))
+        Process::start(&kit::arguments(ports, place, &["--key-file", &file, "--log", "info"]))
     });
     let servers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
     let options = ["--servers", &servers, "--key-file", &file];
@@ -136,7 +134,7 @@ fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
     let data = |port: u16| format!("{}/{port}", folder.path());
     let ports: [u16; 3] = free_ports();
     let nodes = [0, 1, 2].map(|place| {
-        Process::start(&trio::arguments(ports, place, &["--data-dir", &data(ports[place])]))
+        Process::start(&kit::arguments(ports, place, &["--data-dir", &data(ports[place])]))
     });
     let mut trio = Trio { ports, nodes };
     trio.leader_of(3);

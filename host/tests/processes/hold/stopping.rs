@@ -8,8 +8,7 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use super::{Locks, signal};
-use crate::process::{CORACLE, PATIENCE, Process};
-use crate::trio::run_in;
+use crate::kit::{CORACLE, PATIENCE, Process, run_in};
 
 /// With and without a namespace.
 const REACHES: [&[&str]; 2] = [&[], &["--no-namespace"]];

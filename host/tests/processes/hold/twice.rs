@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::Signal;
 
 use super::{Locks, child, exists, guard, signal};
-use crate::process::{CORACLE, Process, eventually};
+use crate::kit::{CORACLE, Process, eventually};
 
 /// Ignores SIGTERM, and prints the id of a grandchild in another session.
 const STUBBORN: &str =

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::disks::Disks;
 use crate::cluster::{Cluster, NODES};
-use crate::process::Process;
+use crate::kit::Process;
 
 /// Who is a member, or on the way.
 pub struct Members {

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use super::disks::Disks;
 use super::members::{Change, Members};
 use crate::cluster::Cluster;
-use crate::process::eventually;
+use crate::kit::eventually;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trouble {

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use super::super::{Locks, exists, guard, signal};
 use super::{done, output};
-use crate::process::{Process, eventually};
+use crate::kit::{Process, eventually};
 
 /// A database whose TLS key belongs to root, as Debian's does.
 struct Database {

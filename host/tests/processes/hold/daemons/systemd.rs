@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use super::super::{Locks, child, signal};
 use super::{done, output};
 use crate::examples::page;
-use crate::process::{CORACLE, Process, awaited, eventually};
+use crate::kit::{CORACLE, Process, awaited, eventually};
 
 /// A service manager that knows only the test's units.
 struct Systemd {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::process::{Process, awaited, eventually, free_ports};
+use super::{Process, awaited, eventually, free_ports};
 
 /// Three nodes on this machine, with their ports as their ids.
 pub struct Trio {

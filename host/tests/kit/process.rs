@@ -1,20 +1,16 @@
 //! Real processes under test: each has its lines collected, and ends with its guard.
 
-use std::collections::BTreeSet;
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, UdpSocket};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// How long anything may take. Nothing comes near it unless it hangs.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+use super::{PATIENCE, awaited, eventually};
 
 /// Today's program.
 pub const CORACLE: &str = env!("CARGO_BIN_EXE_coracle");
@@ -227,86 +223,6 @@ impl Drop for Process {
         }
     }
 }
-
-/// Whether this holds before patience ends.
-pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        if holds() {
-            return true;
-        }
-        thread::sleep(Duration::from_millis(2));
-    }
-    holds()
-}
-
-/// What this finds before patience ends.
-pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
-    let mut found = None;
-    eventually(|| {
-        found = find();
-        found.is_some()
-    });
-    found
-}
-
-/// Ports that were free a moment ago, in ascending order.
-pub fn free_ports<const N: usize>() -> [u16; N] {
-    let mut ports = [(); N].map(|()| free_port());
-    ports.sort_unstable();
-    ports
-}
-
-/// A port that was free a moment ago, for datagrams and for connections. The system gives it to no client: these
-/// have ports above, and tests have thousands of them. No other test gets it, in this process or another.
-pub fn free_port() -> u16 {
-    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    loop {
-        let random = RandomState::new().build_hasher().finish() % u64::from(MOST_PORTS);
-        let port = FIRST_PORT + u16::try_from(random).unwrap();
-        // A port is reserved before it is probed: the probe could make its owner's bind fail.
-        let is_free = GIVEN.lock().unwrap().insert(port)
-            && reserve(port)
-            && UdpSocket::bind(("127.0.0.1", port)).is_ok()
-            && TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if is_free {
-            return port;
-        }
-    }
-}
-
-/// Reserves a port against other test processes until this one ends, by locking one byte of a shared file.
-/// A port is unbound before its node starts and while the node is down, so binding alone cannot tell.
-#[cfg(target_os = "linux")]
-fn reserve(port: u16) -> bool {
-    use std::fs::File;
-    use std::sync::LazyLock;
-
-    use nix::errno::Errno;
-    use nix::fcntl::{FcntlArg, fcntl};
-    use nix::libc::{F_WRLCK, SEEK_SET, flock};
-
-    static PORTS: LazyLock<File> = LazyLock::new(|| {
-        let path =
-            std::env::temp_dir().join(format!("coracle-test-ports-{}", nix::unistd::geteuid()));
-        File::options().create(true).append(true).open(path).unwrap()
-    });
-    let (l_type, l_whence) = (F_WRLCK.try_into().unwrap(), SEEK_SET.try_into().unwrap());
-    let lock = flock { l_type, l_whence, l_start: port.into(), l_len: 1, l_pid: 0 };
-    match fcntl(&*PORTS, FcntlArg::F_SETLK(&lock)) {
-        Ok(_) => true,
-        Err(Errno::EACCES | Errno::EAGAIN) => false,
-        Err(error) => panic!("cannot reserve port {port}: {error}"),
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn reserve(_: u16) -> bool {
-    true
-}
-
-const FIRST_PORT: u16 = 11_000;
-const MOST_PORTS: u16 = 21_000;
 
 /// Runs `coracle bench` to success, and returns its JSON report.
 pub fn measured(arguments: &[&str]) -> Value {

@@ -1,0 +1,14 @@
+//! The test kit that all suites of real processes share.
+#![allow(dead_code, unused_imports, reason = "no suite uses all of it")]
+
+mod cluster;
+mod files;
+mod ports;
+mod process;
+mod waiting;
+
+pub use cluster::*;
+pub use files::*;
+pub use ports::*;
+pub use process::*;
+pub use waiting::*;

@@ -1,0 +1,64 @@
+//! Loopback ports that no other test uses.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::net::{TcpListener, UdpSocket};
+use std::sync::Mutex;
+
+/// Ports that were free a moment ago, in ascending order.
+pub fn free_ports<const N: usize>() -> [u16; N] {
+    let mut ports = [(); N].map(|()| free_port());
+    ports.sort_unstable();
+    ports
+}
+
+/// A port that was free a moment ago, for datagrams and for connections. The system gives it to no client: these
+/// have ports above, and tests have thousands of them. No other test gets it, in this process or another.
+pub fn free_port() -> u16 {
+    static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        let random = RandomState::new().build_hasher().finish() % u64::from(MOST_PORTS);
+        let port = FIRST_PORT + u16::try_from(random).unwrap();
+        // A port is reserved before it is probed: the probe could make its owner's bind fail.
+        let is_free = GIVEN.lock().unwrap().insert(port)
+            && reserve(port)
+            && UdpSocket::bind(("127.0.0.1", port)).is_ok()
+            && TcpListener::bind(("127.0.0.1", port)).is_ok();
+        if is_free {
+            return port;
+        }
+    }
+}
+
+/// Reserves a port against other test processes until this one ends, by locking one byte of a shared file.
+/// A port is unbound before its node starts and while the node is down, so binding alone cannot tell.
+#[cfg(target_os = "linux")]
+fn reserve(port: u16) -> bool {
+    use std::fs::File;
+    use std::sync::LazyLock;
+
+    use nix::errno::Errno;
+    use nix::fcntl::{FcntlArg, fcntl};
+    use nix::libc::{F_WRLCK, SEEK_SET, flock};
+
+    static PORTS: LazyLock<File> = LazyLock::new(|| {
+        let path =
+            std::env::temp_dir().join(format!("coracle-test-ports-{}", nix::unistd::geteuid()));
+        File::options().create(true).append(true).open(path).unwrap()
+    });
+    let (l_type, l_whence) = (F_WRLCK.try_into().unwrap(), SEEK_SET.try_into().unwrap());
+    let lock = flock { l_type, l_whence, l_start: port.into(), l_len: 1, l_pid: 0 };
+    match fcntl(&*PORTS, FcntlArg::F_SETLK(&lock)) {
+        Ok(_) => true,
+        Err(Errno::EACCES | Errno::EAGAIN) => false,
+        Err(error) => panic!("cannot reserve port {port}: {error}"),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn reserve(_: u16) -> bool {
+    true
+}
+
+const FIRST_PORT: u16 = 11_000;
+const MOST_PORTS: u16 = 21_000;
