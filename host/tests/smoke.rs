@@ -2,16 +2,7 @@
 
 mod kit;
 
-use kit::{Process, free_port};
-
-/// Runs a client to its end, and returns its output.
-#[track_caller]
-fn client(server: &str, words: &[&str]) -> String {
-    let options = ["client", "--timeout", "20s", "--servers", server];
-    let mut client = Process::start(&[&options, words].concat());
-    assert!(client.status().success(), "{words:?}: {}", client.errors());
-    client.rest()
-}
+use kit::{Cluster, Process, free_port};
 
 /// Sends a line to a prompt, and checks how the answer starts.
 #[track_caller]
@@ -36,21 +27,11 @@ fn a_cluster_keeps_its_value_when_the_leader_is_killed() {
 
 #[test]
 fn a_durable_node_keeps_its_keys_when_it_is_killed() {
-    let folder = tempfile::TempDir::new().unwrap();
-    let data = folder.path().join("node");
-    let (data, server) = (data.to_str().unwrap(), format!("127.0.0.1:{}", free_port()));
-    let start = || {
-        let node = Process::start(&["node", "--id", "1", "--listen", &server, "--data-dir", data]);
-        // A client gives up early on an address where nothing listens.
-        let answers = || Process::start(&["status", "--server", &server]).status().success();
-        assert!(kit::eventually(answers), "{}", node.errors());
-        node
-    };
-    let mut node = start();
-    client(&server, &["set", "colour", "blue"]);
-    node.kill();
-    let _node = start();
-    assert_eq!(client(&server, &["get", "colour"]), "colour = blue\n");
+    let mut cluster = Cluster::of(1).durable().form();
+    cluster.done(&["set", "colour", "blue"]);
+    cluster[0].kill();
+    cluster.start(0);
+    assert_eq!(cluster.client(&["get", "colour"]).success(), "colour = blue\n");
 }
 
 #[test]

@@ -14,8 +14,8 @@ use coracle_server::Session;
 use coracle_store::{Change, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::kit::{CORACLE, PATIENCE, Process, eventually, free_ports};
-use crate::web::{Nodes, ask, get};
+use crate::kit::{CORACLE, Cluster, PATIENCE, Process, eventually, free_ports};
+use crate::web::{ask, get};
 
 /// Half of a thousand connections are idle or send a byte a second, and half of them ask all the time.
 #[test]
@@ -23,8 +23,8 @@ fn a_thousand_connections_hold_up_nobody() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let enough = maximum.map_or(4096, |maximum| maximum.min(4096));
     setrlimit(Resource::Nofile, Rlimit { current: Some(enough), maximum }).unwrap();
-    let nodes = Nodes::start(3, &[]);
-    let (at, id) = (nodes.web[0], nodes.processes[0].id());
+    let nodes = Cluster::of(3).serve();
+    let (at, id) = (nodes.web[0], nodes[0].id());
     let mut client = client(&nodes);
     let (before, memory_before) = (latency(&mut client), memory(id));
     let mut connections: Vec<_> =
@@ -80,13 +80,14 @@ fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
     write(&keys, "plain", 0o600);
     write(&tokens, "first-first-first", 0o600);
     let [key_file, token_file] = [&keys, &tokens].map(|path| path.to_str().unwrap());
-    let nodes = Nodes::start(1, &["--key-file", key_file, "--http-token-file", token_file]);
+    let nodes =
+        Cluster::of(1).with(&["--key-file", key_file, "--http-token-file", token_file]).serve();
     let with = |token: &str, path: &str| {
         let header = format!("authorization: Bearer {token}");
         ask(nodes.web[0], &format!("GET {path}"), &[&header], &[])
     };
     let warns = |text: &str| {
-        let server = nodes.addresses[0].to_string();
+        let server = nodes.server(0);
         let status = Command::new(CORACLE).args(["status", "--server", &server]).output().unwrap();
         String::from_utf8(status.stdout).unwrap().contains(text)
     };
@@ -106,9 +107,10 @@ fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
     assert_eq!(with("first-first-first", "/metrics").status, 401);
 }
 
-fn client(nodes: &Nodes) -> Client {
+fn client(nodes: &Cluster) -> Client {
     let server = |address: &SocketAddr| Server { address: *address, id: None };
-    let servers: Vec<_> = nodes.addresses.iter().map(server).collect();
+    let servers: Vec<_> =
+        (0..nodes.ports.len()).map(|place| server(&nodes.address(place))).collect();
     Client::new(Session::new(&servers).unwrap())
 }
 
@@ -226,7 +228,7 @@ fn a_node_with_a_key_wants_the_token_that_is_made_of_it() {
     fs::write(&file, key(&["new"])).unwrap();
     Command::new("chmod").arg("600").arg(&file).status().unwrap();
     let file = file.to_str().unwrap();
-    let nodes = Nodes::start(1, &["--key-file", file]);
+    let nodes = Cluster::of(1).with(&["--key-file", file]).serve();
     let refused = get(nodes.web[0], "/v1/kv/a");
     assert_eq!(refused.status, 401);
     assert_eq!(refused.header("www-authenticate"), Some("Bearer realm=\"coracle\""));

@@ -13,8 +13,8 @@ use coracle_http::{Backend, Gateway, Settings};
 use coracle_server::Session;
 use serde_json::{Value, json};
 
-use crate::kit::{CORACLE, eventually};
-use crate::web::{Nodes, ask, get};
+use crate::kit::{CORACLE, Cluster, eventually};
+use crate::web::{ask, get};
 
 /// The answer to a probe.
 fn probe(at: SocketAddr, path: &str) -> (u16, String) {
@@ -30,14 +30,14 @@ fn printed(words: &[&str], at: SocketAddr) -> Value {
 
 #[test]
 fn a_node_is_ready_while_it_has_a_leader_and_answers_without_one() {
-    let mut nodes = Nodes::start(3, &[]);
+    let mut nodes = Cluster::of(3).serve();
     let (id, at) = (1, nodes.web[0]);
     assert_eq!(probe(at, "/health"), (200, format!("node {id} answers\n")));
     assert!(eventually(|| probe(at, "/ready").0 == 200));
     let (_, line) = probe(at, "/ready");
     assert!(line.starts_with("node 1 leads in term ") || line.starts_with("node 1 follows node "));
-    nodes.processes[1].kill();
-    nodes.processes[2].kill();
+    nodes[1].kill();
+    nodes[2].kill();
     let waits = (503, "node 1 knows no leader\n".to_owned());
     assert!(eventually(|| probe(at, "/ready") == waits));
     assert_eq!(probe(at, "/health").0, 200, "it would not help to restart it");
@@ -46,17 +46,17 @@ fn a_node_is_ready_while_it_has_a_leader_and_answers_without_one() {
 
 #[test]
 fn the_status_and_the_members_are_those_of_the_command_line() {
-    let nodes = Nodes::start(3, &[]);
-    for (web, udp) in nodes.web.iter().zip(&nodes.addresses) {
+    let nodes = Cluster::of(3).serve();
+    for (web, udp) in nodes.web.iter().zip((0..3).map(|place| nodes.address(place))) {
         assert!(eventually(|| probe(*web, "/ready").0 == 200));
         // The counters go on meanwhile.
         let names =
             |object: &Value| object.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
         let (asked, status) =
-            (get(*web, "/v1/status").json(), printed(&["status", "--json", "--server"], *udp));
+            (get(*web, "/v1/status").json(), printed(&["status", "--json", "--server"], udp));
         assert_eq!(names(&asked), names(&status));
         assert_eq!((&asked["id"], &asked["epoch"]), (&status["id"], &status["epoch"]));
-        let members = printed(&["member", "list", "--json", "--servers"], *udp);
+        let members = printed(&["member", "list", "--json", "--servers"], udp);
         assert_eq!(get(*web, "/v1/members").json(), members);
     }
 }
@@ -87,7 +87,7 @@ fn value<'a>(page: &'a str, metric: &str) -> Option<&'a str> {
 
 #[test]
 fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Cluster::of(3).serve();
     let page = metrics_of_a_leader(&nodes);
     assert_eq!(value(&page, "coracle_node_answers"), Some("1"));
     assert_eq!(value(&page, "coracle_members"), Some("3"));
@@ -114,7 +114,7 @@ fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
 
 #[test]
 fn the_leader_alone_reports_how_full_the_store_is() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Cluster::of(3).serve();
     assert_eq!(ask(nodes.web[0], "PUT /v1/kv/a", &[], &[b'x'; 995]).status, 200);
     assert_eq!(ask(nodes.web[0], "POST /v1/leases?ttl=1h", &[], b"").status, 200);
     let page = metrics_of_a_leader(&nodes);
@@ -125,7 +125,7 @@ fn the_leader_alone_reports_how_full_the_store_is() {
     assert!(eventually(|| nodes.web.iter().filter(reports).count() == 1));
 }
 
-fn metrics_of_a_leader(nodes: &Nodes) -> String {
+fn metrics_of_a_leader(nodes: &Cluster) -> String {
     let mut leader = None;
     assert!(eventually(|| {
         let pages = nodes.web.iter().map(|at| get(*at, "/metrics").text().to_owned());
@@ -139,7 +139,7 @@ fn metrics_of_a_leader(nodes: &Nodes) -> String {
 #[test]
 #[ignore = "needs promtool: run tests/run http"]
 fn prometheus_likes_the_metrics_the_alerts_and_the_configuration_of_the_page() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Cluster::of(3).serve();
     promtool(&["check", "metrics"], &metrics_of_a_leader(&nodes));
     promtool(&["check", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/http/alerts.yml")], "");
     // Each alert has what sets it off there.

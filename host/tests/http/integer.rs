@@ -1,67 +1,43 @@
 //! The exercise's node that speaks HTTP, as its users' scripts run it.
 
 use std::io::Write as _;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
-
-use crate::kit::{CORACLE, Process, eventually, free_ports};
+use crate::kit::{CORACLE, Cluster, Process, Signal, eventually, free_ports};
 use crate::web::{Answer, ask, get};
 
-/// Three nodes on one machine.
-struct Trio {
-    nodes: Vec<Process>,
-    web: Vec<SocketAddr>,
-    commands: Vec<String>,
+/// Starts three nodes with these initial values.
+fn start(inits: [&str; 3]) -> Cluster {
+    let mut trio = Cluster::of(3).legacy().http();
+    start_in_shells(&mut trio, inits);
+    trio
 }
 
-impl Trio {
-    /// Starts them with these initial values, and waits until they have a leader. A script may leave a node no
-    /// standard input, or close it.
-    fn start(inits: [&str; 3]) -> Self {
-        let raft = free_ports::<3>();
-        let web: Vec<_> =
-            free_ports::<3>().map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port))).into();
-        let command = |place: usize| {
-            let (port, init, input) =
-                (web[place].port(), inits[place], ["</dev/null", "<&-", ""][place]);
-            let [own, one, two] = [0, 1, 2].map(|more| raft[(place + more) % 3]);
-            let ports = [
-                format!("-p {port} -m {own} -o {one} {two}"),
-                format!(
-                    "--my_http_port {port} --my_raft_port {own} --others_raft_port {one} {two}"
-                ),
-            ];
-            format!("exec {CORACLE} node -i {init} {} {input}", ports[place % 2])
-        };
-        let commands: Vec<_> = (0..3).map(command).collect();
-        let mut nodes: Vec<_> = commands.iter().map(|command| shell(command)).collect();
-        // Nobody types anything there.
-        nodes[2].end_input();
-        let trio = Self { nodes, web, commands };
-        assert!(eventually(|| trio
-            .web
-            .iter()
-            .all(|at| { TcpStream::connect(at).is_ok() && get(*at, "/get").status == 200 })));
-        trio
+/// Starts the nodes as scripts do, with an empty or closed standard input, and waits for a leader.
+fn start_in_shells(trio: &mut Cluster, inits: [&str; 3]) {
+    for (place, init) in inits.into_iter().enumerate() {
+        let (port, input) = (trio.web[place].port(), ["</dev/null", "<&-", ""][place]);
+        let [own, one, two] = [0, 1, 2].map(|more| trio.ports[(place + more) % 3]);
+        let ports = [
+            format!("-p {port} -m {own} -o {one} {two}"),
+            format!("--my_http_port {port} --my_raft_port {own} --others_raft_port {one} {two}"),
+        ];
+        let command = format!("exec {CORACLE} node -i {init} {} {input}", ports[place % 2]);
+        trio.adopt(place, Process::start_program("sh", &["-c", &command]));
     }
-
-    fn post(&self, place: usize, verb: &str, form: &str) -> Answer {
-        post(self.web[place], verb, form)
-    }
-
-    fn value(&self, place: usize) -> String {
-        let answer = get(self.web[place], "/get");
-        assert_eq!(answer.status, 200, "{answer:?}");
-        answer.text().to_owned()
+    trio[2].end_input();
+    for at in &trio.web {
+        assert!(eventually(|| TcpStream::connect(at).is_ok() && get(*at, "/get").status == 200));
     }
 }
 
-fn shell(command: &str) -> Process {
-    Process::start_program("sh", &["-c", command])
+fn value(at: SocketAddr) -> String {
+    let answer = get(at, "/get");
+    assert_eq!(answer.status, 200, "{answer:?}");
+    answer.text().to_owned()
 }
 
 fn post(at: SocketAddr, verb: &str, form: &str) -> Answer {
@@ -77,25 +53,25 @@ fn curl(words: &[&str]) -> String {
 
 #[test]
 fn each_node_applies_all_commands_to_its_own_initial_value() {
-    let trio = Trio::start(["0", "4", "0"]);
+    let trio = start(["0", "4", "0"]);
     let url =
         |place: usize, path: &str| format!("http://localhost:{}{path}", trio.web[place].port());
     assert_eq!(curl(&["-d", "value=10", &url(0, "/add")]), "commited 200");
     assert_eq!(curl(&["-F", "value=-5", &url(1, "/add")]), "commited 200");
-    assert_eq!(trio.post(2, "sub", "value=-1").text(), "commited");
-    assert_eq!([0, 1, 2].map(|place| trio.value(place)), ["6", "10", "6"]);
+    assert_eq!(post(trio.web[2], "sub", "value=-1").text(), "commited");
+    assert_eq!([0, 1, 2].map(|place| value(trio.web[place])), ["6", "10", "6"]);
     assert_eq!(curl(&[&url(1, "/get")]), "10 200");
     // 2 to the 4,000th, and exactly.
     let power = "1".to_owned() + &"0".repeat(600);
-    assert_eq!(trio.post(0, "mul", &format!("value={power}")).status, 200);
-    assert_eq!(trio.value(1), format!("10{}", "0".repeat(600)));
-    assert_eq!(trio.post(0, "mul", "value=0").status, 200);
-    assert_eq!([0, 1, 2].map(|place| trio.value(place)), ["0", "0", "0"]);
+    assert_eq!(post(trio.web[0], "mul", &format!("value={power}")).status, 200);
+    assert_eq!(value(trio.web[1]), format!("10{}", "0".repeat(600)));
+    assert_eq!(post(trio.web[0], "mul", "value=0").status, 200);
+    assert_eq!([0, 1, 2].map(|place| value(trio.web[place])), ["0", "0", "0"]);
 }
 
 #[test]
 fn what_is_wrong_has_the_status_that_scripts_expect_and_changes_nothing() {
-    let mut trio = Trio::start(["7", "7", "7"]);
+    let mut trio = start(["7", "7", "7"]);
     for (form, status) in [
         ("", 400),
         ("values=1", 400),
@@ -105,19 +81,19 @@ fn what_is_wrong_has_the_status_that_scripts_expect_and_changes_nothing() {
         ("value=1+2", 500),
         ("value=1%0Aadd+2", 500),
     ] {
-        assert_eq!(trio.post(0, "add", form).status, status, "{form}");
+        assert_eq!(post(trio.web[0], "add", form).status, status, "{form}");
     }
     let huge = format!("value={}", "9".repeat(1300));
-    assert_eq!(trio.post(0, "mul", &huge).status, 500, "it has more than 4096 bits");
+    assert_eq!(post(trio.web[0], "mul", &huge).status, 500, "it has more than 4096 bits");
     for path in ["/add", "/sub", "/mul"] {
         assert_eq!(get(trio.web[0], path).status, 405);
     }
-    assert_eq!(trio.post(0, "get", "value=1").status, 405);
+    assert_eq!(post(trio.web[0], "get", "value=1").status, 405);
     let kind = "content-type: application/x-www-form-urlencoded";
     let foreign = [kind, "origin: http://another.example"];
     assert_eq!(ask(trio.web[0], "POST /add", &foreign, b"value=1").status, 403, "another site");
     assert_eq!(get(trio.web[0], "/nothing").status, 404);
-    assert_eq!(trio.value(0), "7");
+    assert_eq!(value(trio.web[0]), "7");
     let status = get(trio.web[0], "/get_status");
     assert!(
         status.status == 200 && status.text().contains("\ncondition     ready\n"),
@@ -126,15 +102,15 @@ fn what_is_wrong_has_the_status_that_scripts_expect_and_changes_nothing() {
     let page = get(trio.web[0], "/");
     assert!(page.header("content-type").unwrap().starts_with("text/html"));
     assert!(page.text().contains("fetch(\"/get\")"));
-    assert!(trio.nodes.iter_mut().all(Process::is_running), "their standard input has ended");
+    assert!((0..3).all(|place| trio[place].is_running()), "their standard input has ended");
 }
 
 #[test]
 fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a_node_at_once() {
-    let mut trio = Trio::start(["1", "2", "3"]);
-    assert_eq!(trio.post(0, "add", "value=1").status, 200);
-    trio.nodes[1].kill();
-    trio.nodes[2].kill();
+    let mut trio = start(["1", "2", "3"]);
+    assert_eq!(post(trio.web[0], "add", "value=1").status, 200);
+    trio[1].kill();
+    trio[2].kill();
     let at = trio.web[0];
     let timed = |ask: &dyn Fn() -> Answer| {
         let begun = Instant::now();
@@ -155,7 +131,7 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
     });
     let ended = |node: &mut Process| {
         let begun = Instant::now();
-        kill_process(Pid::from_raw(node.id().cast_signed()).unwrap(), Signal::TERM).unwrap();
+        node.signal(Signal::TERM);
         assert!(node.status().success());
         begun.elapsed()
     };
@@ -163,12 +139,11 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
     let mut waits = TcpStream::connect(at).unwrap();
     waits.write_all(b"GET /get HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
     thread::sleep(Duration::from_millis(100));
-    let elapsed = ended(&mut trio.nodes[0]);
+    let elapsed = ended(&mut trio[0]);
     assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
     // The same command starts it again, at the same ports.
-    trio.nodes = trio.commands.iter().map(|command| shell(command)).collect();
-    assert!(eventually(|| TcpStream::connect(at).is_ok() && get(at, "/get").status == 200));
-    assert_eq!(trio.value(0), "1");
+    start_in_shells(&mut trio, ["1", "2", "3"]);
+    assert_eq!(value(trio.web[0]), "1");
 }
 
 #[test]

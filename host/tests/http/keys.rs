@@ -8,19 +8,17 @@ mod watching;
 
 use serde_json::{Value, json};
 
-use crate::kit::Process;
-use crate::web::{Answer, Nodes, ask, get};
+use crate::kit::{self, Cluster, Process};
+use crate::web::{Answer, ask, get};
 pub use watching::Watcher;
 
 /// What `coracle client` prints, a value a line.
-fn client(nodes: &Nodes, words: &[&str]) -> Vec<Value> {
-    let servers = nodes.addresses[0].to_string();
-    let mut client = Process::start(&[&["client", "--servers", &servers], words].concat());
-    let printed = client.rest();
+fn client(nodes: &Cluster, words: &[&str]) -> Vec<Value> {
+    let printed = kit::client(&nodes.server(0), words).output;
     printed.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-fn put(nodes: &Nodes, path: &str, value: &[u8]) -> Answer {
+fn put(nodes: &Cluster, path: &str, value: &[u8]) -> Answer {
     ask(nodes.web[0], &format!("PUT {path}"), &[], value)
 }
 
@@ -44,7 +42,7 @@ fn version(answer: &Answer) -> u64 {
 
 #[test]
 fn every_node_says_that_a_key_is_not_set() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Cluster::of(3).serve();
     for at in &nodes.web {
         let answer = get(*at, "/v1/kv/a%2Fb");
         assert_eq!((answer.status, answer.json()), (404, json!({ "error": "the key is not set" })));
@@ -53,7 +51,7 @@ fn every_node_says_that_a_key_is_not_set() {
 
 #[test]
 fn a_key_is_set_read_and_deleted() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let set = put(&nodes, "/v1/kv/a/b?ttl=1h", b"<script>");
     version(&set);
@@ -89,7 +87,7 @@ fn a_key_is_set_read_and_deleted() {
 
 #[test]
 fn keys_and_values_are_any_bytes() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let long: Vec<u8> =
         (0..1_u32 << 20).map(|at| at.to_le_bytes()[usize::from(at % 2 == 0)]).collect();
     let long_key = "k".repeat(512);
@@ -127,7 +125,7 @@ fn keys_and_values_are_any_bytes() {
 
 #[test]
 fn a_change_depends_on_what_is_there() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let first = version(&put(&nodes, "/v1/kv/owner?if-absent", b"ann"));
     let refused = put(&nodes, "/v1/kv/owner?if-absent", b"bob");
@@ -166,13 +164,13 @@ fn a_change_depends_on_what_is_there() {
 }
 
 /// Has operations done at once.
-fn transact(nodes: &Nodes, lines: &Value) -> Answer {
+fn transact(nodes: &Cluster, lines: &Value) -> Answer {
     ask(nodes.web[0], "POST /v1/txn", &[], lines.to_string().as_bytes())
 }
 
 #[test]
 fn several_changes_happen_at_once_or_not_at_all() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let done = transact(
         &nodes,
         &json!([
@@ -207,8 +205,8 @@ fn several_changes_happen_at_once_or_not_at_all() {
 #[test]
 fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() {
     // A witness uses sessions.
-    let nodes = Nodes::with_witness();
-    for at in nodes.web {
+    let nodes = Cluster::of(3).witness().serve();
+    for &at in &nodes.web {
         let post = |lines: Value| ask(at, "POST /v1/txn", &[], lines.to_string().as_bytes());
         let count =
             |prefix| get(at, &format!("/v1/kv?prefix={prefix}")).json().as_array().unwrap().len();
@@ -238,7 +236,7 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() 
 
 #[test]
 fn keys_are_listed_whole_and_in_pages() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     assert_eq!(get(at, "/v1/kv").text(), "[]\n");
     for (key, value) in
@@ -280,7 +278,7 @@ fn keys_are_listed_whole_and_in_pages() {
 
 #[test]
 fn a_key_ends_with_its_lease() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let post = |path: &str| ask(at, &format!("POST {path}"), &[], b"");
     let lease = post("/v1/leases?ttl=1m").json()["lease"].as_u64().unwrap();
@@ -300,7 +298,7 @@ fn a_key_ends_with_its_lease() {
 
 #[test]
 fn the_integer_is_that_of_the_command_line() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let post = |query: &str| ask(at, &format!("POST /v1/integer?{query}"), &[], b"").status;
     let long = "9".repeat(100);

@@ -7,16 +7,16 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::kit::{PATIENCE, Process, free_ports};
-use crate::web::{Answer, Nodes, ask};
+use crate::kit::{Cluster, PATIENCE, Process, free_ports};
+use crate::web::{Answer, ask};
 
 /// A local cluster with its page.
-struct Cluster {
+struct LocalCluster {
     process: Process,
     at: SocketAddr,
 }
 
-impl Cluster {
+impl LocalCluster {
     fn start(arguments: &[&str]) -> Self {
         let [base, free] = free_ports();
         let (base, free) = (base.to_string(), SocketAddr::from((Ipv4Addr::LOCALHOST, free)));
@@ -103,7 +103,7 @@ fn states(cluster: &Value) -> Vec<&str> {
 
 #[test]
 fn an_election_is_seen_message_by_message() {
-    let cluster = Cluster::start(&[]);
+    let cluster = LocalCluster::start(&[]);
     let mut events = Events::watch(cluster.at);
     let first = events.cluster(|_| true);
     assert_eq!((&first["can_order"], states(&first)), (&true.into(), vec!["running"; 3]));
@@ -133,7 +133,7 @@ fn an_election_is_seen_message_by_message() {
 
 #[test]
 fn what_is_lost_paused_or_killed_is_shown_as_such() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = LocalCluster::start(&[]);
     let mut events = Events::watch(cluster.at);
     events.cluster(|it| states(it) == ["running"; 3]);
     cluster.process.send("partition 3");
@@ -161,7 +161,7 @@ fn what_is_lost_paused_or_killed_is_shown_as_such() {
 
 #[test]
 fn the_prompt_answers_browsers_in_text_and_goes_on_itself() {
-    let mut cluster = Cluster::start(&["-n", "1"]);
+    let mut cluster = LocalCluster::start(&["-n", "1"]);
     let set = cluster.prompt("set <script> \"quoted\" & 'more'");
     assert_eq!(set.header("content-type"), Some("text/plain; charset=utf-8"));
     assert_eq!(set.header("x-content-type-options"), Some("nosniff"));
@@ -181,7 +181,7 @@ fn the_prompt_answers_browsers_in_text_and_goes_on_itself() {
 
 #[test]
 fn a_browser_that_reads_nothing_holds_up_nobody() {
-    let cluster = Cluster::start(&[]);
+    let cluster = LocalCluster::start(&[]);
     let _slow: Vec<Events> = (0..8).map(|_| Events::watch(cluster.at)).collect();
     let mut events = Events::watch(cluster.at);
     let term = events.cluster(|_| true)["nodes"][0]["term"].clone();
@@ -195,7 +195,7 @@ fn a_browser_that_reads_nothing_holds_up_nobody() {
 
 #[test]
 fn a_node_by_itself_tells_what_it_sees() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Cluster::of(3).serve();
     let mut events = Events::watch(nodes.web[1]);
     let all = events.cluster(|it| states(it) == ["running"; 3]);
     assert_eq!(all["can_order"], false);
@@ -210,7 +210,7 @@ fn a_node_by_itself_tells_what_it_sees() {
 
 #[test]
 fn those_who_come_after_an_election_learn_why_it_was() {
-    let mut cluster = Cluster::start(&[]);
+    let mut cluster = LocalCluster::start(&[]);
     cluster.process.send("kill leader");
     let killed = cluster.process.line();
     let (_, leads) = killed.split_once("; ").unwrap();

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::kit::{Process, awaited, eventually};
-use crate::web::{Answer, Nodes, ask, get};
+use crate::kit::{Cluster, Process, awaited, eventually};
+use crate::web::{Answer, ask, get};
 
 fn send(at: SocketAddr, request: &str) -> Answer {
     ask(at, request, &[], b"")
@@ -33,14 +33,13 @@ fn waiting(at: SocketAddr, lock: &str) -> Value {
 }
 
 /// Runs `coracle hold`.
-pub fn hold(nodes: &Nodes, words: &[&str]) -> Process {
-    let servers: Vec<_> = nodes.addresses.iter().map(ToString::to_string).collect();
-    Process::start(&[&["hold", "--servers", &servers.join(",")], words].concat())
+pub fn hold(nodes: &Cluster, words: &[&str]) -> Process {
+    Process::start(&[&["hold", "--servers", &nodes.servers()], words].concat())
 }
 
 #[test]
 fn a_lock_passes_between_http_and_hold_with_growing_tokens() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let first = take(at, "shop?who=web");
     let folder = tempfile::tempdir().unwrap();
@@ -92,11 +91,11 @@ fn a_lock_passes_between_http_and_hold_with_growing_tokens() {
 
 #[test]
 fn a_lock_outlives_the_node_that_granted_it_but_not_its_renewals() {
-    let mut nodes = Nodes::start(3, &[]);
+    let mut nodes = Cluster::of(3).serve();
     let (second, third) = (nodes.web[1], nodes.web[2]);
     let held = take(nodes.web[0], "jobs/a?ttl=3s");
     assert_eq!(with_claim(second, "PUT", &held).status, 200);
-    nodes.processes[0].kill();
+    nodes[0].kill();
     let (killed, mut until) = (Instant::now(), Instant::now());
     while killed.elapsed() < Duration::from_secs(4) {
         let sent = Instant::now();
@@ -120,7 +119,7 @@ fn a_lock_outlives_the_node_that_granted_it_but_not_its_renewals() {
 
 #[test]
 fn waiting_requests_are_limited_and_leave_the_line_with_their_clients() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let closed = send(at, "POST /v1/locks/a");
     assert!(
@@ -155,7 +154,7 @@ fn waiting_requests_are_limited_and_leave_the_line_with_their_clients() {
 
 #[test]
 fn bad_requests_for_locks_are_refused_and_monitoring_raises_no_level() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     for request in [
         "POST /v1/locks/a%00b",

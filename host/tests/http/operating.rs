@@ -15,8 +15,8 @@ use coracle_store::Backup;
 use serde_json::{Value, json};
 
 use crate::keys::Watcher;
-use crate::kit::{CORACLE, Process, eventually, free_ports};
-use crate::web::{Nodes, ask, get};
+use crate::kit::{CORACLE, Cluster, Process, eventually, free_ports};
+use crate::web::{ask, get};
 
 #[track_caller]
 fn coracle(words: &[&str]) -> String {
@@ -35,24 +35,24 @@ fn write(path: &Path, text: &str, mode: u32) {
 
 #[test]
 fn health_is_that_of_the_command_line_and_reports_dead_nodes() {
-    let mut nodes = Nodes::start(3, &[]);
-    let (at, server) = (nodes.web[0], nodes.addresses[0].to_string());
+    let mut nodes = Cluster::of(3).serve();
+    let (at, server) = (nodes.web[0], nodes.server(0));
     let health = || get(at, "/v1/health").json();
     assert!(eventually(|| {
         let printed = Process::start(&["health", "--json", "--servers", &server]).rest();
         let served = health();
         served["survives"] == 1 && serde_json::from_str::<Value>(&printed).unwrap() == served
     }));
-    nodes.processes[2].kill();
+    nodes[2].kill();
     assert!(eventually(|| health()["members"][2]["up"] == false), "{}", health());
-    nodes.processes[1].kill();
+    nodes[1].kill();
     assert!(eventually(|| health()["verdict"] == "critical"), "{}", health());
     assert_eq!(get(at, "/v1/health").status, 200);
 }
 
 #[test]
 fn a_witness_serves_the_store_but_reports_on_itself() {
-    let nodes = Nodes::with_witness();
+    let nodes = Cluster::of(3).witness().serve();
     let at = nodes.web[2];
     assert!(eventually(|| ask(at, "PUT /v1/kv/a", &[], b"1").status == 200));
     assert!(eventually(|| get(at, "/v1/health").json()["voters_up"] == 3));
@@ -71,7 +71,7 @@ fn an_operator_downloads_a_backup_that_restores_the_store() {
     let [tokens, file, data] = ["tokens", "backup", "data"].map(|name| folder.path().join(name));
     write(&tokens, "client-client-client\noperator operator-operator-1\n", 0o444);
     let tokens = ["--http-token-file", tokens.to_str().unwrap(), "--allow-readable-secrets"];
-    let nodes = Nodes::start(1, &tokens);
+    let nodes = Cluster::of(1).with(&tokens).serve();
     let with = |token: &str, request: &str, body: &[u8]| {
         ask(nodes.web[0], request, &[&format!("authorization: Bearer {token}")], body)
     };
@@ -110,7 +110,7 @@ fn a_gateway_keeps_its_watches_and_clients_through_a_key_rotation() {
         )
     });
     write(&path, &old, 0o600);
-    let nodes = Nodes::start(1, &["--key-file", file]);
+    let nodes = Cluster::of(1).with(&["--key-file", file]).serve();
     let at = nodes.web[0];
     let put = |token: &str, value: &str| ask(at, "PUT /v1/kv/a", &[token], value.as_bytes()).status;
     assert!(eventually(|| put(&old_token, "old") == 200));
@@ -135,11 +135,9 @@ impl Backend for Remote {
 
 #[test]
 fn a_gateway_follows_the_members_when_its_server_is_removed() {
-    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let flags = folders.each_ref().map(|folder| ["--data-dir", folder.path().to_str().unwrap()]);
-    let mut nodes = Nodes::start_each(&flags.each_ref().map(<[_; 2]>::as_slice));
+    let mut nodes = Cluster::of(3).durable().serve();
     let settings = Settings::new("127.0.0.1:0".parse().unwrap());
-    let backend = Arc::new(Remote(nodes.addresses[0]));
+    let backend = Arc::new(Remote(nodes.address(0)));
     let gateway = Gateway::start(&settings, backend).unwrap();
     let put = |value: &[u8]| ask(gateway.address(), "PUT /v1/kv/a", &[], value).status;
     // Sessions refresh the members once a second while the log grows.
@@ -147,8 +145,8 @@ fn a_gateway_follows_the_members_when_its_server_is_removed() {
     while begun.elapsed().as_secs() < 2 {
         assert_eq!(put(b"before"), 200);
     }
-    coracle(&["member", "remove", "1", "--servers", &nodes.addresses[1].to_string()]);
-    nodes.processes.remove(0);
+    coracle(&["member", "remove", "1", "--servers", &nodes.server(1)]);
+    nodes[0].kill();
     assert!(eventually(|| put(b"after") == 200));
     assert_eq!(get(nodes.web[1], "/v1/kv/a").text(), "after");
 }

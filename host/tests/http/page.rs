@@ -8,9 +8,8 @@ use std::fs::File;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::kit::{Process, free_ports};
+use crate::kit::{Cluster, Process, free_ports};
 use crate::locks::hold;
-use crate::web::Nodes;
 use browser::Browser;
 
 /// Three nodes with a prompt, and the address of their page.
@@ -172,9 +171,9 @@ fn the_columns_of_status_line_up_even_on_a_phone() {
 #[test]
 #[ignore = "needs chromium: run tests/run http"]
 fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
-    let mut nodes = Nodes::with_witness();
+    let mut nodes = Cluster::of(3).witness().serve();
     let folder = tempfile::tempdir().unwrap();
-    let machine = |nodes: &Nodes, who: &str, lock: &str| {
+    let machine = |nodes: &Cluster, who: &str, lock: &str| {
         let directory = folder.path().join(who.replace('/', ""));
         hold(
             nodes,
@@ -201,7 +200,7 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
     click(&browser, "Operations");
 
     first.kill();
-    nodes.processes[0].kill();
+    nodes[0].kill();
     shows("summary", ": shop is held by machine-2");
     shows("failover-list", "shop: machine-1 → machine-2");
     shows("member-list", "Node 1\tvoter\tdown");
@@ -223,9 +222,9 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
     assert_eq!(browser.complaints(), Vec::<serde_json::Value>::new());
 
     // The last verdict must not outlive its source.
-    nodes.processes[2].kill();
+    nodes[2].kill();
     shows("summary", "Critical: lock holders are unknown");
-    nodes.processes[1].kill();
+    nodes[1].kill();
     shows("summary", "Unknown: no report from this node");
 }
 

@@ -6,8 +6,8 @@ use std::net::TcpListener;
 use std::process::{Command, Output};
 use std::thread;
 
-use crate::kit::free_port;
-use crate::web::{Nodes, get};
+use crate::kit::{Cluster, free_port};
+use crate::web::get;
 
 fn run(nodes: &[String]) -> Output {
     let (_, rest) =
@@ -21,7 +21,7 @@ fn run(nodes: &[String]) -> Output {
 #[test]
 #[ignore = "needs python3: run tests/run http"]
 fn the_python_client_skips_a_dead_node_and_never_repeats_an_unanswered_change() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let alive = format!("http://{}", nodes.web[0]);
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,11 +1,11 @@
 //! Nodes that answer HTTP, and the requests of tests.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use crate::kit::{PATIENCE, Process, eventually, free_port};
+use crate::kit::{Cluster, PATIENCE, eventually};
 
 /// An answer.
 #[derive(Debug)]
@@ -76,45 +76,11 @@ fn joined(mut body: &[u8]) -> Vec<u8> {
     whole
 }
 
-/// Nodes in one cluster, each with HTTP.
-pub struct Nodes {
-    pub processes: Vec<Process>,
-    /// Where they take datagrams.
-    pub addresses: Vec<SocketAddr>,
-    /// Where they answer HTTP.
-    pub web: Vec<SocketAddr>,
-}
-
-impl Nodes {
-    /// Starts so many, each with these arguments as well, and waits until all answer.
-    pub fn start(count: usize, more: &[&str]) -> Self {
-        Self::start_each(&vec![more; count])
-    }
-
-    /// Two servers, and a witness as node 3.
-    pub fn with_witness() -> Self {
-        Self::start_each(&[&[], &[], &["--witness"]])
-    }
-
-    pub fn start_each(more: &[&[&str]]) -> Self {
-        let count = more.len();
-        let free = |_| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
-        let addresses: Vec<_> = (0..count).map(free).collect();
-        let web: Vec<_> = (0..count).map(free).collect();
-        let node = |place: usize| {
-            let mut arguments = vec!["node".to_owned(), "--no-console".to_owned()];
-            arguments.extend(["--id".to_owned(), (place + 1).to_string()]);
-            arguments.extend(["--listen".to_owned(), addresses[place].to_string()]);
-            arguments.extend(["--http".to_owned(), web[place].to_string()]);
-            for other in (0..count).filter(|other| *other != place) {
-                let peer = format!("{}={}", other + 1, addresses[other]);
-                arguments.extend(["--peer".to_owned(), peer]);
-            }
-            arguments.extend(more[place].iter().map(ToString::to_string));
-            Process::start(&arguments)
-        };
-        let processes = (0..count).map(node).collect();
-        let nodes = Self { processes, addresses, web };
+impl Cluster {
+    /// Starts all nodes with HTTP, and waits until each answers.
+    pub fn serve(self) -> Self {
+        let mut nodes = self.no_console().http();
+        nodes.start_all();
         for at in &nodes.web {
             assert!(eventually(|| is_ready(*at)), "no answer at {at}");
         }

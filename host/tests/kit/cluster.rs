@@ -1,107 +1,227 @@
-//! Three nodes, and what clients of them say.
+//! A cluster of `coracle node` processes: its options, and starting and killing its nodes.
 
-use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::{Index, IndexMut};
+use std::path::PathBuf;
+use std::thread;
 
-use super::{Process, awaited, eventually, free_ports};
+use super::{Folder, Process, Signal, free_port, loopback};
 
-/// Three nodes on this machine, with their ports as their ids.
-pub struct Trio {
-    pub ports: [u16; 3],
-    pub nodes: [Process; 3],
+/// Nodes on the loopback interface. `cluster[index]` is the latest process of node `index + 1`.
+#[derive(Default)]
+pub struct Cluster {
+    // Declared first, so that the processes end before their directories are removed.
+    processes: BTreeMap<usize, Process>,
+    pub ports: Vec<u16>,
+    /// The HTTP address of each node, if they serve HTTP.
+    pub web: Vec<SocketAddr>,
+    /// The address at which the others reach each node, if there is a relay between them.
+    pub advertised: Vec<SocketAddr>,
+    pub folder: Folder,
+    founders: usize,
+    witness: Option<usize>,
+    extra: Vec<String>,
+    is_durable: bool,
+    is_legacy: bool,
+    is_service: bool,
 }
 
-/// What is left of a process that has ended.
-#[derive(Debug)]
-pub struct Ended {
-    pub code: Option<i32>,
-    pub output: String,
-    pub errors: String,
-}
-
-impl Trio {
-    /// Nodes that were started with these arguments beside their ports, and have a leader.
-    pub fn start(more: &[&str]) -> Self {
-        let ports: [u16; 3] = free_ports();
-        let nodes = [0, 1, 2].map(|place| Process::start(&arguments(ports, place, more)));
-        let trio = Self { ports, nodes };
-        trio.leader_of(3);
-        trio
+impl Cluster {
+    /// Forms a [legacy](Self::legacy) cluster of three nodes that store nothing.
+    pub fn trio(extra: &[&str]) -> Self {
+        Self::of(3).legacy().with(extra).form()
     }
 
-    /// What a node is started with.
-    pub fn arguments(&self, place: usize, more: &[&str]) -> Vec<String> {
-        arguments(self.ports, place, more)
+    /// Describes a cluster of nodes that list each other as peers. None is started yet.
+    pub fn of(founders: usize) -> Self {
+        let mut cluster = Self::default().spare(founders);
+        cluster.founders = founders;
+        cluster.ports.sort_unstable();
+        cluster
     }
 
-    /// All addresses, as a client takes them.
-    pub fn servers(&self) -> String {
-        self.ports.map(|port| format!("127.0.0.1:{port}")).join(",")
+    /// Reserves addresses for nodes that are added later.
+    pub fn spare(mut self, count: usize) -> Self {
+        self.ports.extend((0..count).map(|_| free_port()));
+        self
     }
 
-    /// Has a client of all of them do something.
-    pub fn client(&self, words: &[&str]) -> Ended {
-        run(&[&["client", "--servers", &self.servers()], words].concat())
+    /// Gives each node a data directory.
+    pub fn durable(mut self) -> Self {
+        self.is_durable = true;
+        self
     }
 
-    /// The same, which must be done: what it has printed, without the last newline.
+    /// Uses `-m` and `-o`, so that each node's id is its port.
+    pub fn legacy(mut self) -> Self {
+        self.is_legacy = true;
+        self
+    }
+
+    pub fn no_console(mut self) -> Self {
+        self.is_service = true;
+        self
+    }
+
+    /// Makes the last founder a witness.
+    pub fn witness(mut self) -> Self {
+        self.witness = Some(self.founders - 1);
+        self
+    }
+
+    pub fn http(mut self) -> Self {
+        self.web = self.ports.iter().map(|_| loopback(free_port())).collect();
+        self
+    }
+
+    /// Sets the extra arguments of all nodes but the witness, from their next start on.
+    pub fn with(mut self, extra: &[&str]) -> Self {
+        self.extra = extra.iter().map(ToString::to_string).collect();
+        self
+    }
+
+    /// Starts the founders, and waits until they agree on a leader.
     #[track_caller]
-    pub fn done(&self, words: &[&str]) -> String {
-        let ended = self.client(words);
-        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
-        ended.output.trim_end_matches('\n').to_owned()
+    pub fn form(mut self) -> Self {
+        self.start_all();
+        self.leader();
+        self
     }
 
-    /// The place of the node that leads, once there is one that all know of who answer.
-    pub fn leader(&self) -> usize {
-        self.leader_of(2)
+    /// Starts every founder that is not running.
+    pub fn start_all(&mut self) {
+        let running = self.running();
+        (0..self.founders).filter(|it| !running.contains(it)).for_each(|it| self.start(it));
     }
 
-    /// The same, once so many answer.
-    pub fn leader_of(&self, least: usize) -> usize {
-        let mut leader = None;
-        let agreed = eventually(|| {
-            let statuses: Vec<Value> = self.ports.iter().filter_map(|port| status(*port)).collect();
-            let named = statuses.first().and_then(|status| status["leader"].as_u64());
-            leader = self.ports.iter().position(|port| Some(u64::from(*port)) == named);
-            leader.is_some()
-                && statuses.len() >= least
-                && statuses.iter().all(|it| it["leader"].as_u64() == named)
-        });
-        assert!(agreed, "nobody leads");
-        leader.expect("a leader of these ports")
+    pub fn start(&mut self, index: usize) {
+        self.start_with(index, &[]);
+    }
+
+    /// Like `start`, with more arguments for this start only.
+    pub fn start_with(&mut self, index: usize, more: &[&str]) {
+        self.adopt(index, self.spawn(index, more));
+    }
+
+    /// Like `start`, but runs another version of the program.
+    pub fn start_as(&mut self, index: usize, program: &str) {
+        self.adopt(index, Process::start_program(program, &self.arguments(index)));
+    }
+
+    /// Starts a node whose process the caller owns.
+    pub fn spawn(&self, index: usize, more: &[&str]) -> Process {
+        let mut arguments = self.arguments(index);
+        arguments.extend(more.iter().map(ToString::to_string));
+        Process::start(&arguments)
+    }
+
+    /// Takes over a process that the caller has started for this node.
+    pub fn adopt(&mut self, index: usize, process: Process) {
+        let previous = self.processes.insert(index, process);
+        assert!(previous.is_none_or(|mut it| !it.is_running()), "index {index} was running");
+    }
+
+    /// Returns a node's command line.
+    pub fn arguments(&self, index: usize) -> Vec<String> {
+        let mut words = self.arguments_without_peers(index);
+        let peers = (0..self.founders).filter(|peer| index < self.founders && *peer != index);
+        if self.is_legacy {
+            words.push("-o".to_owned());
+            words.extend(peers.map(|peer| self.ports[peer].to_string()));
+        } else {
+            for peer in peers {
+                let address = self.advertised.get(peer).copied().unwrap_or(self.address(peer));
+                words.extend(["--peer".to_owned(), format!("{}={address}", self.id(peer))]);
+            }
+        }
+        words
+    }
+
+    pub fn arguments_without_peers(&self, index: usize) -> Vec<String> {
+        let options = [
+            (if self.is_legacy { "-m" } else { "--id" }, Some(self.id(index).to_string())),
+            ("--listen", (!self.is_legacy).then(|| self.server(index))),
+            ("--advertise", self.advertised.get(index).map(ToString::to_string)),
+            ("--http", self.web.get(index).map(ToString::to_string)),
+            ("--data-dir", self.is_durable.then(|| self.data(index).display().to_string())),
+        ];
+        let mut words = vec!["node".to_owned()];
+        for (name, value) in options {
+            words.extend(value.into_iter().flat_map(|value| [name.to_owned(), value]));
+        }
+        words.extend(self.is_service.then(|| "--no-console".to_owned()));
+        if self.witness == Some(index) {
+            words.push("--witness".to_owned());
+        } else {
+            words.extend_from_slice(&self.extra);
+        }
+        words
+    }
+
+    /// Kills all nodes at once, as a power cut would.
+    pub fn kill_all(&mut self) {
+        self.signal(&self.running(), Signal::KILL);
+        self.processes.values_mut().for_each(Process::kill);
+    }
+
+    pub fn signal(&self, indexes: &[usize], signal: Signal) {
+        indexes.iter().for_each(|index| self[*index].signal(signal));
+    }
+
+    /// Returns the latest process of every node that was ever started.
+    pub fn processes(&self) -> impl Iterator<Item = &Process> {
+        self.processes.values()
+    }
+
+    /// Returns the indexes of the nodes that the test has started, and has not seen exit.
+    pub fn running(&self) -> Vec<usize> {
+        self.processes.keys().copied().filter(|index| !self[*index].is_reaped).collect()
+    }
+
+    pub fn id(&self, index: usize) -> usize {
+        if self.is_legacy { self.ports[index].into() } else { index + 1 }
+    }
+
+    pub fn address(&self, index: usize) -> SocketAddr {
+        loopback(self.ports[index])
+    }
+
+    /// Returns a node's address, as `--server` takes it.
+    pub fn server(&self, index: usize) -> String {
+        self.address(index).to_string()
+    }
+
+    /// Returns all addresses, as `--servers` takes them.
+    pub fn servers(&self) -> String {
+        (0..self.ports.len()).map(|index| self.server(index)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the path of a node's data directory.
+    pub fn data(&self, index: usize) -> PathBuf {
+        self.folder.join(&(index + 1).to_string()).into()
     }
 }
 
-pub fn arguments(ports: [u16; 3], place: usize, more: &[&str]) -> Vec<String> {
-    let others = ports.iter().filter(|port| **port != ports[place]);
-    let own = ["node".to_owned(), "-m".to_owned(), ports[place].to_string(), "-o".to_owned()];
-    let more = more.iter().map(|argument| (*argument).to_owned());
-    own.into_iter().chain(others.map(u16::to_string)).chain(more).collect()
+impl Index<usize> for Cluster {
+    type Output = Process;
+
+    fn index(&self, index: usize) -> &Process {
+        &self.processes[&index]
+    }
 }
 
-/// What a node says of itself, if it answers.
-pub fn status(port: u16) -> Option<Value> {
-    let server = format!("127.0.0.1:{port}");
-    let ended = run(&["status", "--json", "--timeout", "300ms", "--server", &server]);
-    (ended.code == Some(0)).then(|| serde_json::from_str(&ended.output).expect("JSON"))
+impl IndexMut<usize> for Cluster {
+    fn index_mut(&mut self, index: usize) -> &mut Process {
+        self.processes.get_mut(&index).expect("the node was started")
+    }
 }
 
-/// The same of a node that runs, however late it answers.
-#[track_caller]
-pub fn status_of(port: u16) -> Value {
-    awaited(|| status(port)).expect("it answers")
-}
-
-/// Runs `coracle` to its end.
-#[track_caller]
-pub fn run(arguments: &[&str]) -> Ended {
-    run_in(arguments, &[])
-}
-
-/// Runs `coracle` to its end in this environment.
-#[track_caller]
-pub fn run_in(arguments: &[&str], environment: &[(&str, &str)]) -> Ended {
-    let mut process = Process::start_in(arguments, environment);
-    let code = process.status().code();
-    Ended { code, output: process.rest(), errors: process.errors() }
+/// Prints the nodes' logs if the test has failed.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for (index, node) in self.processes.iter().filter(|_| thread::panicking()) {
+            println!("-- node {} at {}:\n{}", self.id(*index), self.server(*index), node.errors());
+        }
+    }
 }

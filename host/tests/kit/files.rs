@@ -1,55 +1,50 @@
-//! Files for processes under test.
+//! Temporary files and directories, with their paths as strings for command lines.
 
-use std::fs;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::io::Write as _;
 
-/// A path that no other test has, whichever name that one chooses.
-fn unique(name: &str) -> PathBuf {
-    static MADE: AtomicU32 = AtomicU32::new(0);
-    let number = MADE.fetch_add(1, Ordering::Relaxed);
-    std::env::temp_dir().join(format!("coracle-{}-{number}-{name}", std::process::id()))
-}
+use tempfile::{NamedTempFile, TempDir};
 
-/// A file that goes away with its guard.
-pub struct Scratch(PathBuf);
-
-impl Scratch {
-    pub fn new(name: &str, text: &str) -> Self {
-        let path = unique(name);
-        fs::write(&path, text).unwrap();
-        Self(path)
-    }
-
-    pub fn path(&self) -> &str {
-        self.0.to_str().unwrap()
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_file(&self.0).unwrap();
-    }
-}
-
-/// A directory that goes away with its guard, with all that is in it.
-pub struct Folder(PathBuf);
+/// A temporary directory.
+pub struct Folder(TempDir);
 
 impl Folder {
     pub fn new(name: &str) -> Self {
-        let path = unique(name);
-        fs::create_dir(&path).unwrap();
-        Self(path)
+        Self(TempDir::with_prefix(format!("coracle-{name}-")).unwrap())
     }
 
     pub fn path(&self) -> &str {
-        self.0.to_str().unwrap()
+        self.0.path().to_str().unwrap()
+    }
+
+    pub fn join(&self, name: &str) -> String {
+        format!("{}/{name}", self.path())
+    }
+
+    /// Atomically writes a file that only its owner can read, and returns its path.
+    pub fn write(&self, name: &str, text: &str) -> String {
+        let mut file = NamedTempFile::new_in(self.path()).unwrap();
+        file.write_all(text.as_bytes()).unwrap();
+        file.persist(self.join(name)).unwrap();
+        self.join(name)
     }
 }
 
-impl Drop for Folder {
-    fn drop(&mut self) {
-        let removed = fs::remove_dir_all(&self.0);
-        assert!(std::thread::panicking() || removed.is_ok(), "{removed:?}");
+impl Default for Folder {
+    fn default() -> Self {
+        Self::new("test")
+    }
+}
+
+/// A temporary file.
+pub struct Scratch(String, Folder);
+
+impl Scratch {
+    pub fn new(name: &str, text: &str) -> Self {
+        let folder = Folder::default();
+        Self(folder.write(name, text), folder)
+    }
+
+    pub fn path(&self) -> &str {
+        &self.0
     }
 }

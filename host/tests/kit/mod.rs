@@ -1,12 +1,14 @@
 //! The test kit that all suites of real processes share.
 #![allow(dead_code, unused_imports, reason = "no suite uses all of it")]
 
+mod clients;
 mod cluster;
 mod files;
 mod ports;
 mod process;
 mod waiting;
 
+pub use clients::*;
 pub use cluster::*;
 pub use files::*;
 pub use ports::*;

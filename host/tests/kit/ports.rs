@@ -2,18 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::net::{TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Mutex;
 
-/// Ports that were free a moment ago, in ascending order.
+pub fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+/// Returns free ports in ascending order.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     let mut ports = [(); N].map(|()| free_port());
     ports.sort_unstable();
     ports
 }
 
-/// A port that was free a moment ago, for datagrams and for connections. The system gives it to no client: these
-/// have ports above, and tests have thousands of them. No other test gets it, in this process or another.
+/// Returns a port that is free for UDP and TCP, and below the ephemeral range that clients use.
+/// No other test gets it, in this process or another.
 pub fn free_port() -> u16 {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     loop {

@@ -1,4 +1,4 @@
-//! Real processes under test: each has its lines collected, and ends with its guard.
+//! Child processes whose output is collected, and which are killed when dropped.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
@@ -7,25 +7,29 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+pub use rustix::process::Signal;
+use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{PATIENCE, awaited, eventually};
 
-/// Today's program.
+/// The program under test.
 pub const CORACLE: &str = env!("CARGO_BIN_EXE_coracle");
 
 /// A `coracle` process.
 pub struct Process {
     child: Child,
+    /// Whether the test has killed it or waited for its exit.
+    pub(super) is_reaped: bool,
     input: Option<ChildStdin>,
     lines: Receiver<String>,
-    /// All of its standard output that was taken.
+    /// The standard output that the test has read so far.
     pub output: String,
     errors: Arc<Mutex<String>>,
     /// Closed when its standard error has ended.
     errors_end: Receiver<()>,
-    /// Where it makes temporary files: what it leaves there when it is killed goes with its guard.
+    /// Its `TMPDIR`, so that a killed process leaves no files behind.
     _temporary: TempDir,
 }
 
@@ -37,21 +41,20 @@ impl Process {
 
     /// Starts `coracle` with these arguments in this environment.
     pub fn start_in<A: AsRef<str>>(arguments: &[A], environment: &[(&str, &str)]) -> Self {
-        Self::spawn(CORACLE, arguments, environment, Stdio::piped()).heard()
+        Self::spawn(CORACLE, arguments, environment, Stdio::piped()).collect_lines()
     }
 
     /// Starts another program.
     pub fn start_program<A: AsRef<str>>(program: &str, arguments: &[A]) -> Self {
-        Self::spawn(program, arguments, &[], Stdio::piped()).heard()
+        Self::spawn(program, arguments, &[], Stdio::piped()).collect_lines()
     }
 
     /// Starts `coracle` with a standard error of the test's own.
     pub fn start_with_errors<A: AsRef<str>>(arguments: &[A], errors: impl Into<Stdio>) -> Self {
-        Self::spawn(CORACLE, arguments, &[], errors.into()).heard()
+        Self::spawn(CORACLE, arguments, &[], errors.into()).collect_lines()
     }
 
-    /// With its lines collected.
-    fn heard(self) -> Self {
+    fn collect_lines(self) -> Self {
         let mut process = self;
         let (sender, lines) = channel();
         let mut output = BufReader::new(process.child.stdout.take().unwrap());
@@ -105,7 +108,16 @@ impl Process {
         }
         let input = child.stdin.take();
         let (lines, output) = (channel().1, String::new());
-        Self { child, input, lines, output, errors, errors_end, _temporary: temporary }
+        Self {
+            child,
+            is_reaped: false,
+            input,
+            lines,
+            output,
+            errors,
+            errors_end,
+            _temporary: temporary,
+        }
     }
 
     pub fn id(&self) -> u32 {
@@ -118,7 +130,7 @@ impl Process {
         input.write_all(format!("{line}\n").as_bytes()).unwrap();
     }
 
-    /// Writes to its standard input whatever becomes of it.
+    /// Like `send`, but returns whether the write succeeded.
     pub fn try_send(&mut self, line: &str) -> bool {
         let input = self.input.as_mut().unwrap();
         input.write_all(format!("{line}\n").as_bytes()).is_ok()
@@ -139,7 +151,7 @@ impl Process {
         self.line_within(PATIENCE)
     }
 
-    /// The same, of one that has much to do before it.
+    /// Like `line`, with another deadline.
     pub fn line_within(&mut self, limit: Duration) -> String {
         match self.lines.recv_timeout(limit) {
             Ok(line) => {
@@ -172,12 +184,12 @@ impl Process {
         }
     }
 
-    /// What it has written to standard error.
+    /// Returns its standard error so far.
     pub fn errors(&self) -> String {
         self.errors.lock().unwrap().clone()
     }
 
-    /// Waits until this stands on its standard error.
+    /// Waits until its standard error contains `part`.
     #[track_caller]
     pub fn expect_error(&self, part: &str) {
         if !eventually(|| self.errors().contains(part)) {
@@ -191,6 +203,7 @@ impl Process {
         let Some(status) = awaited(|| self.child.try_wait().unwrap()) else {
             self.fail("it does not end");
         };
+        self.is_reaped = true;
         if self.errors_end.recv_timeout(PATIENCE) == Err(RecvTimeoutError::Timeout) {
             self.fail("a process that it started does not end");
         }
@@ -205,6 +218,11 @@ impl Process {
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
+        self.is_reaped = true;
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        signal_process(self.id(), signal);
     }
 
     #[track_caller]
@@ -218,10 +236,45 @@ impl Drop for Process {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             self.kill();
-            // What it started ends by itself, and uses its temporary files so long.
+            // Its children use the temporary directory until they exit.
             let _ended = self.errors_end.recv_timeout(PATIENCE);
         }
     }
+}
+
+/// The exit code and output of a process.
+#[derive(Debug)]
+pub struct Ended {
+    pub code: Option<i32>,
+    pub output: String,
+    pub errors: String,
+}
+
+impl Ended {
+    /// Expects exit code 0 and an empty standard error, and returns the output.
+    #[track_caller]
+    pub fn success(self) -> String {
+        assert_eq!((self.code, self.errors.as_str()), (Some(0), ""), "{self:?}");
+        self.output
+    }
+}
+
+/// Runs `coracle` until it exits.
+#[track_caller]
+pub fn run(arguments: &[&str]) -> Ended {
+    run_in(arguments, &[])
+}
+
+/// Like `run`, with these environment variables.
+#[track_caller]
+pub fn run_in(arguments: &[&str], environment: &[(&str, &str)]) -> Ended {
+    let mut process = Process::start_in(arguments, environment);
+    let code = process.status().code();
+    Ended { code, output: process.rest(), errors: process.errors() }
+}
+
+pub fn signal_process(id: u32, signal: Signal) {
+    kill_process(Pid::from_raw(id.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
 /// Runs `coracle bench` to success, and returns its JSON report.

@@ -1,12 +1,13 @@
 //! Waiting for events. Only a hang has a deadline.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// How long anything may take. Nothing comes near it unless it hangs.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Whether this holds before patience ends.
+/// Polls a condition, and returns whether it became true within [`PATIENCE`].
 pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
@@ -18,7 +19,7 @@ pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
     holds()
 }
 
-/// What this finds before patience ends.
+/// Polls until `find` returns a value, for at most [`PATIENCE`].
 pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
     let mut found = None;
     eventually(|| {
@@ -26,4 +27,13 @@ pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
         found.is_some()
     });
     found
+}
+
+/// Sets a flag when dropped, so that worker threads stop even if the test panics.
+pub struct SetOnDrop<'a>(pub &'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }

@@ -2,7 +2,9 @@
 
 use std::os::unix::net::UnixDatagram;
 
-use crate::kit::{Folder, PATIENCE, Process, Scratch, Trio, eventually, free_ports, run, run_in};
+use crate::kit::{
+    Cluster, Folder, PATIENCE, Process, Scratch, eventually, free_ports, run, run_in,
+};
 
 /// No name has a part of more than 63 letters, so nobody is asked for it.
 fn nowhere() -> String {
@@ -11,7 +13,7 @@ fn nowhere() -> String {
 
 #[test]
 fn one_unknown_name_stops_no_client_and_no_joining_node() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let servers = format!("{},{}", nowhere(), trio.servers());
     for words in [
         &["client", "--servers", &servers, "add", "5"][..],
@@ -38,7 +40,7 @@ fn one_unknown_name_stops_no_client_and_no_joining_node() {
 #[test]
 fn a_service_manager_does_not_wait_for_the_address_of_a_node() {
     let folder = Folder::new("node-notify");
-    let socket = format!("{}/notify", folder.path());
+    let socket = folder.join("notify");
     let manager = UnixDatagram::bind(&socket).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let [port] = free_ports();

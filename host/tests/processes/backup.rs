@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::kit::{CORACLE, Folder, Process, Trio, eventually, free_port, run};
+use crate::kit::{CORACLE, Cluster, Folder, Process, eventually, free_port, run};
 
 /// Runs a line of the shell in `folder`, with this program as `coracle`.
 fn shell(folder: &Folder, line: &str) -> Output {
@@ -46,12 +46,12 @@ fn ask(address: &str, words: &[&str]) -> String {
 #[test]
 fn a_cluster_is_restored_at_other_addresses_and_others_join_it() {
     let folder = Folder::new("backup");
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "colour", "red"]);
     let saved = done(&folder, &format!("coracle backup --servers {} copy", trio.servers()));
     assert!(saved.starts_with("saved ") && saved.ends_with(" bytes to copy\n"), "{saved}");
-    assert_eq!(fs::metadata(format!("{}/copy", folder.path())).unwrap().mode() & 0o777, 0o600);
+    assert_eq!(fs::metadata(folder.join("copy")).unwrap().mode() & 0o777, 0o600);
     let report: Value =
         serde_json::from_str(&done(&folder, "coracle inspect --json copy")).unwrap();
     assert_eq!((&report["keys"], &report["level"]), (&1.into(), &1.into()), "{report}");
@@ -75,7 +75,7 @@ fn a_cluster_is_restored_at_other_addresses_and_others_join_it() {
 fn a_backup_goes_through_a_pipe_and_needs_the_key_of_a_sealed_cluster() {
     let folder = Folder::new("backup-pipe");
     done(&folder, "coracle key new > key; coracle key client --key-file key > client.key");
-    let key = format!("{}/key", folder.path());
+    let key = folder.join("key");
     let (_old, old) = node(&folder, "1", "old", &["--key-file", &key, "--store-bytes", "1GiB"]);
     let long = "0123456789".repeat(5000);
     ask(&old, &["--key-file", &key, "set", "long", &long]);
@@ -128,7 +128,7 @@ fn a_damaged_backup_is_refused_and_nothing_is_written() {
         (&whole[..2000], "copy: the backup is incomplete"),
         (b"", "copy: it is not a backup"),
     ] {
-        fs::write(format!("{}/copy", folder.path()), bytes).unwrap();
+        fs::write(folder.join("copy"), bytes).unwrap();
         refused(&folder, "coracle inspect copy", why);
         refused(&folder, "coracle restore copy --data-dir new", why);
         assert_eq!(done(&folder, "ls -A"), "copy\n");
@@ -145,7 +145,7 @@ fn what_root_restores_or_recovers_belongs_to_the_user_of_the_node() {
     let folder = Folder::new("backup-owner");
     let owners = |path: &str| done(&folder, &format!("find {path} -printf '%U:%G\\n' | sort -u"));
     done(&folder, "mkdir home; touch secret");
-    chown(format!("{}/home", folder.path()), Some(4001), Some(4002)).unwrap();
+    chown(folder.join("home"), Some(4001), Some(4002)).unwrap();
     done(&folder, &format!("coracle restore {SAMPLE} --data-dir home/a/1"));
     assert_eq!(owners("home"), "4001:4002\n");
     done(&folder, &format!("coracle restore {SAMPLE} --data-dir named --owner 4003:4004"));

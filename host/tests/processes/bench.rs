@@ -3,10 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::kit::{Folder, Process, eventually, measured};
+use crate::kit::{Folder, Process, Signal, eventually, measured};
 
 fn number(value: &Value, path: &str) -> f64 {
     value.pointer(path).and_then(Value::as_f64).unwrap_or_else(|| panic!("{path} in {value}"))
@@ -67,7 +66,7 @@ fn each_node_of_a_durable_bench_syncs_a_lone_command_once() {
 #[test]
 fn one_sync_covers_commands_that_arrive_together_and_a_directory_that_was_made_goes_away() {
     let folder = Folder::new("durable-bench-many");
-    let made = format!("{}/made", folder.path());
+    let made = folder.join("made");
     let mut bench = Process::start(&["bench", "--seconds", "1", "--data-dir", &made]);
     // Each is printed once it is measured.
     for inflight in [1, 16, 64] {
@@ -109,8 +108,7 @@ fn a_durable_bench_that_a_signal_ends_leaves_nothing_behind() {
     let arguments = ["bench", "--seconds", "60", "--data-dir", folder.path()];
     let mut bench = Process::start(&arguments);
     assert!(eventually(|| names(folder.path()).len() == 3), "{}", bench.errors());
-    let process = Pid::from_raw(bench.id().try_into().unwrap()).unwrap();
-    kill_process(process, Signal::TERM).unwrap();
+    bench.signal(Signal::TERM);
     assert_eq!(bench.status().code(), Some(1));
     assert!(bench.errors().contains("interrupted by a signal"), "{}", bench.errors());
     assert_eq!(names(folder.path()), [""; 0], "something is left");

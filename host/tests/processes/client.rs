@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::kit::{Ended, Folder, Process, Trio, eventually, free_ports, run, run_in, status};
+use crate::kit::{Cluster, Ended, Folder, Process, eventually, free_ports, run, run_in, status};
 use crate::relay::Relay;
 
 #[test]
 fn the_sum_of_two_numbers_has_its_form() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     for (words, result) in [
         (["5", "3"], "5 + 3 = 8"),
         (["10", "-2"], "10 + -2 = 8"),
@@ -35,9 +35,9 @@ fn the_sum_of_two_numbers_has_its_form() {
 
 #[test]
 fn who_leads_is_true_after_the_leader_was_lost() {
-    let mut trio = Trio::start(&[]);
+    let mut trio = Cluster::trio(&[]);
     let first = trio.leader();
-    trio.nodes[first].kill();
+    trio[first].kill();
     let output = trio.done(&["5", "3"]);
     let second = trio.ports[trio.leader()];
     assert_ne!(second, trio.ports[first]);
@@ -47,7 +47,7 @@ fn who_leads_is_true_after_the_leader_was_lost() {
 
 #[test]
 fn every_command_works_whichever_server_stands_first() {
-    let trio = Trio::start(&["-i", "-5"]);
+    let trio = Cluster::trio(&["-i", "-5"]);
     let committed = |words: &[&str]| {
         let output = trio.done(words);
         let expected = format!("committed: {} (term ", words.join(" "));
@@ -71,7 +71,7 @@ fn every_command_works_whichever_server_stands_first() {
     committed(&["add", &largest]);
     committed(&["sub", &largest]);
     for (turn, value) in ["-28\n", "-27\n", "-26\n"].into_iter().enumerate() {
-        let mut servers = trio.ports.map(|port| format!("127.0.0.1:{port}"));
+        let mut servers = [0, 1, 2].map(|place| trio.server(place));
         servers.rotate_left(turn);
         let ended = run(&["client", "--servers", &servers.join(","), "add", "1"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -82,7 +82,7 @@ fn every_command_works_whichever_server_stands_first() {
 
 #[test]
 fn the_servers_may_come_from_the_environment() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", &trio.servers())]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(0), "0\n"), "{ended:?}");
     let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", "nonsense")]);
@@ -191,7 +191,7 @@ fn a_server_that_does_not_answer_has_all_the_time_and_so_has_one_that_is_yet_to_
 
 #[test]
 fn a_value_may_begin_with_a_hyphen() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     assert!(trio.done(&["set", "k", "--flag=1"]).starts_with("committed: set k --flag=1 (term "));
     assert_eq!(trio.done(&["get", "k"]), "k = --flag=1");
     assert!(trio.done(&["set", "k", "-v", "--timeout", "1m"]).starts_with("committed: set k -v "));
@@ -199,7 +199,7 @@ fn a_value_may_begin_with_a_hyphen() {
 
 #[test]
 fn a_product_past_the_limit_is_refused() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let factor = format!("1{}", "0".repeat(1000));
     trio.done(&["mul", &factor]);
     let ended = trio.client(&["mul", &factor]);
@@ -209,7 +209,7 @@ fn a_product_past_the_limit_is_refused() {
 
 #[test]
 fn a_read_whose_answer_is_too_long_has_no_unknown_outcome() {
-    let trio = Trio::start(&["-i", &"9".repeat(4900), "--command-bytes", "0"]);
+    let trio = Cluster::trio(&["-i", &"9".repeat(4900), "--command-bytes", "0"]);
     let ended = trio.client(&["get"]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{ended:?}");
     assert!(ended.errors.starts_with("refused: its answer of "), "{ended:?}");
@@ -218,9 +218,9 @@ fn a_read_whose_answer_is_too_long_has_no_unknown_outcome() {
 
 #[test]
 fn without_a_majority_an_operation_ends_in_an_error() {
-    let mut trio = Trio::start(&[]);
-    trio.nodes[0].kill();
-    trio.nodes[2].kill();
+    let mut trio = Cluster::trio(&[]);
+    trio[0].kill();
+    trio[2].kill();
     for words in [&["get"][..], &["set", "A", "1"]] {
         let words = [&["--timeout", "700ms"], words].concat();
         let ended = trio.client(&words);
@@ -232,9 +232,9 @@ fn without_a_majority_an_operation_ends_in_an_error() {
 
 #[test]
 fn where_nodes_answer_and_none_leads_an_operation_says_so() {
-    let mut trio = Trio::start(&[]);
-    trio.nodes[0].kill();
-    trio.nodes[2].kill();
+    let mut trio = Cluster::trio(&[]);
+    trio[0].kill();
+    trio[2].kill();
     let port = trio.ports[1];
     assert!(eventually(|| status(port).is_some_and(|it| it["leader"].is_null())));
     let server = format!("127.0.0.1:{port}");
@@ -246,10 +246,10 @@ fn where_nodes_answer_and_none_leads_an_operation_says_so() {
 
 #[test]
 fn one_server_is_enough_even_if_it_does_not_lead() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let leader = trio.leader();
     for step in 1..3 {
-        let follower = format!("127.0.0.1:{}", trio.ports[(leader + step) % 3]);
+        let follower = trio.server((leader + step) % 3);
         let start = Instant::now();
         let ended = run(&["client", "--servers", &follower, "add", "1"]);
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
@@ -264,7 +264,7 @@ fn one_server_is_enough_even_if_it_does_not_lead() {
 
 #[test]
 fn an_unknown_outcome_comes_with_a_token_and_the_command_takes_effect_once() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let relay = Relay::start(trio.ports[trio.leader()]);
     let server = relay.address.to_string();
     let limited = ["client", "--servers", &server, "--timeout", "700ms"];
@@ -292,10 +292,10 @@ fn an_unknown_outcome_comes_with_a_token_and_the_command_takes_effect_once() {
 
 #[test]
 fn scripts_get_values_byte_for_byte_and_a_status_for_a_missing_key() {
-    let trio = Trio::start(&[]);
-    let server = format!("127.0.0.1:{}", trio.ports[0]);
+    let trio = Cluster::trio(&[]);
+    let server = trio.server(0);
     let folder = Folder::new("client-bytes");
-    let (file, bytes) = (format!("{}/value", folder.path()), b"\xff\0a line\n\n");
+    let (file, bytes) = (folder.join("value"), b"\xff\0a line\n\n");
     fs::write(&file, bytes).unwrap();
     let client = |words: &[&str], input: Option<&str>| {
         let mut client = Command::new(env!("CARGO_BIN_EXE_coracle"));

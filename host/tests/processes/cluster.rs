@@ -12,16 +12,14 @@ mod terminal;
 use std::fs;
 use std::time::Instant;
 
-use crate::kit::{Process, eventually, free_ports, run};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::kit::{Process, Signal, free_port, run, signal_process};
 
 /// Why nodes that are there do nothing.
 const NO_LEADER: &str = "nodes can be reached, but none of them leads";
 
 /// A cluster that is ready, and its nodes' process ids.
 fn cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
-    let [base] = free_ports();
-    let base = base.min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let all = [&["cluster", "--base-port", &base], arguments].concat();
     let mut cluster = Process::start(&all);
     for start in ["starting ", "from another terminal: ", "ready: node "] {
@@ -83,11 +81,6 @@ fn children(cluster: &Process) -> Vec<u32> {
 fn has_ended(id: u32) -> bool {
     fs::read_to_string(format!("/proc/{id}/stat"))
         .map_or(true, |stat| stat.rsplit(')').next().is_some_and(|rest| rest.starts_with(" Z")))
-}
-
-fn signal(id: u32, signal: Signal) {
-    let id = Pid::from_raw(i32::try_from(id).unwrap()).unwrap();
-    kill_process(id, signal).unwrap();
 }
 
 #[test]
@@ -348,7 +341,7 @@ fn a_command_whose_outcome_is_unknown_takes_effect_once_when_it_is_retried() {
 #[test]
 fn a_node_that_ends_by_itself_is_told_from_one_that_was_killed() {
     let (mut cluster, nodes) = cluster(&[]);
-    signal(nodes[2], Signal::KILL);
+    signal_process(nodes[2], Signal::KILL);
     answer(&mut cluster, "kill 2", "killed node 2; no node can lead: ");
     let rows = table(&mut cluster, 3);
     assert!(rows[1].ends_with("  down"), "{rows:?}");

@@ -68,7 +68,7 @@ fn each_node_of_the_compose_file_knows_the_others() {
 #[test]
 fn the_command_of_the_image_logs_elections() {
     let folder = Folder::new("image-log");
-    let port = crate::kit::free_ports::<1>()[0].to_string();
+    let port = crate::kit::free_port().to_string();
     let alone = ["-m", &port, "-o"].map(str::to_owned);
     let node = Process::start(&[&command(folder.path())[..], &alone].concat());
     node.expect_error(&format!(" - INFO - Node {port} won election, becoming leader"));
@@ -80,7 +80,7 @@ fn a_wrong_environment_is_wrong_usage_unless_the_command_line_names_nodes() {
     let ended = run_in(&["node"], &wrong);
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(ended.errors.contains("NODE_ID is set, but PEER_IDS is not"), "{}", ended.errors);
-    let port = crate::kit::free_ports::<1>()[0].to_string();
+    let port = crate::kit::free_port().to_string();
     let mut node = Process::start_in(&["node", "-m", &port, "-o"], &wrong);
     node.expect(&format!("* start node {port} with init value 0"));
     // Other commands know nothing of it.

@@ -3,9 +3,7 @@
 use std::net::UdpSocket;
 use std::os::unix::process::ExitStatusExt;
 
-use rustix::process::{Pid, Signal, kill_process};
-
-use crate::kit::{Process, free_ports};
+use crate::kit::{Process, Signal, free_ports};
 
 /// A node under control, one of two, that has said that it listens.
 fn controlled(port: u16, other: u16) -> Process {
@@ -63,8 +61,7 @@ fn a_signal_ends_a_node_that_is_paused() {
     let mut node = controlled(port, other);
     node.send("pause");
     node.expect("ok pause");
-    let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
-    kill_process(id, Signal::TERM).unwrap();
+    node.signal(Signal::TERM);
     assert_eq!(node.status().signal(), Some(Signal::TERM.as_raw()));
 }
 

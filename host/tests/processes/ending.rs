@@ -3,15 +3,9 @@
 use std::fs::OpenOptions;
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::kit::{CORACLE, Process, Trio, awaited, eventually, free_ports, run};
-
-fn signal(process: &Process, signal: Signal) {
-    let id = Pid::from_raw(i32::try_from(process.id()).unwrap()).unwrap();
-    kill_process(id, signal).unwrap();
-}
+use crate::kit::{CORACLE, Cluster, Process, Signal, awaited, eventually, free_ports, run};
 
 /// Elections that take long enough for a handover to be told from them.
 const SLOW: [&str; 5] = ["--heartbeat", "500ms", "--election", "3s..5s", "--log=info"];
@@ -24,9 +18,9 @@ fn a_node_that_nohup_has_started_outlives_a_hang_up() {
     let mut node = Process::start_program("nohup", &words);
     let add = || run(&["client", "--servers", &server, "add", "1"]).code;
     assert_eq!(add(), Some(0));
-    signal(&node, Signal::HUP);
+    node.signal(Signal::HUP);
     assert_eq!(add(), Some(0));
-    signal(&node, Signal::TERM);
+    node.signal(Signal::TERM);
     assert_eq!(node.status().code(), Some(0));
     let errors = node.errors();
     assert_eq!(errors.matches(": add 1").count(), 4, "committed and applied twice: {errors}");
@@ -34,26 +28,26 @@ fn a_node_that_nohup_has_started_outlives_a_hang_up() {
 
 #[test]
 fn however_often_a_closed_terminal_says_so_a_leader_hands_over_first() {
-    let mut trio = Trio::start(&[&SLOW[..], &["--no-console"]].concat());
+    let mut trio = Cluster::trio(&[&SLOW[..], &["--no-console"]].concat());
     let leader = trio.leader();
     // Those who are stopped let the leader wait.
     let others: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
-    others.iter().for_each(|place| signal(&trio.nodes[*place], Signal::STOP));
-    signal(&trio.nodes[leader], Signal::HUP);
-    trio.nodes[leader].expect_error("hands leadership over");
-    signal(&trio.nodes[leader], Signal::HUP);
-    others.iter().for_each(|place| signal(&trio.nodes[*place], Signal::CONT));
-    assert_eq!(trio.nodes[leader].status().code(), Some(0), "{}", trio.nodes[leader].errors());
+    others.iter().for_each(|place| trio[*place].signal(Signal::STOP));
+    trio[leader].signal(Signal::HUP);
+    trio[leader].expect_error("hands leadership over");
+    trio[leader].signal(Signal::HUP);
+    others.iter().for_each(|place| trio[*place].signal(Signal::CONT));
+    assert_eq!(trio[leader].status().code(), Some(0), "{}", trio[leader].errors());
 }
 
 #[test]
 fn a_leader_whose_console_ends_hands_over_first() {
-    let mut trio = Trio::start(&SLOW);
+    let mut trio = Cluster::trio(&SLOW);
     trio.done(&["add", "5"]);
     let leader = trio.leader();
-    trio.nodes[leader].end_input();
-    assert_eq!(trio.nodes[leader].status().code(), Some(0));
-    let (id, errors) = (trio.ports[leader], trio.nodes[leader].errors());
+    trio[leader].end_input();
+    assert_eq!(trio[leader].status().code(), Some(0));
+    let (id, errors) = (trio.ports[leader], trio[leader].errors());
     assert!(errors.contains(&format!("Node {id} hands leadership over to node ")), "{errors}");
     assert!(errors.contains("its console has ended"), "{errors}");
     assert_eq!(trio.done(&["get"]), "5");
@@ -129,7 +123,7 @@ fn a_node_without_any_input_ends_and_says_what_was_meant() {
 
 #[test]
 fn a_command_that_took_effect_has_another_status_than_a_failure_though_its_answer_is_lost() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let untold = |command: &str| {
         let line = format!("{CORACLE} {command} --servers {} >/dev/full", trio.servers());
         let mut shell = Process::start_program("sh", &["-c", &line]);

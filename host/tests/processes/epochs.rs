@@ -1,22 +1,20 @@
 //! All nodes that store nothing are started again: the next epoch begins empty, and whoever asked the
 //! one before is told.
 
-use crate::kit::{Ended, Process, Trio, run, status_of};
+use crate::kit::{Cluster, Ended, Process, run};
 use crate::relay::Relay;
 
 #[test]
 fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_so() {
-    let mut trio = Trio::start(&["-i", "4"]);
+    let mut trio = Cluster::trio(&["-i", "4"]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "A", "42"]);
     let token = token_of_add_7(&trio);
     let before = epoch(&trio);
 
-    trio.nodes.iter_mut().for_each(Process::kill);
-    for place in 0..3 {
-        trio.nodes[place] = Process::start(&trio.arguments(place, &["-i", "4"]));
-    }
-    trio.leader_of(3);
+    trio.kill_all();
+    trio.start_all();
+    trio.leader();
     assert_ne!(epoch(&trio), before);
     for _time in 0..2 {
         let Ended { code, output, errors } = trio.client(&["--retry", &token]);
@@ -37,24 +35,22 @@ fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_s
 
 #[test]
 fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
-    let mut trio = Trio::start(&[]);
+    let mut trio = Cluster::trio(&[]);
     let set = trio.done(&["set", "--json", "--if-absent", "A", "1"]);
     let from = set.parse::<serde_json::Value>().unwrap()["index"].to_string();
-    let servers = trio.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let servers = trio.servers();
     let mut watch =
         Process::start(&["client", "--servers", &servers, "watch", "A", "--from", &from]);
     assert!(watch.line().ends_with("A = 1"));
 
-    trio.nodes.iter_mut().for_each(Process::kill);
-    for place in 0..3 {
-        trio.nodes[place] = Process::start(&trio.arguments(place, &[]));
-    }
+    trio.kill_all();
+    trio.start_all();
     watch.expect_error("forgotten: the cluster was formed anew");
     assert_eq!(watch.status().code(), Some(6));
 }
 
 /// What a client has got for a command that was applied, and of which it was not told.
-fn token_of_add_7(trio: &Trio) -> String {
+fn token_of_add_7(trio: &Cluster) -> String {
     let relay = Relay::start(trio.ports[trio.leader()]);
     let server = relay.address.to_string();
     let limited = ["client", "--servers", &server, "--timeout", "700ms", "add", "7"];
@@ -64,7 +60,7 @@ fn token_of_add_7(trio: &Trio) -> String {
     token.trim_end().to_owned()
 }
 
-fn epoch(trio: &Trio) -> String {
-    let status = status_of(trio.ports[0]);
+fn epoch(trio: &Cluster) -> String {
+    let status = trio.status_of(0);
     status["epoch"].as_str().expect("an epoch").to_owned()
 }

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::kit::{Folder, Process, Scratch, eventually, free_ports};
+use crate::kit::{Folder, Process, Scratch, eventually, free_port, free_ports};
 
 /// Ports of the examples; the test takes others, which are free.
 const PORTS: [&str; 6] = ["50051", "50052", "50053", "50059", "8004", "8005"];
@@ -341,7 +341,7 @@ fn the_exercise_runs_the_node_by_the_file_that_the_page_shows() {
     let script = Scratch::new("node.py", file);
     let program = Path::new(env!("CARGO_BIN_EXE_coracle")).parent().unwrap();
     let path = format!("PATH={}:{}", program.display(), std::env::var("PATH").unwrap());
-    let port = free_ports::<1>()[0].to_string();
+    let port = free_port().to_string();
     let words = [&path, "python3", script.path(), "-i", "4", "-m", &port, "-o"];
     let mut node = Process::start_program("env", &words);
     node.expect(&format!("* start node {port} with init value 4"));

@@ -44,7 +44,7 @@ fn nodes_join_and_a_client_adds_as_the_page_shows() {
     let folder = Folder::new("joining-node");
     let page = page("use/exercises.md#a-joining-node");
     let page = with_ports(&page, &["50051", "50052", "50053"], free_ports::<3>().into_iter());
-    let steps = steps(&page.replace("./data", &format!("{}/data", folder.path())));
+    let steps = steps(&page.replace("./data", &folder.join("data")));
     assert_eq!(steps.len(), 5, "{steps:#?}");
     run(&steps);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::kit::{Folder, Process, Trio, awaited, eventually, run, status_of};
+use crate::kit::{Cluster, Folder, Process, awaited, eventually, run};
 
 /// Waits for a result with this exit status and this part in its text.
 #[track_caller]
@@ -15,29 +15,29 @@ fn await_health(servers: &str, code: i32, part: &str) -> String {
 
 #[test]
 fn the_exit_status_follows_the_members_as_they_die() {
-    let mut trio = Trio::start(&[]);
-    let servers = format!("127.0.0.1:{}", trio.ports[0]);
+    let mut trio = Cluster::trio(&[]);
+    let servers = trio.server(0);
     let text = await_health(&servers, 0, "survives 1 more failure\n");
     assert!(text.starts_with("OK: 3 of 3 voters up, node "), "{text}");
     assert_eq!(text.matches(": follower\n").count(), 2, "{text}");
-    assert_eq!(status_of(trio.ports[0])["level"], 1, "a check changes nothing");
+    assert_eq!(trio.status_of(0)["level"], 1, "a check changes nothing");
 
-    trio.nodes[2].kill();
+    trio[2].kill();
     let dead = trio.ports[2];
     let text =
         await_health(&servers, 1, &format!("\nWARNING: node {dead} does not answer\n  to do: "));
     assert!(text.contains(&format!("\nnode {dead} at 127.0.0.1:{dead}: down\n")), "{text}");
     assert!(text.contains("survives no further failure\n"), "{text}");
 
-    trio.nodes[1].kill();
+    trio[1].kill();
     await_health(&servers, 2, "\nCRITICAL: commands and reads fail: no majority");
-    trio.nodes[0].kill();
+    trio[0].kill();
     await_health(&servers, 3, "\nUNKNOWN: no server answered");
 }
 
 #[test]
 fn it_names_the_holder_of_a_lock_and_its_standby() {
-    let (trio, folder) = (Trio::start(&[]), Folder::new("health-locks"));
+    let (trio, folder) = (Cluster::trio(&[]), Folder::new("health-locks"));
     let servers = trio.servers();
     let hold = |who| {
         let directory = format!("{}/{who}", folder.path());
@@ -60,7 +60,7 @@ fn it_names_the_holder_of_a_lock_and_its_standby() {
 
 #[test]
 fn a_full_store_shows_in_health_and_in_status() {
-    let trio = Trio::start(&["--store-keys", "10"]);
+    let trio = Cluster::trio(&["--store-keys", "10"]);
     let set = |number: u32| trio.done(&["set", "--if-absent", &format!("key-{number}"), "v"]);
     (1..=9).for_each(|number| drop(set(number)));
     await_health(&trio.servers(), 1, "\nWARNING: the store is 90 % full, counting keys\n");

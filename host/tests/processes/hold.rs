@@ -13,22 +13,23 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::kit::{CORACLE, Ended, Folder, PATIENCE, Process, Trio, free_ports, run};
+use crate::kit::{
+    CORACLE, Cluster, Ended, Folder, PATIENCE, Process, Signal, free_ports, run, signal_process,
+};
 
 /// Three nodes, and a directory for what `hold` tells `holds`.
 struct Locks {
-    trio: Trio,
+    trio: Cluster,
     folder: Folder,
 }
 
 impl Locks {
     fn start(name: &str) -> Self {
-        Self { trio: Trio::start(&[]), folder: Folder::new(name) }
+        Self { trio: Cluster::trio(&[]), folder: Folder::new(name) }
     }
 
     fn words(&self, words: &[&str]) -> Vec<String> {
@@ -73,10 +74,6 @@ impl Locks {
     fn holds(&self, name: &str) -> Option<i32> {
         run(&["holds", "--directory", self.folder.path(), name]).code
     }
-}
-
-fn signal(process: u32, signal: Signal) {
-    kill_process(Pid::from_raw(process.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
 /// The guard of the command, below the reaper.
@@ -125,7 +122,7 @@ fn the_first_comes_first_and_each_has_a_higher_token() {
     ann.send("7");
     assert_eq!(ann.status().code(), Some(7), "{}", ann.errors());
     let second = token(bob.line());
-    signal(eve.id(), Signal::TERM);
+    eve.signal(Signal::TERM);
     assert_eq!(eve.status().code(), Some(143));
     bob.send("0");
     assert_eq!(bob.status().code(), Some(0));
@@ -166,15 +163,15 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
     });
     for (_, to_hold, to_guard, first, _) in &pairs {
         let guard = guard(first);
-        to_guard.iter().for_each(|it| signal(guard, *it));
-        to_hold.iter().for_each(|it| signal(first.id(), *it));
+        to_guard.iter().for_each(|it| signal_process(guard, *it));
+        to_hold.iter().for_each(|it| first.signal(*it));
     }
     let begun = Instant::now();
     for (name, to_hold, _, first, second) in &mut pairs {
         let next: f64 = second.line().parse().unwrap();
         assert!(begun.elapsed() < Duration::from_secs(12), "{name}: {:?}", begun.elapsed());
         if to_hold.contains(&Signal::STOP) {
-            signal(first.id(), Signal::CONT);
+            first.signal(Signal::CONT);
         }
         // Its output ends once nobody can write any more.
         let beats = first.rest();
@@ -195,7 +192,7 @@ fn a_command_ends_by_itself_when_the_cluster_is_lost() {
     let mut hold = locks.hold(&["db", "--on-loss", "echo cleared", "--", "sh", "-c", script]);
     hold.expect("begun");
     assert_eq!(locks.holds("db"), Some(0));
-    locks.trio.nodes.iter_mut().for_each(Process::kill);
+    locks.trio.kill_all();
     let begun = Instant::now();
     hold.expect("asked");
     assert!(begun.elapsed() < Duration::from_millis(2000), "{:?}", begun.elapsed());
@@ -223,14 +220,14 @@ fn a_command_has_its_streams_its_status_and_its_signals() {
     let script = "trap 'echo usr1' USR1; trap 'echo term; exit 3' TERM; echo up; while :; do sleep 0.02; done";
     let mut hold = locks.hold(&["a", "--", "sh", "-c", script]);
     hold.expect("up");
-    signal(hold.id(), Signal::USR1);
+    hold.signal(Signal::USR1);
     hold.expect("usr1");
-    signal(hold.id(), Signal::TERM);
+    hold.signal(Signal::TERM);
     hold.expect("term");
     assert_eq!(hold.status().code(), Some(3));
     let mut hold = locks.hold(&["a", "--", "sh", "-c", "echo up; exec sleep 100"]);
     hold.expect("up");
-    signal(hold.id(), Signal::TERM);
+    hold.signal(Signal::TERM);
     assert_eq!(hold.status().code(), Some(143));
 }
 
@@ -245,12 +242,12 @@ fn hooks_run_while_the_lock_is_held() {
     hold.expect("gain ip");
     let mut next = locks.hold(&hooks);
     next.expect_error("waiting behind 1");
-    signal(hold.id(), Signal::TERM);
+    hold.signal(Signal::TERM);
     hold.expect("loss ip");
     assert_eq!(hold.status().code(), Some(0), "{}", hold.errors());
     next.expect("gain ip");
     // An address must go though the guard could not see to it.
-    signal(guard(&next), Signal::KILL);
+    signal_process(guard(&next), Signal::KILL);
     next.expect("loss ip");
     assert_eq!(next.status().code(), Some(2), "{}", next.errors());
 
@@ -265,7 +262,7 @@ fn a_service_manager_does_not_wait_for_the_lock() {
     let locks = Locks::start("hold-notify");
     let mut first = locks.hold(&["a", "--linger", "700ms", "--", "sh", "-c", "echo up; read line"]);
     first.expect("up");
-    let socket = format!("{}/notify", locks.folder.path());
+    let socket = locks.folder.join("notify");
     let manager = UnixDatagram::bind(&socket).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let told = || {

@@ -7,21 +7,21 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-use crate::kit::{self, Process, free_ports};
+use crate::kit::{Folder, Process, free_ports};
 
 const PROMPT: &str = "* Enter a command: ";
 const SEGMENT: &str = "log-00000001";
 
 /// The directory of a node, in one that goes away with its guard.
-struct Folder {
+struct DataDir {
     path: PathBuf,
-    _around: kit::Folder,
+    _around: Folder,
 }
 
-impl Folder {
+impl DataDir {
     /// A directory that is not there.
     fn missing(name: &str) -> Self {
-        let around = kit::Folder::new(&format!("inspect-{name}"));
+        let around = Folder::new(&format!("inspect-{name}"));
         let path = Path::new(around.path()).canonicalize().unwrap().join("node");
         Self { path, _around: around }
     }
@@ -62,14 +62,14 @@ impl Folder {
 }
 
 /// Starts the only member of a cluster.
-fn start(folder: &Folder, port: u16) -> Process {
+fn start(folder: &DataDir, port: u16) -> Process {
     let listen = format!("127.0.0.1:{port}");
     Process::start(&["node", "--id", "4", "--listen", &listen, "--data-dir", folder.path()])
 }
 
 /// A directory in which `add 2` was confirmed, of a node that was killed then; and its port.
-fn killed(name: &str) -> (Folder, u16) {
-    let folder = Folder::missing(name);
+fn killed(name: &str) -> (DataDir, u16) {
+    let folder = DataDir::missing(name);
     let [port] = free_ports();
     let mut node = start(&folder, port);
     node.expect("* start node 4 with init value 0");
@@ -83,7 +83,7 @@ fn killed(name: &str) -> (Folder, u16) {
 
 /// What `coracle inspect` says with success, having changed nothing.
 #[track_caller]
-fn inspect(folder: &Folder, more: &[&str]) -> String {
+fn inspect(folder: &DataDir, more: &[&str]) -> String {
     let before = folder.contents();
     let mut process = Process::start(&[&["inspect", folder.path()], more].concat());
     assert_eq!(process.status().code(), Some(0), "{}", process.errors());
@@ -102,7 +102,7 @@ fn refused(path: &Path) -> String {
 }
 
 #[track_caller]
-fn json(folder: &Folder, more: &[&str]) -> Value {
+fn json(folder: &DataDir, more: &[&str]) -> Value {
     let text = inspect(folder, &[&["--json"], more].concat());
     assert_eq!(text.lines().count(), 1, "{text}");
     serde_json::from_str(&text).unwrap()
@@ -217,7 +217,7 @@ fn damage_is_named_alike_by_the_node_and_by_inspect() {
 
 #[test]
 fn a_snapshot_is_shown_and_none_of_its_bytes_is_damaged_unnoticed() {
-    let folder = Folder::missing("snapshot");
+    let folder = DataDir::missing("snapshot");
     let [port] = free_ports();
     let listen = format!("127.0.0.1:{port}");
     let arguments = ["node", "--id", "4", "--listen", &listen, "--data-dir", folder.path()];
@@ -280,7 +280,7 @@ fn a_directory_that_has_lost_its_state_is_damaged_and_not_empty() {
 
 #[test]
 fn a_directory_without_a_node_is_an_error_and_stays_as_it_is() {
-    let missing = Folder::missing("nothing");
+    let missing = DataDir::missing("nothing");
     assert_eq!(
         refused(&missing.path),
         format!(
@@ -290,7 +290,7 @@ fn a_directory_without_a_node_is_an_error_and_stays_as_it_is() {
         )
     );
     assert!(!missing.path.exists());
-    let empty = Folder::empty("empty");
+    let empty = DataDir::empty("empty");
     let none = format!(
         "error: {} holds no node's state: nothing was ever confirmed in it\n",
         empty.path()
@@ -321,7 +321,7 @@ fn a_file_of_another_node_is_told_apart_from_damage() {
 
 #[test]
 fn a_directory_in_use_is_left_alone() {
-    let folder = Folder::missing("busy");
+    let folder = DataDir::missing("busy");
     let [port] = free_ports();
     let mut node = start(&folder, port);
     node.send("add 2");

@@ -1,13 +1,6 @@
 //! What a signal does to a node.
 
-use rustix::process::{Pid, Signal, kill_process};
-
-use crate::kit::{Process, Trio, status};
-
-fn signal(node: &Process, signal: Signal) {
-    let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
-    kill_process(id, signal).unwrap();
-}
+use crate::kit::{Cluster, Signal, status};
 
 fn term(port: u16) -> Option<u64> {
     status(port)?["term"].as_u64()
@@ -19,13 +12,13 @@ const SLOW: [&str; 5] = ["--heartbeat", "500ms", "--election", "3s..5s", "--log=
 #[test]
 fn a_leader_that_a_signal_ends_hands_over_first() {
     for kind in [Signal::TERM, Signal::INT] {
-        let mut trio = Trio::start(&SLOW);
+        let mut trio = Cluster::trio(&SLOW);
         trio.done(&["add", "5"]);
         let leader = trio.leader();
         let before = term(trio.ports[leader]).expect("a status");
-        signal(&trio.nodes[leader], kind);
-        assert_eq!(trio.nodes[leader].status().code(), Some(0));
-        let errors = trio.nodes[leader].errors();
+        trio[leader].signal(kind);
+        assert_eq!(trio[leader].status().code(), Some(0));
+        let errors = trio[leader].errors();
         let successor = trio.leader();
         let (id, next) = (trio.ports[leader], trio.ports[successor]);
         assert_ne!(leader, successor);
@@ -38,27 +31,27 @@ fn a_leader_that_a_signal_ends_hands_over_first() {
 
 #[test]
 fn without_a_console_a_node_outlives_its_input_prints_nothing_and_hands_over_at_a_signal() {
-    let mut trio = Trio::start(&[&SLOW[..], &["--no-console"]].concat());
-    trio.nodes.iter_mut().for_each(Process::end_input);
+    let mut trio = Cluster::trio(&[&SLOW[..], &["--no-console"]].concat());
+    (0..3).for_each(|place| trio[place].end_input());
     trio.done(&["add", "5"]);
     let leader = trio.leader();
-    signal(&trio.nodes[leader], Signal::TERM);
-    assert_eq!(trio.nodes[leader].status().code(), Some(0));
-    let (id, errors) = (trio.ports[leader], trio.nodes[leader].errors());
+    trio[leader].signal(Signal::TERM);
+    assert_eq!(trio[leader].status().code(), Some(0));
+    let (id, errors) = (trio.ports[leader], trio[leader].errors());
     assert!(errors.contains(&format!("Node {id} hands leadership over to node ")), "{errors}");
-    assert_eq!(trio.nodes[leader].rest(), "");
+    assert_eq!(trio[leader].rest(), "");
     assert_eq!(trio.done(&["get"]), "5");
 }
 
 #[test]
 fn a_follower_that_a_signal_ends_changes_nothing() {
-    let mut trio = Trio::start(&["--log=info"]);
+    let mut trio = Cluster::trio(&["--log=info"]);
     let leader = trio.leader();
     let place = (leader + 1) % 3;
     let before = term(trio.ports[leader]);
-    signal(&trio.nodes[place], Signal::TERM);
-    assert_eq!(trio.nodes[place].status().code(), Some(0));
-    let errors = trio.nodes[place].errors();
+    trio[place].signal(Signal::TERM);
+    assert_eq!(trio[place].status().code(), Some(0));
+    let errors = trio[place].errors();
     let line = format!("Node {} ends: a signal asks for it", trio.ports[place]);
     assert!(errors.contains(&line), "{errors}");
     trio.done(&["add", "1"]);
@@ -67,14 +60,14 @@ fn a_follower_that_a_signal_ends_changes_nothing() {
 
 #[test]
 fn a_second_signal_ends_a_leader_at_once() {
-    let mut trio = Trio::start(&SLOW);
+    let mut trio = Cluster::trio(&SLOW);
     let leader = trio.leader();
     // Those who are stopped do not succeed anybody.
-    (0..3).for_each(|place| signal(&trio.nodes[place], Signal::STOP));
+    (0..3).for_each(|place| trio[place].signal(Signal::STOP));
     // Both are pending when it goes on.
     for kind in [Signal::TERM, Signal::INT, Signal::CONT] {
-        signal(&trio.nodes[leader], kind);
+        trio[leader].signal(kind);
     }
-    assert_eq!(trio.nodes[leader].status().code(), Some(130), "{}", trio.nodes[leader].errors());
-    assert!(trio.nodes[leader].errors().contains("ended by a second signal"));
+    assert_eq!(trio[leader].status().code(), Some(130), "{}", trio[leader].errors());
+    assert!(trio[leader].errors().contains("ended by a second signal"));
 }

@@ -1,6 +1,8 @@
 //! What nodes say on standard error.
 
-use crate::kit::{Folder, Process, Scratch, Trio, eventually, free_ports, run, status, status_of};
+use crate::kit::{
+    Cluster, Folder, Process, Scratch, eventually, free_ports, run, status, status_of,
+};
 
 /// What stands behind time and level in a line of the log; none if it has another form.
 fn said<'a>(line: &'a str, level: &str) -> Option<&'a str> {
@@ -23,9 +25,9 @@ fn expect(node: &Process, line: &str) {
 
 #[test]
 fn the_lines_have_their_form() {
-    let mut trio = Trio::start(&["--log", "info"]);
-    let ports = trio.ports;
-    for (node, port) in trio.nodes.iter().zip(ports) {
+    let mut trio = Cluster::trio(&["--log", "info"]);
+    let ports = trio.ports.clone();
+    for (node, port) in trio.processes().zip(&ports) {
         expect(node, &format!("Node {port} started on port {port}"));
     }
     trio.done(&["5", "3"]);
@@ -38,27 +40,24 @@ fn the_lines_have_their_form() {
         let line = found.find(|line| line.ends_with(what)).map(str::to_owned);
         line.and_then(|line| line.split("index ").nth(1)?.split(':').next()?.parse::<u64>().ok())
     };
-    assert!(eventually(|| index(&trio.nodes[leader], ": Add(5, 3)").is_some()));
-    let at = index(&trio.nodes[leader], ": Add(5, 3)").unwrap();
-    expect(&trio.nodes[leader], &format!("Node {port} committing entry at index {at}: Add(5, 3)"));
-    for (node, port) in trio.nodes.iter().zip(ports) {
+    assert!(eventually(|| index(&trio[leader], ": Add(5, 3)").is_some()));
+    let at = index(&trio[leader], ": Add(5, 3)").unwrap();
+    expect(&trio[leader], &format!("Node {port} committing entry at index {at}: Add(5, 3)"));
+    for (node, port) in trio.processes().zip(&ports) {
         expect(node, &format!("Node {port} applying log entry at index {at}: Add(5, 3)"));
     }
-    let errors = trio.nodes[leader].errors();
+    let errors = trio[leader].errors();
     let place = |what: &str| errors.find(&format!("{what} entry at index {at}: Add(5, 3)"));
     assert!(place("committing") < place("applying log"), "{errors}");
-    expect(
-        &trio.nodes[leader],
-        &format!("Node {port} applying log entry at index {}: add -4", at + 2),
-    );
+    expect(&trio[leader], &format!("Node {port} applying log entry at index {}: add -4", at + 2));
     let beat = format!("Node {port} leader state - Time since last heartbeat: 0.");
-    trio.nodes[leader].expect_error(&beat);
-    trio.nodes[leader].kill();
+    trio[leader].expect_error(&beat);
+    trio[leader].kill();
     let next = trio.leader();
     let port = ports[next];
-    expect(&trio.nodes[next], &format!("Node {port} election timeout, becoming candidate"));
-    expect(&trio.nodes[next], &format!("Node {port} won election, becoming leader"));
-    for node in &trio.nodes {
+    expect(&trio[next], &format!("Node {port} election timeout, becoming candidate"));
+    expect(&trio[next], &format!("Node {port} won election, becoming leader"));
+    for node in trio.processes() {
         let errors = node.errors();
         let is_log = |line: &str| said(line, "INFO").or_else(|| said(line, "WARN")).is_some();
         assert!(errors.lines().all(is_log), "{errors}");
@@ -68,15 +67,15 @@ fn the_lines_have_their_form() {
 #[test]
 fn the_first_leader_is_a_candidate_before_it_wins_and_follows_nobody() {
     // No timer expires, and no other node ever leads.
-    let trio = Trio::start(&["--log", "info", "--election", "60s..90s"]);
+    let trio = Cluster::trio(&["--log", "info", "--election", "60s..90s"]);
     let place = trio.leader();
-    let (node, port) = (&trio.nodes[place], trio.ports[place]);
+    let (node, port) = (&trio[place], trio.ports[place]);
     expect(node, &format!("Node {port} is ready"));
     let log = node.errors();
     let at = |what: &str| log.find(&format!("Node {port} {what}\n")).expect(&log);
     assert!(at("election timeout, becoming candidate") < at("won election, becoming leader"));
     assert!(!log.contains("is catching up") && !log.contains("follows node"), "{log}");
-    let (follower, id) = (&trio.nodes[(place + 1) % 3], trio.ports[(place + 1) % 3]);
+    let (follower, id) = (&trio[(place + 1) % 3], trio.ports[(place + 1) % 3]);
     expect(follower, &format!("Node {id} follows node {port} in term 1"));
     assert!(!follower.errors().contains("becoming candidate"), "{}", follower.errors());
 }
@@ -84,9 +83,9 @@ fn the_first_leader_is_a_candidate_before_it_wins_and_follows_nobody() {
 #[test]
 fn stored_values_are_logged_at_trace_only() {
     for (level, is_shown) in [("info", false), ("debug", false), ("trace", true)] {
-        let trio = Trio::start(&["--log", level]);
+        let trio = Cluster::trio(&["--log", level]);
         trio.done(&["set", "pin", "s3cret"]);
-        for node in &trio.nodes {
+        for node in trio.processes() {
             assert!(eventually(|| {
                 let errors = node.errors();
                 let entries = errors.lines().filter(|line| line.contains("applying log entry at "));
@@ -100,9 +99,9 @@ fn stored_values_are_logged_at_trace_only() {
 
 #[test]
 fn a_log_is_quiet_unless_it_is_asked_for() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["add", "1"]);
-    assert!(trio.nodes.iter().all(|node| node.errors().is_empty()));
+    assert!(trio.processes().all(|node| node.errors().is_empty()));
     let [port, other] = free_ports();
     let (port, other) = (port.to_string(), other.to_string());
     let arguments = ["node", "-m", &port, "-o", &other];
@@ -120,25 +119,25 @@ fn a_log_is_quiet_unless_it_is_asked_for() {
 
 #[test]
 fn standard_output_has_no_line_of_the_log() {
-    let mut trio = Trio::start(&["--log", "trace"]);
-    trio.nodes[0].send("add 1");
-    trio.nodes[0].send("get");
-    trio.nodes[0].end_input();
-    assert!(trio.nodes[0].status().success());
-    let output = trio.nodes[0].rest();
+    let mut trio = Cluster::trio(&["--log", "trace"]);
+    trio[0].send("add 1");
+    trio[0].send("get");
+    trio[0].end_input();
+    assert!(trio[0].status().success());
+    let output = trio[0].rest();
     let bare: Vec<&str> = output.lines().filter(|line| !line.starts_with('*')).collect();
     assert_eq!(bare, ["1"], "{output}");
 }
 
 #[test]
 fn a_debug_log_tells_what_nodes_send_each_other() {
-    let mut trio = Trio::start(&["--log", "debug"]);
+    let mut trio = Cluster::trio(&["--log", "debug"]);
     trio.done(&["add", "-4"]);
     let place = trio.leader();
-    let (leader, own) = (&trio.nodes[place], trio.ports[place]);
+    let (leader, own) = (&trio[place], trio.ports[place]);
     let term = status_of(own)["term"].clone();
     for other in (0..3).filter(|other| *other != place) {
-        let (node, other) = (&trio.nodes[other], trio.ports[other]);
+        let (node, other) = (&trio[other], trio.ports[other]);
         for kind in [format!("heartbeat of term {term}, "), format!("append of term {term}, 1 ")] {
             expect_debug(leader, &format!("Node {own} sent to Node {other}: {kind}"));
             expect_debug(node, &format!("Node {other} received from Node {own}: {kind}"));
@@ -150,11 +149,11 @@ fn a_debug_log_tells_what_nodes_send_each_other() {
         expect_debug(node, &format!("Node {other} appending log entry at index "));
     }
 
-    trio.nodes[place].kill();
+    trio[place].kill();
     let next = trio.leader();
     let voter = 3 - place - next;
-    let (leader, own) = (&trio.nodes[next], trio.ports[next]);
-    let (voter, other) = (&trio.nodes[voter], trio.ports[voter]);
+    let (leader, own) = (&trio[next], trio.ports[next]);
+    let (voter, other) = (&trio[voter], trio.ports[voter]);
     let term = status_of(own)["term"].clone();
     let (asked, granted) = (
         format!("vote request for term {term}, last entry "),
@@ -176,21 +175,15 @@ fn a_debug_log_tells_what_nodes_send_each_other() {
 
 #[test]
 fn a_debug_log_says_why_a_vote_is_refused() {
-    let ports: [u16; 3] = free_ports();
-    let start = |own: usize, more: &[&str]| {
-        let mut words =
-            vec!["node".to_owned(), "-m".to_owned(), ports[own].to_string(), "-o".to_owned()];
-        words.extend(ports.iter().filter(|port| **port != ports[own]).map(u16::to_string));
-        words.extend(["--log", "debug"].iter().chain(more).map(|word| (*word).to_owned()));
-        Process::start(&words)
-    };
+    let trio = Cluster::of(3).legacy().with(&["--log", "debug"]);
     // The third one expects more heartbeats than it gets, and asks to be elected between them.
     let slow = ["--heartbeat", "500ms", "--election", "2s..3s"];
-    let nodes = [start(0, &slow), start(1, &slow)];
-    let hasty = start(2, &["--heartbeat", "20ms", "--election", "60ms..100ms", "--priority", "0"]);
+    let nodes = [trio.spawn(0, &slow), trio.spawn(1, &slow)];
+    let hasty =
+        trio.spawn(2, &["--heartbeat", "20ms", "--election", "60ms..100ms", "--priority", "0"]);
     let why = [", since it leads itself", ", since it hears its leader, node "];
     let is_told = |node: &Process| {
-        let refused = format!("sent to Node {}: pre-vote refused for term ", ports[2]);
+        let refused = format!("sent to Node {}: pre-vote refused for term ", trio.ports[2]);
         debug_lines(node)
             .any(|line| line.contains(&refused) && why.iter().any(|why| line.contains(why)))
     };

@@ -3,24 +3,19 @@
 use serde_json::Value;
 
 use crate::kit::{
-    Ended, Folder, Process, Scratch, Trio, eventually, free_ports, run, status, status_of,
+    Cluster, Folder, Process, Scratch, eventually, free_ports, run, status, status_of,
 };
-
-fn ask(trio: &Trio, words: &[&str]) -> Ended {
-    run(&[words, &["--servers", &trio.servers()]].concat())
-}
 
 #[test]
 fn the_members_are_listed_with_the_version_of_their_configuration() {
-    let trio = Trio::start(&[]);
-    let ended = ask(&trio, &["member", "list"]);
+    let trio = Cluster::trio(&[]);
+    let ended = trio.ask(&["member", "list"]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert!(ended.output.starts_with("version "), "{ended:?}");
-    let mut ports = trio.ports;
-    ports.sort_unstable();
+    let ports = [0, 1, 2].map(|place| trio.ports[place]);
     let voters = ports.map(|port| format!("\n{port} voter 127.0.0.1:{port}")).concat();
     assert!(ended.output.trim_end().ends_with(&voters), "{ended:?}");
-    let ended = ask(&trio, &["member", "list", "--json"]);
+    let ended = trio.ask(&["member", "list", "--json"]);
     let listed: Value = serde_json::from_str(&ended.output).expect("JSON");
     assert_eq!(listed["members"].as_array().map(Vec::len), Some(3));
     for member in listed["members"].as_array().expect("members") {
@@ -45,8 +40,8 @@ fn a_node_without_a_cluster_lists_no_members_and_says_why() {
 
 #[test]
 fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
-    let trio = Trio::start(&[]);
-    let before = ask(&trio, &["member", "list"]).output;
+    let trio = Cluster::trio(&[]);
+    let before = trio.ask(&["member", "list"]).output;
     let id = trio.ports[0].to_string();
     for (verb, id, why) in [
         ("remove", id.as_str(), "a cluster that stores nothing keeps the voters"),
@@ -55,38 +50,38 @@ fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
         ("remove", "7", NO_MEMBER),
         ("remove", "node7", NO_MEMBER),
     ] {
-        let ended = ask(&trio, &["member", verb, id]);
+        let ended = trio.ask(&["member", verb, id]);
         assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{verb}: {ended:?}");
         assert!(ended.errors.starts_with(&format!("refused: {why}")), "{verb}: {ended:?}");
         assert!(ended.errors.ends_with("; nothing happened\n"), "{verb}: {ended:?}");
     }
-    assert_eq!(ask(&trio, &["member", "list"]).output, before);
+    assert_eq!(trio.ask(&["member", "list"]).output, before);
     let ended = run(&["member", "remove", "127.0.0.1:7"]);
     assert!(ended.errors.contains("is not the number of a node"), "{ended:?}");
 }
 
 #[test]
 fn leadership_goes_to_the_node_that_is_named_and_commands_stay() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
     for _ in 0..2 {
         let next = trio.ports[(trio.leader() + 1) % 3];
-        let ended = ask(&trio, &["transfer", "--to", &next.to_string()]);
+        let ended = trio.ask(&["transfer", "--to", &next.to_string()]);
         assert_eq!(ended.output, format!("node {next} leads\n"), "{ended:?}");
         assert_eq!(trio.ports[trio.leader()], next);
         trio.done(&["add", "5"]);
     }
-    let ended = ask(&trio, &["transfer"]);
+    let ended = trio.ask(&["transfer"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_eq!(trio.done(&["get"]), "15");
 }
 
 #[test]
 fn leadership_is_not_handed_to_the_leader_or_to_a_stranger() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let leader = trio.ports[trio.leader()];
     for (id, why) in [(leader, format!("node {leader} leads already")), (7, NO_MEMBER.to_owned())] {
-        let ended = ask(&trio, &["transfer", "--to", &id.to_string()]);
+        let ended = trio.ask(&["transfer", "--to", &id.to_string()]);
         let why = format!("refused: {why}; nothing happened\n");
         assert_eq!((ended.code, ended.errors), (Some(1), why));
     }
@@ -110,11 +105,11 @@ fn where_nobody_answers_a_change_that_was_sent_has_an_unknown_outcome() {
 
 #[test]
 fn a_learner_joins_by_any_member_gets_the_log_and_ends_when_it_is_removed() {
-    let trio = Trio::start(&["--log=info"]);
+    let trio = Cluster::trio(&["--log=info"]);
     trio.done(&["add", "5"]);
     let [port] = free_ports();
     let listen = format!("127.0.0.1:{port}");
-    let follower = format!("127.0.0.1:{}", trio.ports[(trio.leader() + 1) % 3]);
+    let follower = trio.server((trio.leader() + 1) % 3);
     let joining = ["node", "--id", "4", "--listen", &listen, "--join", &follower];
     let mut refused = Process::start(&joining);
     assert_eq!(refused.status().code(), Some(1));
@@ -127,27 +122,27 @@ fn a_learner_joins_by_any_member_gets_the_log_and_ends_when_it_is_removed() {
     let applied = |port| status(port).and_then(|it| it["applied"].as_u64());
     let leader = trio.ports[trio.leader()];
     assert!(eventually(|| applied(port).is_some_and(|it| it > 0 && Some(it) == applied(leader))));
-    assert!(ask(&trio, &["member", "list"]).output.contains(&format!("\n4 learner {listen}\n")));
+    assert!(trio.ask(&["member", "list"]).output.contains(&format!("\n4 learner {listen}\n")));
     let place = trio.leader();
     let (next, id) = ((place + 1) % 3, trio.ports[(place + 1) % 3]);
     let redirects = format!("Node {id} redirects Node 4 to the leader, Node {leader}");
-    trio.nodes[next].expect_error(&format!("Node {id} received join request from Node 4"));
-    trio.nodes[next].expect_error(&redirects);
-    trio.nodes[place].expect_error(&format!("Node {leader} received join request from Node 4"));
-    for node in [&trio.nodes[place], &learner] {
+    trio[next].expect_error(&format!("Node {id} received join request from Node 4"));
+    trio[next].expect_error(&redirects);
+    trio[place].expect_error(&format!("Node {leader} received join request from Node 4"));
+    for node in [&trio[place], &learner] {
         node.expect_error(&format!(": Node 4 is a learner at {listen}"));
     }
     learner.expect_error("Node 4 has caught up: it has everything up to index ");
-    let ended = ask(&trio, &["member", "remove", "4"]);
+    let ended = trio.ask(&["member", "remove", "4"]);
     assert!(ended.output.starts_with("removed: node 4 (version "), "{ended:?}");
-    trio.nodes[place].expect_error(": Node 4 is no longer a member");
+    trio[place].expect_error(": Node 4 is no longer a member");
     assert_eq!(learner.status().code(), Some(0));
     assert!(learner.errors().contains("Node 4 is no longer a member of the cluster"));
 }
 
 #[test]
 fn a_node_of_a_file_joins_the_members_that_it_is_told_of() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
     let [port, nowhere] = free_ports();
     // The file may name nodes that there are no more.
@@ -164,7 +159,7 @@ fn a_node_of_a_file_joins_the_members_that_it_is_told_of() {
         learner.expect("* current value is: 5");
         learner.kill();
     }
-    let listed = ask(&trio, &["member", "list"]).output;
+    let listed = trio.ask(&["member", "list"]).output;
     assert!(
         listed.contains(&format!("\n4 learner 127.0.0.1:{port}, does not answer\n")),
         "{listed}"
@@ -207,29 +202,14 @@ fn a_learner_behind_a_wildcard_joins_over_ipv6_with_and_without_an_address_to_ad
 fn of_two_voters_the_one_of_higher_priority_succeeds_a_leader_that_is_killed() {
     // The one that is reluctant waits for 2 s at least, and the other for 1,010 ms at most.
     let timing = ["--heartbeat", "100ms", "--election", "1s..1010ms"];
-    let ports: [u16; 3] = free_ports();
-    let mut nodes = [0, 1, 2].map(|place: usize| {
-        let others = ports.iter().filter(|port| **port != ports[place]).map(u16::to_string);
-        let mut line = ["node", "-m", &ports[place].to_string(), "-o"].map(str::to_owned).to_vec();
-        line.extend(others);
-        line.extend(timing.map(str::to_owned));
-        line.push(format!("--priority={}", [100, 0, 100][place]));
-        Process::start(&line)
-    });
-    let leader = |port: u16| status(port).and_then(|it| it["leader"].as_u64());
-    let leads =
-        |place: usize, asked: u16| eventually(|| leader(asked) == Some(u64::from(ports[place])));
-    assert!(eventually(|| leader(ports[1]).is_some()));
-    // Whoever leads at first: from here on it is the first one.
-    let servers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let first = ports[0].to_string();
-    if leader(ports[1]) != Some(u64::from(ports[0])) {
-        let ended = run(&["transfer", "--to", &first, "--servers", &servers]);
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+    let mut trio = Cluster::of(3).legacy().with(&timing);
+    for (place, priority) in ["100", "0", "100"].into_iter().enumerate() {
+        trio.start_with(place, &["--priority", priority]);
     }
-    assert!(leads(0, ports[1]) && leads(0, ports[2]));
-    nodes[0].kill();
-    assert!(leads(2, ports[1]), "node {:?} leads", leader(ports[1]));
+    trio.hand_to(0);
+    trio.settle();
+    trio[0].kill();
+    assert_eq!(trio.leader(), 2);
 }
 
 const NO_MEMBER: &str = "no member has this id";

@@ -1,170 +1,102 @@
 //! Members that store what they must not forget, and are replaced by others.
 
-use std::ops::RangeInclusive;
+use crate::kit::{Cluster, Process, eventually, free_ports, run};
 
-use crate::kit::{Ended, Folder, Process, Trio, eventually, free_ports, run, status};
-
-/// Nodes 1 to 3, which keep themselves in a folder, and addresses for 4 to 6.
-struct Lasting {
-    ports: [u16; 6],
-    folder: Folder,
-    nodes: Vec<Process>,
+/// Forms a durable cluster of nodes 1 to 3, with addresses for nodes 4 to 6.
+fn founders() -> Cluster {
+    let cluster = Cluster::of(3).spare(3).durable().with(&["--log=info"]).form();
+    cluster.done(&["add", "5"]);
+    cluster
 }
 
-impl Lasting {
-    fn start(name: &str) -> Self {
-        let mut lasting =
-            Self { ports: free_ports(), folder: Folder::new(name), nodes: Vec::new() };
-        for id in 1..=3 {
-            let others = (1..=3).filter(|other| *other != id);
-            let peers = others.map(|other| format!("--peer={other}={}", lasting.address(other)));
-            let node = lasting.node(id, &peers.collect::<Vec<String>>());
-            lasting.nodes.push(node);
-        }
-        lasting.await_leader(1..=3);
-        lasting.done(&["client", "add", "5"]);
-        lasting
-    }
-
-    /// Waits until these know who leads.
-    #[track_caller]
-    fn await_leader(&self, ids: RangeInclusive<usize>) {
-        let knows = |id: usize| {
-            status(self.ports[id - 1]).is_some_and(|status| status["leader"].is_number())
-        };
-        assert!(eventually(|| ids.clone().all(knows)), "nobody leads");
-    }
-
-    fn address(&self, id: usize) -> String {
-        format!("127.0.0.1:{}", self.ports[id - 1])
-    }
-
-    fn servers(&self) -> String {
-        let all: Vec<String> = (1..=6).map(|id| self.address(id)).collect();
-        all.join(",")
-    }
-
-    /// Starts a node that keeps itself in its part of the folder.
-    fn node(&self, id: usize, more: &[impl AsRef<str>]) -> Process {
-        let (folder, own) = (format!("{}/{id}", self.folder.path()), self.address(id));
-        let id = id.to_string();
-        let line = ["node", "--id", &id, "--listen", &own, "--data-dir", &folder, "--log=info"];
-        let more: Vec<&str> = more.iter().map(AsRef::as_ref).collect();
-        Process::start(&[&line[..], &more].concat())
-    }
-
-    /// One that waits to be added.
-    fn newcomer(&self, id: usize) -> Process {
-        let node = self.node(id, &["--wait-to-be-added"]);
-        node.expect_error(&format!("Node {id} waits to be added"));
-        node
-    }
-
-    fn ask(&self, words: &[&str]) -> Ended {
-        run(&[words, &["--servers", &self.servers()]].concat())
-    }
-
-    /// What a command prints that must be done.
-    #[track_caller]
-    fn done(&self, words: &[&str]) -> String {
-        // A client's options come before its command.
-        let ended = match words {
-            ["client", rest @ ..] => {
-                run(&[&["client", "--servers", &self.servers()], rest].concat())
-            }
-            words => self.ask(words),
-        };
-        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
-        ended.output
-    }
-
-    /// The ids of the members with their parts, once they are known to be committed.
-    #[track_caller]
-    fn members(&self) -> Vec<String> {
-        let mut list = String::new();
-        assert!(eventually(|| {
-            let ended = self.ask(&["member", "list"]);
-            assert_eq!(ended.code, Some(0), "{ended:?}");
-            // During an election, or if members answer late, it says that the list may be old.
-            let is_old = ended.errors.starts_with("this list may be old");
-            assert!(is_old || ended.errors.is_empty(), "{ended:?}");
-            list = ended.output;
-            !is_old && list.lines().next().is_some_and(|it| it.ends_with(", committed"))
-        }));
-        list.lines().skip(1).map(|row| row.split_once(" 127.").unwrap().0.to_owned()).collect()
-    }
+/// Starts a node that waits to be added.
+fn newcomer(cluster: &Cluster, index: usize) -> Process {
+    let node = cluster.spawn(index, &["--wait-to-be-added"]);
+    node.expect_error(&format!("Node {} waits to be added", cluster.id(index)));
+    node
 }
 
-fn role(port: u16) -> Option<String> {
-    status(port)?["role"].as_str().map(str::to_owned)
+/// Returns each member's id and part, once the list is committed.
+#[track_caller]
+fn members(cluster: &Cluster) -> Vec<String> {
+    let mut list = String::new();
+    assert!(eventually(|| {
+        let ended = cluster.ask(&["member", "list"]);
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+        // During an election, or if members answer late, it says that the list may be old.
+        let is_old = ended.errors.starts_with("this list may be old");
+        assert!(is_old || ended.errors.is_empty(), "{ended:?}");
+        list = ended.output;
+        !is_old && list.lines().next().is_some_and(|it| it.ends_with(", committed"))
+    }));
+    list.lines().skip(1).map(|row| row.split_once(" 127.").unwrap().0.to_owned()).collect()
 }
 
 #[test]
 fn a_node_that_was_removed_while_it_was_cut_off_lists_what_the_leader_knows() {
-    let lasting = Lasting::start("removed-apart");
-    let mut node = lasting.node(4, &["--join", &lasting.address(1), "--controlled"]);
-    node.expect(&format!("listening on {}", lasting.address(4)));
+    let mut cluster = founders();
+    let mut node = cluster.spawn(3, &["--join", &cluster.server(0), "--controlled"]);
+    node.expect(&format!("listening on {}", cluster.server(3)));
     node.expect_error("Node 4 has caught up and is promoted: it is a voter");
-    let meets = [1, 2, 3].map(|id| format!("meet {id}={}; ", lasting.address(id))).concat();
+    let meets = [1, 2, 3].map(|id| format!("meet {id}={}; ", cluster.server(id - 1))).concat();
     let cut = format!("{meets}cut 1,2,3");
     node.send(&cut);
     node.expect(&format!("ok {cut}"));
-    let servers = lasting.address(1);
+    let servers = cluster.server(0);
     let removed = run(&["member", "remove", "4", "--servers", &servers]);
     assert_eq!(removed.code, Some(0), "{removed:?}");
     let list = |server: &str| run(&["member", "list", "--servers", server]);
-    let ended = list(&lasting.address(4));
+    let ended = list(&cluster.server(3));
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert_eq!(ended.output, list(&servers).output);
     assert!(!ended.output.contains("\n4 "), "{ended:?}");
     // Without the others nobody knows better.
-    drop(lasting.nodes);
-    let ended =
-        run(&["member", "list", "--json", "--servers", &format!("127.0.0.1:{}", lasting.ports[3])]);
+    cluster.kill_all();
+    let ended = run(&["member", "list", "--json", "--servers", &cluster.server(3)]);
     assert!(ended.errors.starts_with("this list may be old: "), "{ended:?}");
     assert!(ended.output.contains(r#""current":false"#), "{ended:?}");
 }
 
 #[test]
 fn a_node_that_waits_is_added_as_a_voter_or_as_a_learner() {
-    let lasting = Lasting::start("added");
-    let (fourth, fifth) = (lasting.newcomer(4), lasting.newcomer(5));
-    assert_eq!(role(lasting.ports[3]).as_deref(), Some("blank"));
-    let added = lasting.done(&["member", "add", &lasting.address(4)]);
+    let cluster = founders();
+    let (fourth, fifth) = (newcomer(&cluster, 3), newcomer(&cluster, 4));
+    assert_eq!(cluster.status_of(3)["role"], "blank");
+    let added = cluster.ask(&["member", "add", &cluster.server(3)]).success();
     assert!(added.starts_with("added: node 4 (version "), "{added}");
     assert!(added.ends_with("); it gets its vote when it has the log\n"), "{added}");
     fourth.expect_error("Node 4 has caught up and is promoted: it is a voter");
-    let added = lasting.done(&["member", "add", &lasting.address(5), "--learner"]);
+    let added = cluster.ask(&["member", "add", &cluster.server(4), "--learner"]).success();
     assert!(added.starts_with("added: node 5 (version ") && added.ends_with(")\n"), "{added}");
     fifth.expect_error("Node 5 has caught up: it has everything up to index ");
     let all = ["1 voter", "2 voter", "3 voter", "4 voter", "5 learner"];
-    assert_eq!(lasting.members(), all);
+    assert_eq!(members(&cluster), all);
     for (address, status, why) in [
-        (lasting.address(1), 1, "refused: node 1 at 127.0.0.1:"),
-        (lasting.address(4), 1, "refused: node 4 at 127.0.0.1:"),
-        (lasting.address(6), 1, "error: no server answered within 0.5 s "),
+        (cluster.server(0), 1, "refused: node 1 at 127.0.0.1:"),
+        (cluster.server(3), 1, "refused: node 4 at 127.0.0.1:"),
+        (cluster.server(5), 1, "error: no server answered within 0.5 s "),
         ("0.0.0.0:7".to_owned(), 1, "error: other nodes cannot reach 0.0.0.0:7"),
     ] {
-        let ended = lasting.ask(&["member", "add", &address, "--timeout", "500ms"]);
+        let ended = cluster.ask(&["member", "add", &address, "--timeout", "500ms"]);
         assert_eq!((ended.code, ended.output.as_str()), (Some(status), ""), "{ended:?}");
         assert!(ended.errors.starts_with(why), "{ended:?}");
         assert!(ended.errors.ends_with("; nothing happened\n"), "{ended:?}");
     }
-    assert_eq!(lasting.members(), all);
+    assert_eq!(members(&cluster), all);
 }
 
 #[test]
 fn the_id_of_a_member_is_taken_in_at_its_own_address_only() {
-    let mut lasting = Lasting::start("elsewhere");
-    lasting.nodes[1].kill();
+    let mut cluster = founders();
+    cluster[1].kill();
     let all = ["1 voter", "2 voter", "3 voter"];
-    let own = lasting.address(4);
+    let own = cluster.server(3);
     // It may be told of itself, and then answers itself that it knows no members.
-    let servers = format!("{own},{}", lasting.address(1));
-    let join = ["--join", &lasting.address(1)];
+    let servers = format!("{own},{}", cluster.server(0));
+    let join = ["--join", &cluster.server(0)];
     // One member is dead, and the other lives.
     for id in [2, 3] {
-        let place = lasting.address(id);
+        let place = cluster.server(id - 1);
         let why = format!(
             "node {id} is a member at {place}: start it there, or give this one another id; nothing \
              happened\n"
@@ -182,38 +114,40 @@ fn the_id_of_a_member_is_taken_in_at_its_own_address_only() {
             assert_eq!(ended.errors, format!("refused: {why}"));
         }
     }
-    assert_eq!(lasting.members(), all);
-    std::fs::remove_dir_all(format!("{}/2", lasting.folder.path())).unwrap();
-    let node = lasting.node(2, &join);
+    assert_eq!(members(&cluster), all);
+    std::fs::remove_dir_all(cluster.data(1)).unwrap();
+    let mut line = cluster.arguments_without_peers(1);
+    line.extend(join.map(str::to_owned));
+    let node = Process::start(&line);
     node.expect_error("Node 2 has caught up and is promoted: it is a voter");
-    assert_eq!(lasting.members(), all);
+    assert_eq!(members(&cluster), all);
 }
 
 #[test]
 fn a_replacement_that_cannot_go_on_says_what_was_done_and_goes_on_when_it_is_asked_again() {
-    let mut lasting = Lasting::start("replaced");
-    let mut newcomer = lasting.node(4, &["--wait-to-be-added", "--controlled"]);
-    newcomer.expect(&format!("listening on {}", lasting.address(4)));
+    let mut cluster = founders();
+    let mut newcomer = cluster.spawn(3, &["--wait-to-be-added", "--controlled"]);
+    newcomer.expect(&format!("listening on {}", cluster.server(3)));
     // Clients reach it, and members do not.
-    let meets = [1, 2, 3].map(|id| format!("meet {id}={}; ", lasting.address(id))).concat();
+    let meets = [1, 2, 3].map(|id| format!("meet {id}={}; ", cluster.server(id - 1))).concat();
     let cut = format!("{meets}cut 1,2,3");
     newcomer.send(&cut);
     newcomer.expect(&format!("ok {cut}"));
-    let replace = ["member", "replace", "1", &lasting.address(4)].map(str::to_owned);
+    let replace = ["member", "replace", "1", &cluster.server(3)].map(str::to_owned);
     let replace: Vec<&str> = replace.iter().map(String::as_str).collect();
-    let unknown = lasting.ask(&["member", "replace", "7", replace[3]]);
+    let unknown = cluster.ask(&["member", "replace", "7", replace[3]]);
     let why = "refused: no other member has the id 7; nothing happened\n";
     assert_eq!((unknown.code, unknown.errors.as_str()), (Some(1), why), "{unknown:?}");
-    let ended = lasting.ask(&[&replace[..], &["--catch-up", "2s"]].concat());
+    let ended = cluster.ask(&[&replace[..], &["--catch-up", "2s"]].concat());
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!(ended.output.starts_with("added: node 4 (version "), "{ended:?}");
     let why = "done in part: node 4 was added, but node 4 is a recruit after 2 s; node 1 was not \
                removed: the same command continues from there\n";
     assert_eq!(ended.errors, why);
-    assert_eq!(lasting.members(), ["1 voter", "2 voter", "3 voter", "4 recruit"]);
+    assert_eq!(members(&cluster), ["1 voter", "2 voter", "3 voter", "4 recruit"]);
     newcomer.send("heal");
     newcomer.expect("ok heal");
-    let ended = lasting.ask(&replace);
+    let ended = cluster.ask(&replace);
     // The leader may have promoted it before the command looks.
     let notes = ["", "node 4 is a member already: node 1 is only removed\n"];
     assert!(ended.code == Some(0) && notes.contains(&ended.errors.as_str()), "{ended:?}");
@@ -221,14 +155,14 @@ fn a_replacement_that_cannot_go_on_says_what_was_done_and_goes_on_when_it_is_ask
     assert_eq!(steps.len(), 2, "{steps:?}");
     assert!(steps[0].starts_with("promoted: node 4 (version "), "{steps:?}");
     assert!(steps[1].starts_with("removed: node 1 (version "), "{steps:?}");
-    assert_eq!(lasting.nodes[0].status().code(), Some(0));
-    assert!(lasting.nodes[0].errors().contains("Node 1 is no longer a member of the cluster\n"));
-    assert_eq!(lasting.members(), ["2 voter", "3 voter", "4 voter"]);
+    assert_eq!(cluster[0].status().code(), Some(0));
+    assert!(cluster[0].errors().contains("Node 1 is no longer a member of the cluster\n"));
+    assert_eq!(members(&cluster), ["2 voter", "3 voter", "4 voter"]);
 }
 
 #[test]
 fn where_nothing_is_stored_a_node_is_added_as_a_learner_only_and_replaces_no_voter() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let [port] = free_ports();
     let own = format!("127.0.0.1:{port}");
     let newcomer =

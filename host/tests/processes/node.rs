@@ -3,9 +3,8 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Process, free_ports};
+use crate::kit::{Process, Signal, free_ports};
 use num_bigint::BigInt;
-use rustix::process::{Pid, Signal, kill_process};
 
 const PROMPT: &str = "* Enter a command: ";
 
@@ -50,11 +49,6 @@ fn value(node: &mut Process, expected: &str) {
     node.expect(&format!("* current value is: {expected}"));
     node.expect(expected);
     node.expect(PROMPT);
-}
-
-fn terminate(node: &Process) {
-    let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
-    kill_process(id, Signal::TERM).unwrap();
 }
 
 #[test]
@@ -171,7 +165,7 @@ fn a_termination_signal_ends_a_node_at_once_though_a_command_waits() {
     }
     node.send("add 1");
     let start = Instant::now();
-    terminate(&node);
+    node.signal(Signal::TERM);
     assert_eq!(node.status().code(), Some(0));
     assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use crate::examples::{page, pages_in, run as run_steps, shape, steps, with_ports};
-use crate::kit::{CORACLE, Ended, Folder, Process, Trio, eventually, free_ports, run, status};
+use crate::kit::{
+    CORACLE, Cluster, Ended, Folder, Process, Signal, eventually, free_port, free_ports, run,
+};
 
 /// The pages with commands, all of which some test runs.
 const PAGES: [&str; 17] = [
@@ -183,7 +183,7 @@ fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
     assert_eq!([install.command, test.command], ["cargo install --path host", "cargo test"]);
     assert_eq!(start.command, of_readme.command);
     let words = start.command.strip_prefix("cargo run --no-default-features -- ").unwrap();
-    let base = free_ports::<1>()[0].min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let mut cluster = Process::start(&[words, "--base-port", &base]);
     for line in &start.printed {
         // The program names itself as it was called.
@@ -219,7 +219,7 @@ impl Machines {
         let command = command
             .replace(&format!("--peer {id}={own}"), &format!("--peer 1={first}"))
             .replace(&format!("--id 1 --listen {first}"), &format!("--id {id} --listen {own}"))
-            .replace(&format!("{}/1", self.folder.path()), &format!("{}/{id}", self.folder.path()));
+            .replace(&self.folder.join("1"), &format!("{}/{id}", self.folder.path()));
         Process::start(&arguments(&command))
     }
 
@@ -244,8 +244,7 @@ fn the_durable_nodes_of_the_page_for_operators_serve() {
     let mut nodes = [1, 2, 3].map(|id| machines.start(&service, id));
     machines.done(1, &["add", "5"]);
     // As `systemctl stop` does.
-    let process = Pid::from_raw(nodes[0].id().try_into().unwrap()).unwrap();
-    kill_process(process, Signal::TERM).unwrap();
+    nodes[0].signal(Signal::TERM);
     assert_eq!(nodes[0].status().code(), Some(0));
     nodes[1..].iter_mut().for_each(Process::kill);
     let _restarted = [1, 2, 3].map(|id| machines.start(&service, id));
@@ -262,7 +261,7 @@ fn nodes_with_the_key_of_the_page_serve_those_that_have_it() {
     let [new, node] = commands("operate/security.md");
     let there = ["10.0.0.1:9000", "10.0.0.2:9000", "10.0.0.3:9000"];
     let machines = Machines::new("security-page");
-    let key = format!("{}/cluster.key", machines.folder.path());
+    let key = machines.folder.join("cluster.key");
     let new = new.command.replace("coracle key", &format!("{CORACLE} key"));
     let made = Command::new("sh").args(["-c", &new.replace("cluster.key", &key)]).status();
     assert!(made.unwrap().success());
@@ -292,23 +291,16 @@ fn nodes_with_leases_serve_by_the_command_of_the_page_of_reads() {
 /// As the page on trouble says of a forgotten `--data-dir`.
 #[test]
 fn nodes_that_store_nothing_get_directories_one_after_the_other() {
-    let folder = Folder::new("forgotten");
-    let mut trio = Trio::start(&[]);
+    // The option applies from each node's next start on.
+    let mut trio = Cluster::trio(&[]).durable();
     trio.done(&["add", "5"]);
     for place in 0..3 {
-        trio.nodes[place].kill();
-        let directory = format!("{}/{place}", folder.path());
-        let arguments = trio.arguments(place, &["--data-dir", &directory]);
-        trio.nodes[place] = Process::start(&arguments);
-        let is_ready =
-            || status(trio.ports[place]).is_some_and(|status| status["condition"] == "ready");
-        assert!(eventually(is_ready), "{}", trio.nodes[place].errors());
+        trio[place].kill();
+        trio.start(place);
+        trio.until(place, "ready", |status| status["condition"] == "ready");
     }
-    trio.nodes.iter_mut().for_each(Process::kill);
-    for place in 0..3 {
-        let directory = format!("{}/{place}", folder.path());
-        trio.nodes[place] = Process::start(&trio.arguments(place, &["--data-dir", &directory]));
-    }
+    trio.kill_all();
+    trio.start_all();
     trio.leader();
     assert_eq!(trio.done(&["get"]), "5");
 }
@@ -317,9 +309,9 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
     let [backup, inspect, restore, node, _, _, _, _] = commands("operate/recovery.md");
     let machines = Machines::new("backup-page");
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
-    let file = format!("{}/store.backup", machines.folder.path());
+    let file = machines.folder.join("store.backup");
     let [backup, inspect, restore, node] = [backup, inspect, restore, node].map(|it| {
         let command = it.command.replace("10.0.0.1:9000,10.0.0.2:9000", &trio.servers());
         machines
@@ -347,7 +339,7 @@ fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
     let mut nodes = [1, 2, 3].map(|id| machines.start(&start, id));
     machines.done(1, &["add", "5"]);
     nodes.iter_mut().for_each(Process::kill);
-    let survivor = format!("{}/1", machines.folder.path());
+    let survivor = machines.folder.join("1");
     let [inspect, recover] =
         [inspect, recover].map(|it| it.command.replace("/var/lib/coracle/4", &survivor));
     let held = run(&arguments(&inspect));
@@ -366,11 +358,11 @@ fn a_survivor_on_disk_is_recovered_by_the_steps_of_the_page() {
 #[test]
 fn a_survivor_that_stores_nothing_is_recovered_as_the_page_says() {
     let commands: [Shown; 2] = commands("operate/recovery.md#without-data-directories");
-    let mut trio = Trio::start(&[]);
+    let mut trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
-    trio.nodes[1].kill();
-    trio.nodes[2].kill();
-    let survivor = format!("127.0.0.1:{}", trio.ports[0]);
+    trio[1].kill();
+    trio[2].kill();
+    let survivor = trio.server(0);
     let [status, recover] = commands.map(|it| it.command.replace("127.0.0.1:8001", &survivor));
     let shown = run(&arguments(&status));
     assert_eq!(shown.code, Some(0), "{shown:?}");
@@ -455,7 +447,7 @@ fn a_directory_is_shown_as_on_the_page_of_storage() {
     let [inspect] = commands("design/storage.md");
     let folder = Folder::new("storage-page");
     let [port] = free_ports();
-    let (directory, listen) = (format!("{}/4", folder.path()), format!("127.0.0.1:{port}"));
+    let (directory, listen) = (folder.join("4"), format!("127.0.0.1:{port}"));
     // With so small a log there is a snapshot after a few commands.
     let own = ["node", "--id", "4", "--listen", &listen, "--log-entries", "32"];
     let mut node = Process::start(&[&own[..], &["--data-dir", &directory]].concat());

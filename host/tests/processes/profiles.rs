@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::kit::{Trio, run, status_of};
+use crate::kit::{Cluster, run, status_of};
 
 fn heartbeats(port: u16) -> u64 {
     let status = status_of(port);
@@ -12,7 +12,7 @@ fn heartbeats(port: u16) -> u64 {
 
 #[test]
 fn a_quiet_cluster_sends_little_and_answers_at_once() {
-    let trio = Trio::start(&["--profile", "quiet"]);
+    let trio = Cluster::trio(&["--profile", "quiet"]);
     let leader = trio.ports[trio.leader()];
     let before = heartbeats(leader);
     sleep(Duration::from_secs(4));

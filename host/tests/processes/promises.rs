@@ -9,7 +9,7 @@ use std::thread;
 use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
-use crate::kit::{Folder, Process, Scratch, eventually, free_ports, run, status};
+use crate::kit::{Cluster, Folder, Process, Scratch, eventually, free_ports, run, status};
 
 /// The files of one kind, by name.
 fn kept(folder: &str, ending: &str) -> Vec<PathBuf> {
@@ -51,7 +51,7 @@ fn a_node_goes_on_from_every_directory_that_an_earlier_version_has_left() {
 fn goes_on_from(table: &Path) {
     let name = table.file_stem().unwrap().to_str().unwrap();
     let folder = unpacked(&table.with_extension("tar.gz"), name);
-    let directory = format!("{}/node", folder.path());
+    let directory = folder.join("node");
 
     let ended = run(&["inspect", "--json", &directory]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
@@ -103,36 +103,20 @@ fn a_witness_goes_on_from_every_directory_that_an_earlier_version_has_left() {
     for archive in kept("witnesses", ".tar.gz") {
         let name = archive.file_name().unwrap().to_str().unwrap();
         let folder = unpacked(&archive, name);
-        let ended = run(&["inspect", "--json", &format!("{}/3", folder.path())]);
+        let ended = run(&["inspect", "--json", &folder.join("3")]);
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
         let sound: Value = serde_json::from_str(&ended.output).unwrap();
         assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
 
-        let ports: [u16; 3] = free_ports();
-        let servers = ports.map(|port| format!("127.0.0.1:{port}"));
-        let start = |id: usize, more: &[&str]| {
-            let mut words = vec!["node".to_owned(), "--no-console".to_owned()];
-            for (other, server) in (1..).zip(&servers) {
-                let (option, peer) = match other == id {
-                    true => ("--listen", server.clone()),
-                    false => ("--peer", format!("{other}={server}")),
-                };
-                words.extend([option.to_owned(), peer]);
-            }
-            let (id, directory) = (id.to_string(), format!("{}/{id}", folder.path()));
-            words.extend(["--id".to_owned(), id, "--data-dir".to_owned(), directory]);
-            words.extend(more.iter().map(|word| (*word).to_owned()));
-            Process::start(&words)
-        };
-        let ask = |timeout: &str, key: &str| {
-            run(&["client", "--servers", &servers.join(","), "--timeout", timeout, "get", key])
-        };
-        let _witness = start(3, &["--witness"]);
-        let mut second = start(2, &[]);
+        let mut cluster = Cluster::of(3).durable().witness().no_console();
+        cluster.folder = folder;
+        let ask = |timeout: &str, key: &str| cluster.client(&["--timeout", timeout, "get", key]);
+        let _witness = cluster.spawn(2, &[]);
+        let mut second = cluster.spawn(1, &[]);
         let ended = ask("2s", "both");
         assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
         second.kill();
-        let _first = start(1, &[]);
+        let _first = cluster.spawn(0, &[]);
         for (key, value) in [("both", "of them"), ("late", "on one server")] {
             let ended = ask("20s", key);
             assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");

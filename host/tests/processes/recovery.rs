@@ -3,26 +3,23 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::kit::{Ended, Process, Trio, eventually, run, status, status_of};
+use crate::kit::{Cluster, Ended, eventually, run, status};
 
 /// Long enough for many elections.
 const A_WHILE: Duration = Duration::from_secs(2);
 
-impl Trio {
-    fn recover(&self, place: usize) -> Ended {
-        let server = format!("127.0.0.1:{}", self.ports[place]);
-        run(&["recover", "--server", &server, "--yes"])
-    }
+fn recover(trio: &Cluster, place: usize) -> Ended {
+    run(&["recover", "--server", &trio.server(place), "--yes"])
 }
 
 #[test]
 fn a_live_survivor_takes_the_others_back_once_it_is_recovered() {
-    let mut trio = Trio::start(&[]);
+    let mut trio = Cluster::trio(&[]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "K", "hello"]);
     // While there is a leader there is nothing to recover.
     for place in 0..3 {
-        let ended = trio.recover(place);
+        let ended = recover(&trio, place);
         assert_eq!(ended.code, Some(1), "{ended:?}");
         assert!(ended.errors.contains("needs no recovery; nothing happened"), "{ended:?}");
     }
@@ -33,48 +30,39 @@ fn a_live_survivor_takes_the_others_back_once_it_is_recovered() {
     };
     assert!(eventually(has_all));
     for place in [0, 1] {
-        trio.nodes[place].kill();
+        trio[place].kill();
     }
     for place in [0, 1] {
-        trio.nodes[place] = Process::start(&trio.arguments(place, &[]));
+        trio.start(place);
     }
     // Nothing happens by itself, however long they wait.
     sleep(A_WHILE);
-    let survivor = status_of(trio.ports[2]);
+    let survivor = trio.status_of(2);
     assert!(survivor["leader"].is_null(), "{survivor}");
-    assert_eq!(status_of(trio.ports[0])["role"], "blank");
-    let server = format!("127.0.0.1:{}", trio.ports[2]);
+    assert_eq!(trio.status_of(0)["role"], "blank");
+    let server = trio.server(2);
     let ended = run(&["recover", "--server", &server]);
     assert_eq!(ended.code, Some(2), "{ended:?}");
     assert!(
         ended.output.contains("This starts a new cluster that consists of node"),
         "it says what that is: {ended:?}"
     );
-    assert_eq!(status_of(trio.ports[2])["epoch"], survivor["epoch"]);
+    assert_eq!(trio.status_of(2)["epoch"], survivor["epoch"]);
 
-    let ended = trio.recover(2);
+    let ended = recover(&trio, 2);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert!(ended.output.contains("Restart the other nodes"), "{ended:?}");
     assert_eq!(trio.done(&["get", "K"]), "K = hello");
     assert!(eventually(|| trio.voters() == 3), "all are one cluster");
-    let epochs = trio.ports.map(|port| status_of(port)["epoch"].clone());
+    let epochs = [0, 1, 2].map(|place| trio.status_of(place)["epoch"].clone());
     assert_eq!(epochs[0], epochs[2]);
     assert_ne!(epochs[2], survivor["epoch"]);
-    trio.nodes[2].kill();
+    trio[2].kill();
     assert_eq!(trio.done(&["get"]), "5");
     assert_eq!(trio.done(&["get", "K"]), "K = hello");
     // And from now on it is a cluster like any other.
-    trio.nodes[2] = Process::start(&trio.arguments(2, &[]));
+    trio.start(2);
     trio.done(&["add", "1"]);
     assert!(eventually(|| status(trio.ports[2]).is_some_and(|it| it["role"] == "follower")));
     assert_eq!(trio.done(&["get"]), "6");
-}
-
-impl Trio {
-    fn voters(&self) -> usize {
-        let told = run(&["member", "list", "--json", "--servers", &self.servers()]);
-        let roll: serde_json::Value = serde_json::from_str(&told.output).unwrap_or_default();
-        let members = roll["members"].as_array();
-        members.map_or(0, |all| all.iter().filter(|member| member["part"] == "voter").count())
-    }
 }

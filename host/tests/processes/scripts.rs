@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use crate::examples::page;
-use crate::kit::{Ended, Folder, Process, Scratch, free_ports, run};
+use crate::kit::{Ended, Folder, Process, Scratch, free_port, run};
 
 /// What stands in the blocks of the page that are marked with this.
 #[track_caller]
@@ -16,7 +16,7 @@ fn block(mark: &str) -> String {
 }
 
 fn base_port() -> String {
-    free_ports::<1>()[0].min(u16::MAX - 100).to_string()
+    free_port().to_string()
 }
 
 /// Runs a script of the page, which must answer as is shown there. Why something failed may differ.

@@ -6,84 +6,39 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use crate::kit::{Ended, Folder, Process, eventually, free_ports, run};
+use crate::kit::{Cluster, Folder, Process, eventually, free_port, run};
 
-/// Three nodes, and the files of keys for them and for a client.
-struct Sealed {
-    // The processes end before their files go.
-    nodes: Vec<Process>,
-    ports: [u16; 3],
-    folder: Folder,
-}
-
-impl Sealed {
-    fn new(name: &str) -> Self {
-        Self { nodes: Vec::new(), ports: free_ports(), folder: Folder::new(name) }
-    }
-
-    fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.folder.path())
-    }
-
-    /// Puts this into a file that only we may read, and gives its path.
-    fn write(&self, name: &str, text: &str) -> String {
-        let path = self.path(name);
-        let new = format!("{path}.new");
-        fs::write(&new, text).unwrap();
-        fs::set_permissions(&new, fs::Permissions::from_mode(0o600)).unwrap();
-        fs::rename(&new, &path).unwrap();
-        path
-    }
-
-    /// Starts the nodes with these files.
-    fn start(&mut self, files: [Option<&str>; 3]) {
-        for (place, file) in files.into_iter().enumerate() {
-            let address = |place: usize| format!("{}=127.0.0.1:{}", place + 1, self.ports[place]);
-            let own = address(place);
-            let (id, listen) = own.split_once('=').unwrap();
-            let mut arguments =
-                ["node", "--id", id, "--listen", listen].map(str::to_owned).to_vec();
-            for other in (0..3).filter(|other| *other != place) {
-                arguments.extend(["--peer".to_owned(), address(other)]);
-            }
-            arguments
-                .extend(file.iter().flat_map(|file| ["--key-file".to_owned(), (*file).to_owned()]));
-            self.nodes.push(Process::start(&arguments));
-        }
-    }
-
-    fn client(&self, file: &str, words: &[&str]) -> Ended {
-        let servers = self.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-        run(&[&["client", "--servers", &servers, "--key-file", file], words].concat())
+/// Starts three nodes, each with its key file.
+fn start(cluster: &mut Cluster, files: [Option<&str>; 3]) {
+    for (index, file) in files.into_iter().enumerate() {
+        cluster.start_with(index, &file.map_or(Vec::new(), |file| vec!["--key-file", file]));
     }
 }
 
-/// Another key, whose name is another one too: there are 63 names.
+/// Returns a new key whose name, one of 63, differs from that of the key in `file`.
 fn other_than(file: &str) -> String {
     key(&["new", "--replacing", file])
 }
 
 /// What `coracle key` prints.
 fn key(words: &[&str]) -> String {
-    let ended = run(&[&["key"], words].concat());
-    assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
-    ended.output
+    run(&[&["key"], words].concat()).success()
 }
 
 #[test]
 fn who_has_a_key_may_do_what_it_allows_and_nobody_else_anything() {
-    let mut all = Sealed::new("sealed");
-    let member = all.write("member", &key(&["new"]));
-    let client = all.write("client", &key(&["client", "--key-file", &member]));
-    let operator = all.write("operator", &key(&["operator", "--key-file", &member]));
-    let other = all.write("other", &other_than(&member));
-    all.start([Some(&member); 3]);
-    let added = |file| all.client(file, &["add", "5"]);
+    let mut all = Cluster::of(3);
+    let member = all.folder.write("member", &key(&["new"]));
+    let client = all.folder.write("client", &key(&["client", "--key-file", &member]));
+    let operator = all.folder.write("operator", &key(&["operator", "--key-file", &member]));
+    let other = all.folder.write("other", &other_than(&member));
+    start(&mut all, [Some(&member); 3]);
+    let added = |file| all.client(&["--key-file", file, "add", "5"]);
     assert!(eventually(|| added(&member).code == Some(0)), "{:?}", added(&member));
-    let ended = all.client(&client, &["get"]);
+    let ended = all.client(&["--key-file", &client, "get"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
 
-    let node = format!("127.0.0.1:{}", all.ports[0]);
+    let node = all.server(0);
     let named = key(&["name", "--key-file", &client]);
     let name = named.trim_end().strip_prefix("client ").expect("what it is");
     let status = run(&["status", "--server", &node, "--key-file", &client]);
@@ -113,33 +68,33 @@ fn who_has_a_key_may_do_what_it_allows_and_nobody_else_anything() {
         let ended = run(arguments);
         assert_eq!(ended.code == Some(0), is_done, "{arguments:?}: {ended:?}");
     }
-    all.nodes[0].expect_error("are not sealed, and are dropped");
-    all.nodes[0].expect_error("are sealed with key");
+    all[0].expect_error("are not sealed, and are dropped");
+    all[0].expect_error("are sealed with key");
 }
 
 #[test]
 fn nodes_with_different_keys_name_each_other() {
-    let mut all = Sealed::new("sealed-apart");
-    let one = all.write("one", &key(&["new"]));
-    let other = all.write("other", &other_than(&one));
-    all.start([Some(&one), Some(&other), None]);
-    let [first, second, _] = all.ports;
-    all.nodes[0].expect_error(&format!("datagrams from 127.0.0.1:{second} are sealed with key"));
-    all.nodes[1].expect_error(&format!("datagrams from 127.0.0.1:{first} are sealed with key"));
-    all.nodes[2].expect_error("are sealed, and this node has no key: they are dropped");
+    let mut all = Cluster::of(3);
+    let one = all.folder.write("one", &key(&["new"]));
+    let other = all.folder.write("other", &other_than(&one));
+    start(&mut all, [Some(&one), Some(&other), None]);
+    let (first, second) = (all.ports[0], all.ports[1]);
+    all[0].expect_error(&format!("datagrams from 127.0.0.1:{second} are sealed with key"));
+    all[1].expect_error(&format!("datagrams from 127.0.0.1:{first} are sealed with key"));
+    all[2].expect_error("are sealed, and this node has no key: they are dropped");
 }
 
 #[test]
 fn a_key_is_replaced_while_commands_go_on() {
-    let mut all = Sealed::new("sealed-anew");
+    let mut all = Cluster::of(3);
     let old = key(&["new"]);
-    let file = all.write("nodes", &old);
+    let file = all.folder.write("nodes", &old);
     let new = other_than(&file);
-    let client = all.write("client", &old);
-    all.start([Some(&file); 3]);
-    assert!(eventually(|| all.client(&client, &["set", "k", "0"]).code == Some(0)));
-    let servers = all.ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let set = all.client(&client, &["set", "--if-absent", "w", "before"]).output;
+    let client = all.folder.write("client", &old);
+    start(&mut all, [Some(&file); 3]);
+    assert!(eventually(|| all.client(&["--key-file", &client, "set", "k", "0"]).code == Some(0)));
+    let servers = all.servers();
+    let set = all.client(&["--key-file", &client, "set", "--if-absent", "w", "before"]).output;
     let version = set.trim_end().trim_end_matches(')').rsplit(' ').next().unwrap();
     let words =
         ["client", "--servers", &servers, "--key-file", &client, "watch", "--from", version, "w"];
@@ -147,27 +102,31 @@ fn a_key_is_replaced_while_commands_go_on() {
     assert!(watcher.line().contains("w = before"));
     let steps = [format!("{old}{new}"), format!("{new}{old}"), new.clone()];
     for (step, keys) in steps.iter().enumerate() {
-        all.write("nodes", keys);
+        all.folder.write("nodes", keys);
         if step == 1 {
-            all.write("client", &new);
+            all.folder.write("client", &new);
         }
         for number in 0..8 {
-            let ended = all.client(&client, &["add", "1"]);
+            let ended = all.client(&["--key-file", &client, "add", "1"]);
             assert_eq!(ended.code, Some(0), "step {step}, command {number}: {ended:?}");
             thread::sleep(Duration::from_millis(200));
         }
     }
-    assert_eq!(all.client(&client, &["get"]).output, "24\n");
-    assert_eq!(all.client(&client, &["set", "w", "after"]).code, Some(0));
+    assert_eq!(all.client(&["--key-file", &client, "get"]).output, "24\n");
+    assert_eq!(all.client(&["--key-file", &client, "set", "w", "after"]).code, Some(0));
     assert!(watcher.line().contains("w = after"), "a running client reloads its key");
-    let late = all.write("late", &old);
-    assert_ne!(all.client(&late, &["get"]).code, Some(0), "the old key is of no use any more");
+    let late = all.folder.write("late", &old);
+    assert_ne!(
+        all.client(&["--key-file", &late, "--timeout", "3s", "get"]).code,
+        Some(0),
+        "the old key is of no use any more"
+    );
 }
 
 #[test]
 fn a_file_that_everybody_may_read_is_refused() {
     let folder = Folder::new("sealed-open");
-    let path = format!("{}/key", folder.path());
+    let path = folder.join("key");
     fs::write(&path, key(&["new"])).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
     let ended = run(&["client", "--key-file", &path, "get"]);
@@ -180,8 +139,7 @@ fn a_local_cluster_makes_a_key_and_says_where_it_is() {
     let folder = Folder::new("sealed-cluster");
     let data = format!("{}/data of mine", folder.path());
     for options in [&["--memory"][..], &["--data-dir", &data], &["--data-dir", &data]] {
-        let [base] = free_ports();
-        let base = base.min(u16::MAX - 100).to_string();
+        let base = free_port().to_string();
         let all = [&["cluster", "--sealed", "--base-port", &base], options].concat();
         let mut cluster = Process::start(&all);
         cluster.line();

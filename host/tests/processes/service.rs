@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::kit::{Ended, Folder, Process, Trio, awaited, eventually, run_in};
+use crate::kit::{Cluster, Ended, Folder, Process, Signal, awaited, eventually, run_in};
 
 /// The configurations of the machines a and b.
 struct Pair {
@@ -100,13 +99,9 @@ impl Pair {
     }
 }
 
-fn signal(process: &Process, signal: Signal) {
-    kill_process(Pid::from_raw(process.id().try_into().unwrap()).unwrap(), signal).unwrap();
-}
-
 #[test]
 fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let pair = Pair::new("service-moves", &trio.servers());
     let hook =
         format!("echo $CORACLE_STATE $CORACLE_REASON >>{}.$CORACLE_MACHINE", pair.path("hook"));
@@ -147,7 +142,7 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
     ]);
 
     pair.refused("a", &["remove", "shop"], "is running: stop it first");
-    signal(&a, Signal::TERM);
+    a.signal(Signal::TERM);
     assert!(a.status().success(), "{}", a.errors());
     pair.expect(&["running on b", "a: offline", "last move: a: shut down"]);
     pair.expect_runs("b\na\nb\nb\na\nb\n");
@@ -158,7 +153,7 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
 
 #[test]
 fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let pair = Pair::new("service-suspended", &trio.servers());
     let start = |machine: &str| {
         let device = pair.path(&format!("watchdog.{machine}"));
@@ -169,20 +164,20 @@ fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
     pair.expect_runs("a\n");
     let _b = start("b");
     pair.expect(&["running on a", "b: standby"]);
-    signal(&a, Signal::STOP);
+    a.signal(Signal::STOP);
     pair.expect(&["running on b", "a: offline", "last move: a: stopped answering"]);
     pair.expect_runs("a\nb\n");
     let fed = pair.read("watchdog.a").len();
-    signal(&a, Signal::CONT);
+    a.signal(Signal::CONT);
     pair.expect(&["a: standby"]);
     assert!(fed > 0 && eventually(|| pair.read("watchdog.a").len() > fed));
-    signal(&a, Signal::TERM);
+    a.signal(Signal::TERM);
     assert!(a.status().success() && pair.read("watchdog.a").ends_with(".V"), "{}", a.errors());
 }
 
 #[test]
 fn a_failing_check_moves_the_service_unless_that_is_in_maintenance() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let pair = Pair::new("service-check", &trio.servers());
     let (listener, status) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicU16::new(200)));

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 
-use crate::kit::{Ended, Folder, Process, Trio, eventually, free_port};
+use crate::kit::{Cluster, Ended, Folder, Process, eventually, free_port};
 
 /// A machine: a directory for its files, a port, and its node.
 struct Machine {
@@ -333,7 +333,7 @@ fn flags_and_the_environment_override_the_file() {
     assert_eq!([&limits["sessions"]["bound"], &limits["pending"]["bound"]], [7, 11]);
 
     // The file's key is not used for another cluster.
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["set", "k", "elsewhere"]);
     assert_eq!(a.done(&["client", "--servers", &trio.servers(), "--raw", "get", "k"]), "elsewhere");
     let variables = [("CORACLE_CONFIG", path.as_str()), ("CORACLE_SERVERS", &trio.servers())];

@@ -4,11 +4,11 @@ use std::net::UdpSocket;
 
 use serde_json::Value;
 
-use crate::kit::{Process, Trio, eventually, free_ports, run, status, status_of};
+use crate::kit::{Cluster, Process, eventually, free_ports, run, status, status_of};
 
 #[test]
 fn a_leader_knows_how_far_each_follower_is() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     trio.done(&["add", "1"]);
     let leader = trio.ports[trio.leader()];
     let mut seen = Value::Null;
@@ -30,7 +30,7 @@ fn a_leader_knows_how_far_each_follower_is() {
     assert!(seen["log"]["capacity"].as_u64() > seen["log"]["bytes"].as_u64());
     let counters = seen["counters"].as_object().expect("an object");
     assert_eq!(counters.len(), coracle::Counters::default().iter().count());
-    for port in trio.ports.into_iter().filter(|port| *port != leader) {
+    for port in trio.ports.iter().copied().filter(|port| *port != leader) {
         let follower = status_of(port);
         assert_eq!(follower["role"], "follower");
         assert_eq!((&follower["leader"], &follower["epoch"]), (&leader.into(), &seen["epoch"]));
@@ -61,11 +61,11 @@ fn many_peers_are_shown_page_by_page() {
 
 #[test]
 fn tables_are_as_large_as_the_flags_say() {
-    let trio = Trio::start(&["--sessions", "2", "--pending", "3"]);
+    let trio = Cluster::trio(&["--sessions", "2", "--pending", "3"]);
     for _client in 0..4 {
         trio.done(&["add", "1"]);
     }
-    for port in trio.ports {
+    for &port in &trio.ports {
         let mut seen = Value::Null;
         let agrees = eventually(|| {
             seen = status_of(port);
@@ -80,7 +80,7 @@ fn tables_are_as_large_as_the_flags_say() {
 
 #[test]
 fn garbage_is_dropped_counted_and_shown() {
-    let mut trio = Trio::start(&[]);
+    let mut trio = Cluster::trio(&[]);
     let port = trio.ports[1];
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let before = status_of(port)["counters"]["undecodable"].clone();
@@ -98,7 +98,7 @@ fn garbage_is_dropped_counted_and_shown() {
     });
     assert!(counted, "{seen}");
     trio.done(&["add", "1"]);
-    assert!(trio.nodes[1].is_running());
+    assert!(trio[1].is_running());
     let shown = run(&["status", "--server", &format!("127.0.0.1:{port}")]);
     assert!(shown.output.contains("\n  undecodable                 5\n"), "{shown:?}");
     assert!(shown.output.starts_with(&format!("node          {port}, incarnation ")), "{shown:?}");
@@ -106,8 +106,8 @@ fn garbage_is_dropped_counted_and_shown() {
 
 #[test]
 fn a_status_is_watched_until_it_is_ended() {
-    let trio = Trio::start(&[]);
-    let server = format!("127.0.0.1:{}", trio.ports[0]);
+    let trio = Cluster::trio(&[]);
+    let server = trio.server(0);
     let mut watch = Process::start(&["status", "--server", &server, "--json", "--watch", "5ms"]);
     let mut rounds = [0; 3].map(|_| {
         let seen: Value = serde_json::from_str(&watch.line()).expect("JSON");
@@ -127,8 +127,8 @@ fn a_status_is_watched_until_it_is_ended() {
 
 #[test]
 fn each_command_takes_both_spellings_of_its_servers() {
-    let trio = Trio::start(&[]);
-    let [server, servers] = [format!("127.0.0.1:{}", trio.ports[0]), trio.servers()];
+    let trio = Cluster::trio(&[]);
+    let [server, servers] = [trio.server(0), trio.servers()];
     let [dead] = free_ports();
     let mixed = format!("127.0.0.1:{dead},{server}");
     for option in ["--server", "--servers"] {

@@ -4,21 +4,20 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::kit::{CORACLE, Ended, Folder, Process, Trio, eventually, free_ports, run};
+use crate::kit::{CORACLE, Cluster, Ended, Folder, Process, Signal, eventually, free_ports, run};
 use crate::relay::Relay;
 
 /// A client that goes on while the test does other things.
-fn start(trio: &Trio, words: &[&str]) -> Process {
+fn start(trio: &Cluster, words: &[&str]) -> Process {
     Process::start(&[&["client", "--servers", &trio.servers()], words].concat())
 }
 
 /// What a client prints as JSON.
 #[track_caller]
-fn shown(trio: &Trio, words: &[&str]) -> Vec<Value> {
+fn shown(trio: &Cluster, words: &[&str]) -> Vec<Value> {
     trio.done(words).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
@@ -32,7 +31,7 @@ fn every_command_of_the_page_of_the_store_prints_what_is_shown() {
 
 #[test]
 fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     for lock in ["first", "second"] {
         let names: Vec<String> = (0..8).map(|number| format!("client-{number}")).collect();
         let mut clients: Vec<Process> =
@@ -51,7 +50,7 @@ fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
 
 #[test]
 fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let version = |key: &str| shown(&trio, &["get", "--json", key])[0]["version"].to_string();
     trio.done(&["set", "mode", "--on"]);
     // From the first list on there are versions.
@@ -77,7 +76,7 @@ fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
 
 #[test]
 fn several_things_happen_together_or_not_at_all() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let together = |lines: &str| -> Ended {
         let mut client = start(&trio, &["txn"]);
         client.send(lines);
@@ -104,7 +103,7 @@ fn several_things_happen_together_or_not_at_all() {
 
 #[test]
 fn a_key_ends_with_its_time_or_with_its_lease_and_not_before() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let is_set = |key: &str| trio.client(&["get", "--raw", key]).code == Some(0);
     let begun = Instant::now();
     trio.done(&["set", "--ttl", "1500ms", "brief", "1"]);
@@ -128,7 +127,7 @@ fn a_key_ends_with_its_time_or_with_its_lease_and_not_before() {
 
 #[test]
 fn a_command_ends_with_the_lease_that_it_counts_on() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let lease = trio.done(&["lease", "grant", "5s"]);
     let script = "trap 'echo stopped; exit 0' TERM; echo begun; while :; do sleep 0.05; done";
     let mut kept = start(&trio, &["lease", "keep-alive", &lease, "--", "sh", "-c", script]);
@@ -140,14 +139,14 @@ fn a_command_ends_with_the_lease_that_it_counts_on() {
 
 #[test]
 fn a_watcher_sees_each_change_once_though_a_node_dies() {
-    let mut trio = Trio::start(&[]);
+    let mut trio = Cluster::trio(&[]);
     trio.done(&["set", "other", "0"]);
     let from = shown(&trio, &["set", "--json", "--if-absent", "k/0", "0"])[0]["index"].to_string();
     let mut watcher = start(&trio, &["watch", "--json", "--from", &from, "k/"]);
     let leader = trio.leader();
     for number in 1..12 {
         if number == 6 {
-            trio.nodes[leader].kill();
+            trio[leader].kill();
         }
         trio.done(&["set", &format!("k/{number}"), &number.to_string()]);
         trio.done(&["set", "other", &number.to_string()]);
@@ -168,15 +167,14 @@ fn a_watcher_sees_each_change_once_though_a_node_dies() {
             assert_eq!(&change[name], value, "{change}");
         }
     }
-    let process = Pid::from_raw(watcher.id().try_into().unwrap()).unwrap();
-    kill_process(process, Signal::TERM).unwrap();
+    watcher.signal(Signal::TERM);
     watcher.status();
     assert_eq!(watcher.rest(), "");
 }
 
 #[test]
 fn a_command_is_run_for_each_change_one_after_the_other() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let from = shown(&trio, &["set", "--json", "--if-absent", "a", "x y"])[0]["index"].to_string();
     trio.done(&["set", "--ttl", "100ms", "a", "2"]);
     let exec =
@@ -195,9 +193,9 @@ fn a_command_is_run_for_each_change_one_after_the_other() {
 
 #[test]
 fn a_mebibyte_comes_back_byte_for_byte() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let folder = Folder::new("mebibyte");
-    let file = format!("{}/value", folder.path());
+    let file = folder.join("value");
     let value: Vec<u8> =
         (0..1_u32 << 18).flat_map(|at| at.wrapping_mul(0x9e37_79b9).to_le_bytes()).collect();
     fs::write(&file, &value).unwrap();
@@ -216,7 +214,7 @@ fn a_mebibyte_comes_back_byte_for_byte() {
 
 #[test]
 fn keys_are_listed_in_order_and_page_by_page() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     for number in 0..40 {
         trio.done(&["set", &format!("k{number:02}"), &"v".repeat(number)]);
     }
@@ -233,7 +231,7 @@ fn keys_are_listed_in_order_and_page_by_page() {
 
 #[test]
 fn a_full_store_takes_no_further_key_until_one_is_deleted() {
-    let trio = Trio::start(&["--store-keys", "2"]);
+    let trio = Cluster::trio(&["--store-keys", "2"]);
     trio.done(&["set", "--if-absent", "a", "1"]);
     // The leader has the cluster agree on its limit a moment after that has versions.
     let mut number = 0;
@@ -252,7 +250,7 @@ fn a_full_store_takes_no_further_key_until_one_is_deleted() {
 
 #[test]
 fn every_status_means_one_thing() {
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let status = |words: &[&str]| trio.client(words).code.unwrap();
     assert_eq!(status(&["set", "a", "1"]), 0);
     assert_eq!(status(&["set", "--lease", "1", "a", "1"]), 1);

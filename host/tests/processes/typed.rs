@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use crate::kit::{CORACLE, Ended, Folder, Process, Trio, free_ports, run, run_in};
+use crate::kit::{CORACLE, Cluster, Ended, Folder, Process, free_port, free_ports, run, run_in};
 
 fn shell(line: &str) -> Ended {
     let output = Command::new("sh").env("CORACLE", CORACLE).args(["-c", line]).output().unwrap();
@@ -37,7 +37,7 @@ fn a_cluster_starts_and_serves_with_the_spellings_of_other_programs() {
 
 #[test]
 fn an_option_after_the_key_is_refused_wherever_a_line_is_typed() {
-    let servers = format!("127.0.0.1:{}", free_ports::<1>()[0]);
+    let servers = format!("127.0.0.1:{}", free_port());
     for line in [
         format!("echo 'set k v --ttl 1s' | $CORACLE client --servers {servers} txn"),
         format!("$CORACLE client --servers {servers} 'set k v --ttl 1s'"),
@@ -51,11 +51,11 @@ fn an_option_after_the_key_is_refused_wherever_a_line_is_typed() {
 #[test]
 fn endless_input_and_huge_key_files_are_refused_with_the_limit() {
     let folder = Folder::new("huge");
-    let key = format!("{}/key", folder.path());
+    let key = folder.join("key");
     let file = fs::File::create(&key).unwrap();
     file.set_len(2 << 30).unwrap();
     file.set_permissions(fs::Permissions::from_mode(0o600)).unwrap();
-    let servers = format!("127.0.0.1:{}", free_ports::<1>()[0]);
+    let servers = format!("127.0.0.1:{}", free_port());
     for line in [
         format!("tr '\\0' x < /dev/zero | timeout 20 $CORACLE client --servers {servers} txn"),
         format!("timeout 20 $CORACLE client --servers {servers} txn < /dev/zero"),
@@ -71,7 +71,7 @@ fn endless_input_and_huge_key_files_are_refused_with_the_limit() {
 #[test]
 fn a_mounted_secret_needs_an_option_that_the_refusal_and_the_image_name() {
     let folder = Folder::new("mounted");
-    let key = format!("{}/key", folder.path());
+    let key = folder.join("key");
     fs::write(&key, run(&["key", "new"]).output).unwrap();
     let image = include_str!("../../package/containers/Containerfile");
     let variable = image.lines().find_map(|line| line.strip_prefix("ENV ")?.split_once('='));
@@ -89,7 +89,7 @@ fn a_mounted_secret_needs_an_option_that_the_refusal_and_the_image_name() {
 #[test]
 fn no_message_passes_on_a_terminal_escape() {
     const TEXT: &str = "a\u{1b}[2J\u{9b}2J\u{7}\rz";
-    let trio = Trio::start(&[]);
+    let trio = Cluster::trio(&[]);
     let folder = Folder::new("escapes");
     let (path, servers) = (format!("{}/{TEXT}", folder.path()), trio.servers());
     let address = format!("{}:x", TEXT.replace('\r', ""));

@@ -4,9 +4,8 @@ use std::io::{ErrorKind, PipeReader, PipeWriter, Read, Write, pipe};
 use std::thread;
 
 use rustix::io::ioctl_fionbio;
-use rustix::process::{Pid, Signal, kill_process};
 
-use crate::kit::{Process, eventually, free_ports, run};
+use crate::kit::{Process, Signal, eventually, free_port, free_ports, run};
 
 /// A pipe with room for nothing, and how many bytes it holds.
 pub fn full_pipe() -> (PipeReader, PipeWriter, usize) {
@@ -38,17 +37,12 @@ fn add_one(server: &str) {
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
-fn terminate(process: &Process) {
-    let id = Pid::from_raw(i32::try_from(process.id()).unwrap()).unwrap();
-    kill_process(id, Signal::TERM).unwrap();
-}
-
 #[test]
 fn a_node_whose_log_nobody_reads_serves_and_ends_at_a_signal() {
     let (_reader, writer, _) = full_pipe();
     let (mut node, server) = node(writer);
     add_one(&server);
-    terminate(&node);
+    node.signal(Signal::TERM);
     assert_eq!(node.status().code(), Some(0));
 }
 
@@ -62,7 +56,7 @@ fn what_was_logged_comes_out_when_somebody_reads_again_also_at_the_end() {
         reader.read_to_string(&mut all).unwrap();
         all
     });
-    terminate(&node);
+    node.signal(Signal::TERM);
     assert_eq!(node.status().code(), Some(0));
     let log = read.join().unwrap();
     let lines: Vec<&str> = log[held..].lines().collect();
@@ -84,8 +78,7 @@ fn a_node_that_cannot_go_on_ends_though_nobody_reads_why() {
 #[test]
 fn a_cluster_whose_log_nobody_reads_answers_and_ends() {
     let (_reader, writer, _) = full_pipe();
-    let [base] = free_ports();
-    let base = base.min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let arguments = ["cluster", "--base-port", &base, "--log", "info"];
     let mut cluster = Process::start_with_errors(&arguments, writer);
     assert!(eventually(|| cluster.line().starts_with("ready: ")));

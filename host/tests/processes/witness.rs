@@ -12,105 +12,29 @@ use rand_core::SeedableRng as _;
 use serde_json::Value;
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::kit::{Ended, Folder, Process, awaited, eventually, free_ports, run, status_of};
+use crate::kit::{
+    Cluster, Folder, Process, awaited, client, eventually, free_port, free_ports, run,
+};
 
-/// Nodes 1 and 2 with data, and node 3, which is a witness.
-pub struct Team {
-    pub nodes: Vec<Process>,
-    ports: [u16; 3],
-    is_durable: bool,
-    folder: Folder,
-}
-
-impl Team {
-    /// Not started yet.
-    pub fn new(name: &str, is_durable: bool) -> Self {
-        let folder = Folder::new(&format!("witness-{name}"));
-        Self { nodes: Vec::new(), ports: free_ports(), is_durable, folder }
+impl Cluster {
+    /// Forms a durable cluster of two servers and a witness.
+    pub fn with_witness(extra: &[&str]) -> Self {
+        let team = Self::of(3).durable().witness().no_console().with(extra).form();
+        team.await_whole();
+        team
     }
 
-    /// Started, and with both servers there.
-    pub fn start(mut self, more: &[&str]) -> Self {
-        for place in 0..3 {
-            let more = if place == WITNESS { &[] } else { more };
-            self.nodes.push(Process::start(&self.arguments(place, more)));
-        }
-        self.is_whole();
-        self
-    }
-
-    fn path(&self, place: usize) -> String {
-        format!("{}/{place}", self.folder.path())
-    }
-
-    pub fn address(&self, place: usize) -> String {
-        format!("127.0.0.1:{}", self.ports[place])
-    }
-
-    fn arguments(&self, place: usize, more: &[&str]) -> Vec<String> {
-        let own = format!("node --no-console --id {} --listen {}", place + 1, self.address(place));
-        let mut words: Vec<String> = own.split(' ').map(str::to_owned).collect();
-        for other in (0..3).filter(|other| *other != place) {
-            words.extend(["--peer".to_owned(), format!("{}={}", other + 1, self.address(other))]);
-        }
-        if self.is_durable {
-            words.extend(["--data-dir".to_owned(), self.path(place)]);
-        }
-        if place == WITNESS {
-            words.push("--witness".to_owned());
-        }
-        words.extend(more.iter().map(|word| (*word).to_owned()));
-        words
-    }
-
-    pub fn start_again(&mut self, place: usize, more: &[&str]) {
-        self.nodes[place] = Process::start(&self.arguments(place, more));
-    }
-
-    /// Runs a command that asks the servers, or the witness too.
-    fn ask(&self, words: &[&str]) -> Ended {
-        let servers = [0, 1, 2].map(|place| self.address(place)).join(",");
-        run(&[words, &["--servers", &servers]].concat())
-    }
-
-    #[track_caller]
-    pub fn done(&self, words: &[&str]) -> String {
-        let ended = self.ask(words);
-        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{words:?}: {ended:?}");
-        ended.output.trim_end_matches('\n').to_owned()
-    }
-
-    fn status(&self, place: usize) -> Option<Value> {
-        let server = self.address(place);
-        let words = ["status", "--json", "--timeout", "300ms", "--server", &server];
-        let ended = run(&words);
-        (ended.code == Some(0)).then(|| serde_json::from_str(&ended.output).expect("JSON"))
-    }
-
-    #[track_caller]
-    fn status_of(&self, place: usize) -> Value {
-        awaited(|| self.status(place)).expect("it answers")
-    }
-
-    /// The place of the server that leads, once it says that new commands have this number of copies.
+    /// Returns the leader's index, once it reports that new commands get this many copies.
     #[track_caller]
     pub fn leader_with(&self, copies: u64) -> usize {
-        let mut leader = None;
-        let is_there = eventually(|| {
-            let leads = |place: &usize| {
-                let status = self.status(*place);
-                status.is_some_and(|it| it["role"] == "leader" && it["copies"] == copies)
-            };
-            leader = [0, 1].iter().copied().find(leads);
-            leader.is_some()
-        });
-        assert!(is_there, "nobody leads with {copies} copies: {:?}", self.status(0));
-        leader.unwrap()
+        let leads = |status: Value| status["role"] == "leader" && status["copies"] == copies;
+        let leader = awaited(|| (0..2).find(|index| self.status(*index).is_some_and(leads)));
+        leader.unwrap_or_else(|| panic!("nobody leads with {copies} copies: {:?}", self.status(0)))
     }
 
     /// Waits until both servers hold everything, and the witness answers their leader.
     #[track_caller]
-    fn is_whole(&self) {
+    fn await_whole(&self) {
         let leader = self.leader_with(2);
         let witness = || self.status_of(WITNESS);
         let follows = eventually(|| witness()["leader"] == leader as u64 + 1);
@@ -129,25 +53,25 @@ impl Team {
                 && voters.len() == 3
                 && voters.iter().all(|it| lives.contains(&it["incarnation"]))
         });
-        assert!(is_member, "{}", self.done(&["member", "list"]));
+        assert!(is_member, "{:?}", self.ask(&["member", "list"]));
     }
 }
 
 #[test]
 fn a_witness_continues_from_its_small_directory() {
-    let mut team = Team::new("durable", true).start(&[]);
+    let mut team = Cluster::with_witness(&[]);
     let life = team.status_of(WITNESS)["incarnation"].clone();
-    team.nodes[0].kill();
-    team.done(&["client", "set", "key", "1"]);
-    team.nodes[WITNESS].kill();
-    [0, WITNESS].into_iter().for_each(|place| team.start_again(place, &[]));
-    team.is_whole();
+    team[0].kill();
+    team.done(&["set", "key", "1"]);
+    team[WITNESS].kill();
+    team.start_all();
+    team.await_whole();
     assert_eq!(team.status_of(WITNESS)["incarnation"], life, "it goes on from its directory");
-    team.nodes[WITNESS].kill();
-    let shown = run(&["inspect", &team.path(WITNESS)]);
+    team[WITNESS].kill();
+    let shown = run(&["inspect", team.data(WITNESS).to_str().unwrap()]);
     assert!(shown.output.contains("a witness: it votes"), "{shown:?}");
     assert!(shown.output.contains("\nseen          index "), "{shown:?}");
-    let used: u64 = fs::read_dir(team.path(WITNESS))
+    let used: u64 = fs::read_dir(team.data(WITNESS))
         .unwrap()
         .map(|it| it.unwrap().metadata().unwrap().len())
         .sum();
@@ -157,11 +81,11 @@ fn a_witness_continues_from_its_small_directory() {
 #[cfg(target_os = "linux")]
 #[test]
 fn hold_takes_a_lock_with_one_of_two_copies() {
-    let mut team = Team::new("hold", true).start(&["--copies", "2"]);
-    team.done(&["client", "lease", "grant", "3s"]);
-    team.nodes[0].kill();
+    let mut team = Cluster::with_witness(&["--copies", "2"]);
+    team.done(&["lease", "grant", "3s"]);
+    team[0].kill();
     team.leader_with(1);
-    let servers = [0, 1].map(|place| team.address(place)).join(",");
+    let servers = [0, 1].map(|place| team.server(place)).join(",");
     let hold =
         ["hold", "--servers", &servers, "--directory", team.folder.path(), "a", "--", "true"];
     let mut holder = Process::start(&hold);
@@ -171,8 +95,8 @@ fn hold_takes_a_lock_with_one_of_two_copies() {
 
 #[test]
 fn hold_that_knows_only_the_witness_gets_its_lock_in_a_new_cluster() {
-    let team = Team::new("hold-witness", true).start(&[]);
-    let (witness, folder) = (team.address(WITNESS), team.folder.path());
+    let team = Cluster::with_witness(&[]);
+    let (witness, folder) = (team.server(WITNESS), team.folder.path());
     let words =
         ["hold", "--servers", &witness, "--directory", folder, "--ttl", "3s", "--wait", "25s"];
     let ended = run(&[&words[..], &["a", "--", "true"]].concat());
@@ -181,10 +105,10 @@ fn hold_that_knows_only_the_witness_gets_its_lock_in_a_new_cluster() {
 
 #[test]
 fn a_witness_and_a_server_do_not_take_each_others_directories() {
-    let mut team = Team::new("directories", true).start(&[]);
-    team.nodes.iter_mut().for_each(Process::kill);
+    let mut team = Cluster::with_witness(&[]);
+    team.kill_all();
     let refused = |id: &str, place: usize, more: &[&str]| {
-        let (own, path) = (team.address(place), team.path(place));
+        let (own, path) = (team.server(place), team.data(place).display().to_string());
         let words = ["node", "--no-console", "--id", id, "--listen", &own, "--data-dir", &path];
         let ended = run(&[&words, more].concat());
         assert_eq!(ended.code, Some(1), "{ended:?}");
@@ -198,21 +122,17 @@ fn a_witness_and_a_server_do_not_take_each_others_directories() {
 
 #[test]
 fn a_witness_is_added_to_two_servers_and_replaced_when_it_is_lost() {
-    let folder = Folder::new("witness-added");
-    let ports: [u16; 5] = free_ports();
-    let address = |place: usize| format!("127.0.0.1:{}", ports[place]);
-    let start = |place: usize, more: &[&str]| {
-        let (id, own) = ((place + 1).to_string(), address(place));
-        let path = format!("{}/{id}", folder.path());
-        let words = ["node", "--no-console", "--id", &id, "--listen", &own, "--data-dir", &path];
-        Process::start(&[&words, more].concat())
+    let cluster = Cluster::of(2).spare(3).durable().no_console();
+    let address = |place| cluster.server(place);
+    let start = |place, more: &[&str]| {
+        let node = cluster.spawn(place, more);
+        cluster.status_of(place);
+        node
     };
     let servers = format!("{},{}", address(0), address(1));
-    let peer = |place: usize| format!("{}={}", place + 1, address(place));
-    let mut first = start(0, &["--peer", &peer(1)]);
-    let _second = start(1, &["--peer", &peer(0)]);
+    let (mut first, _second) = (start(0, &[]), start(1, &[]));
     let ask = |words: &[&str]| run(&[words, &["--servers", &servers]].concat());
-    assert_eq!(ask(&["client", "set", "a", "1"]).code, Some(0));
+    assert_eq!(client(&servers, &["set", "a", "1"]).code, Some(0));
 
     let mut witness = start(2, &["--witness", "--wait-to-be-added"]);
     let _server = start(3, &["--wait-to-be-added"]);
@@ -244,8 +164,8 @@ fn a_witness_is_added_to_two_servers_and_replaced_when_it_is_lost() {
         replaced.output.lines().filter_map(|it| it.split(" (version ").next()).collect();
     assert_eq!(steps, ["added: node 5", "promoted: node 5", "removed: node 3"], "{replaced:?}");
     first.kill();
-    assert_eq!(ask(&["client", "set", "a", "2"]).code, Some(0));
-    assert_eq!(status_of(ports[4])["witness"], true);
+    assert_eq!(client(&servers, &["set", "a", "2"]).code, Some(0));
+    assert_eq!(cluster.status_of(4)["witness"], true);
 }
 
 #[test]
@@ -263,7 +183,7 @@ fn a_witness_refuses_options_that_are_about_data() {
 
 #[test]
 fn a_local_cluster_has_a_witness_if_it_is_asked_for() {
-    let base = free_ports::<1>()[0].min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let mut cluster = Process::start(&["cluster", "--witness", "--base-port", &base]);
     while !cluster.line().starts_with("ready: node ") {}
     cluster.send("kill 1");

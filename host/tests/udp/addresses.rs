@@ -6,9 +6,8 @@ use coracle::message::{Message, Request, Want};
 use coracle::wire::{ClientRoute, Header, Route, encode};
 use coracle::{Checksum, ClientId, ClusterId, Epoch};
 use coracle_udp::Client;
-use rustix::process::{Pid, Signal, kill_process};
 
-use crate::kit::{PATIENCE, Process, free_ports};
+use crate::kit::{PATIENCE, Process, Signal, free_ports};
 
 #[test]
 fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {
@@ -19,12 +18,8 @@ fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {
     let at = (Ipv4Addr::LOCALHOST, port).into();
     Client::new(bind(), &[at], 1).unwrap().status(0, PATIENCE).unwrap();
 
-    let signal = |signal| {
-        let id = Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
-        kill_process(id, signal).unwrap();
-    };
     // What arrives while it stands still is answered in one go.
-    signal(Signal::STOP);
+    node.signal(Signal::STOP);
     let asking: Vec<UdpSocket> = (0..ASKED)
         .map(|number| {
             let socket = bind();
@@ -34,7 +29,7 @@ fn answers_that_leave_together_leave_each_from_the_address_that_was_asked() {
             socket
         })
         .collect();
-    signal(Signal::CONT);
+    node.signal(Signal::CONT);
     for (number, socket) in asking.iter().enumerate() {
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         let answered = socket.recv(&mut [0; 1200]);

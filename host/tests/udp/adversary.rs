@@ -14,14 +14,14 @@ use num_bigint::BigInt;
 use tempfile::TempDir;
 
 use crate::book::{Book, Until};
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
 use crate::flood::key_file;
 use crate::kit::{CORACLE, PATIENCE, eventually};
 
 /// Three nodes with a key that store everything, and what they store.
 struct Sealed {
     // The processes end before their files go.
-    cluster: Cluster,
+    cluster: Relayed,
     folder: TempDir,
 }
 
@@ -34,7 +34,7 @@ impl Sealed {
             let told = ["--data-dir", &own, "--key-file", &key, "--log", "info"];
             told.map(str::to_owned).to_vec()
         };
-        let mut cluster = Cluster::start_with(seed, &["0"; 3], CLIENTS, faults, CORACLE, more);
+        let mut cluster = Relayed::start_with(seed, 3, CLIENTS, faults, CORACLE, more);
         cluster.keys = Some(Keyring::open(&key).unwrap());
         Self { cluster, folder }
     }
@@ -52,7 +52,7 @@ impl Sealed {
 
     /// Waits until a node has the value that all have, and everybody has a vote.
     fn wait_for(&self, place: usize) {
-        let Cluster { addresses, keys, .. } = &self.cluster;
+        let Relayed { addresses, keys, .. } = &self.cluster;
         let servers: Vec<Server<SocketAddr>> =
             addresses.iter().map(|address| Server { address: *address, id: None }).collect();
         let mut session = Session::sealed(&servers, keys.as_ref().unwrap()).unwrap();

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use coracle_udp::{Client, Failure, History, Ledger};
 
-use crate::cluster::Cluster;
-use crate::kit::PATIENCE;
+use crate::cluster::Relayed;
+use crate::kit::{PATIENCE, SetOnDrop};
 
 /// How long a read may take, and a write.
 pub const READ_LIMIT: Duration = Duration::from_secs(3);
@@ -50,7 +50,7 @@ impl Book {
     }
 
     /// Has clients at work while `trouble` happens, and ends them with it if they are to be told.
-    pub fn keep(&self, cluster: &Cluster, clients: usize, until: Until, trouble: impl FnOnce()) {
+    pub fn keep(&self, cluster: &Relayed, clients: usize, until: Until, trouble: impl FnOnce()) {
         self.keep_of((0..clients).map(|place| cluster.client(place)).collect(), until, trouble);
     }
 
@@ -61,7 +61,7 @@ impl Book {
                 scope.spawn(move || self.work(&mut client, place, until));
             }
             // The clients end even if the trouble panics.
-            let _over = Over(matches!(until, Until::Told).then_some(&self.is_over));
+            let _over = matches!(until, Until::Told).then(|| SetOnDrop(&self.is_over));
             trouble();
         });
     }
@@ -90,7 +90,7 @@ impl Book {
     /// Every acknowledged addition counts once on each of these nodes, all of them agree, and there
     /// is an order that explains all answers.
     #[track_caller]
-    pub fn check(&self, cluster: &Cluster, nodes: &[usize]) {
+    pub fn check(&self, cluster: &Relayed, nodes: &[usize]) {
         let read = |node: &usize| cluster.client_of(*node).integer(PATIENCE).unwrap();
         let sums: Vec<_> = nodes.iter().map(read).collect();
         let ledger = self.ledger.lock().unwrap();
@@ -154,17 +154,6 @@ impl Book {
         match result {
             Ok(value) => history.answer(id, value),
             Err(_) => history.refuse(id),
-        }
-    }
-}
-
-/// Tells the clients when it goes.
-struct Over<'a>(Option<&'a AtomicBool>);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        if let Some(is_over) = self.0 {
-            is_over.store(true, Ordering::Relaxed);
         }
     }
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use coracle_udp::{ChangeHistory, Client, Failure, Faults, KeyChange, Values};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
-use rustix::process::Signal;
 
 use crate::book::{READ_LIMIT, WRITE_LIMIT};
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
+use crate::kit::Signal;
 
 #[test]
 fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pauses() {
@@ -25,10 +25,9 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
         hold: Duration::from_millis(10),
         ..Faults::default()
     };
-    let mut trio =
-        Cluster::start_with(7, &["0"; 3], CLIENTS, faults, crate::kit::CORACLE, |place| {
-            vec!["--data-dir".to_owned(), data(place)]
-        });
+    let mut trio = Relayed::start_with(7, 3, CLIENTS, faults, crate::kit::CORACLE, |place| {
+        vec!["--data-dir".to_owned(), data(place)]
+    });
     trio.leader(&NODES);
     let clients: Vec<Client> = (0..CLIENTS).map(|place| trio.client(place)).collect();
     let (history, is_over) = (Mutex::new(ChangeHistory::default()), AtomicBool::new(false));
@@ -50,9 +49,9 @@ fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pau
             trio.start_again(leader);
             wait_for(20);
             let leader = trio.leader(&NODES);
-            trio.signal(leader, Signal::STOP);
+            trio.nodes[leader].signal(Signal::STOP);
             wait_for(20);
-            trio.signal(leader, Signal::CONT);
+            trio.nodes[leader].signal(Signal::CONT);
         }
         is_over.store(true, Ordering::Relaxed);
     });

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use coracle_udp::{Client, Faults};
 
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
 use crate::kit::{PATIENCE, eventually};
 use disks::Disks;
 use troubles::Troubles;
@@ -43,7 +43,7 @@ fn survive(seed: u64, operations: u64) {
         limits.map(str::to_owned).into_iter().chain([data]).collect()
     };
     let (founders, faults) = (NODES.len(), Faults::default());
-    let mut cluster = Cluster::lay(seed, &["0"; PLACES], founders, CLIENTS, faults, more);
+    let mut cluster = Relayed::lay(seed, PLACES, founders, CLIENTS, faults, more);
     NODES.iter().for_each(|place| cluster.start_again(*place));
     cluster.leader(&NODES);
     let clients: Vec<Client> = (0..CLIENTS).map(|place| cluster.client(place)).collect();

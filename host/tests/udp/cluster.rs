@@ -2,82 +2,66 @@
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{RoleName, Status};
 use coracle_server::Keyring;
 use coracle_udp::{Client, Faults, Relay, Way};
-use rustix::process::{Pid, Signal, kill_process};
 
-use crate::kit::{CORACLE, PATIENCE, Process, free_port};
+use crate::kit::{CORACLE, Cluster, Process, awaited};
 
 /// The places among the ends of three nodes.
 pub const NODES: [usize; 3] = [0, 1, 2];
 
 /// Node processes that know each other under the relay's addresses.
-pub struct Cluster {
-    /// The processes, by place.
-    pub nodes: Vec<Process>,
+pub struct Relayed {
+    pub nodes: Cluster,
     /// The network. It ends after the processes.
     pub relay: Relay,
     /// Where each node listens itself: nothing is lost on that way.
     pub addresses: Vec<SocketAddr>,
     /// The keys of clients, where datagrams are sealed.
     pub keys: Option<Keyring>,
-    arguments: Vec<Vec<String>>,
+    /// Each node's extra arguments.
+    more: Vec<Vec<String>>,
+    /// Whether each node is started with `--join`.
+    joins: Vec<bool>,
     sockets: Vec<UdpSocket>,
     /// How many clients there were of one node.
     asked: AtomicU64,
 }
 
-/// A failed test shows what its nodes have logged.
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if thread::panicking() {
-            for (place, node) in self.nodes.iter().enumerate() {
-                println!("-- node {} at {}:\n{}", place + 1, self.addresses[place], node.errors());
-            }
-        }
-    }
-}
-
-impl Cluster {
-    /// Starts nodes with these initial values, and makes room for so many clients, on a network
-    /// that treats everybody's datagrams like this from the start.
-    pub fn start(seed: u64, inits: &[&str], clients: usize, faults: Faults) -> Self {
-        Self::start_with(seed, inits, clients, faults, CORACLE, |_| Vec::new())
+impl Relayed {
+    /// Starts `count` nodes and binds sockets for `clients` clients. All datagrams suffer `faults`.
+    pub fn start(seed: u64, count: usize, clients: usize, faults: Faults) -> Self {
+        Self::start_with(seed, count, clients, faults, CORACLE, |_| Vec::new())
     }
 
-    /// The same of this program, which is given more arguments at each place.
+    /// Like `start`, with another program and extra arguments for each node.
     pub fn start_with(
         seed: u64,
-        inits: &[&str],
+        count: usize,
         clients: usize,
         faults: Faults,
         program: &str,
         more: impl Fn(usize) -> Vec<String>,
     ) -> Self {
-        let mut cluster = Self::lay(seed, inits, inits.len(), clients, faults, more);
-        let start = |arguments: &Vec<String>| Process::start_program(program, arguments);
-        cluster.nodes = cluster.arguments.iter().map(start).collect();
+        let mut cluster = Self::lay(seed, count, count, clients, faults, more);
+        (0..count).for_each(|place| cluster.start_again_as(place, program));
         cluster
     }
 
-    /// The same without a process. The first `founders` know each other; the others are to join any of all, as
-    /// is a founder that has [lost its data](Self::is_to_join).
+    /// Like `start_with`, but starts no process. Nodes after the first `founders` use `--join`.
     pub fn lay(
         seed: u64,
-        inits: &[&str],
+        count: usize,
         founders: usize,
         clients: usize,
         faults: Faults,
         more: impl Fn(usize) -> Vec<String>,
     ) -> Self {
-        let count = inits.len();
-        // No other test gets the port of a node while that is dead.
-        let addresses: Vec<SocketAddr> =
-            (0..count).map(|_| (Ipv4Addr::LOCALHOST, free_port()).into()).collect();
+        let mut nodes = Cluster::of(founders).spare(count - founders).with(&["--init_value", "0"]);
+        let addresses: Vec<_> = (0..count).map(|place| nodes.address(place)).collect();
         let any = |_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         // Behind the others there is one client for each node, for questions and last reads.
         let sockets: Vec<UdpSocket> = (0..clients + count).map(any).collect();
@@ -87,44 +71,22 @@ impl Cluster {
         let guests = if founders < count { GUESTS } else { 0 };
         clients.extend([SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)); GUESTS].iter().take(guests));
         let relay = Relay::start(seed, &addresses, &clients).unwrap();
-        let nodes = || 0..count;
-        relay.set_among(&nodes().collect::<Vec<_>>(), faults);
+        relay.set_among(&(0..count).collect::<Vec<_>>(), faults);
         for client in count..count + clients.len() {
-            for node in nodes() {
+            for node in 0..count {
                 relay.set(Way { from: client, to: node }, faults);
                 relay.set(Way { from: node, to: client }, faults);
             }
         }
-        let arguments = |place: usize| {
-            let mut arguments = vec!["node".to_owned(), "--init_value".to_owned()];
-            arguments.push(inits[place].to_owned());
-            arguments.extend(["--id".to_owned(), (place + 1).to_string()]);
-            arguments.extend(["--listen".to_owned(), addresses[place].to_string()]);
-            arguments.extend(["--advertise".to_owned(), relay.address(place).to_string()]);
-            arguments.extend(more(place));
-            for other in (0..founders).filter(|other| place < founders && *other != place) {
-                let address = relay.address(other);
-                arguments.extend(["--peer".to_owned(), format!("{}={address}", other + 1)]);
-            }
-            arguments
-        };
-        let arguments: Vec<Vec<String>> = nodes().map(arguments).collect();
-        let asked = AtomicU64::new(0);
-        let mut cluster =
-            Self { nodes: Vec::new(), relay, addresses, keys: None, arguments, sockets, asked };
-        (founders..count).for_each(|place| cluster.is_to_join(place));
-        cluster
+        nodes.advertised = (0..count).map(|place| relay.address(place)).collect();
+        let more = (0..count).map(more).collect();
+        let joins = (0..count).map(|place| place >= founders).collect();
+        Self { nodes, relay, addresses, keys: None, more, joins, sockets, asked: AtomicU64::new(0) }
     }
 
     /// From its next start on this node joins the others, if it has no data.
     pub fn is_to_join(&mut self, place: usize) {
-        let is_known = |argument: &String| argument == "--peer" || argument == "--join";
-        let known = self.arguments[place].iter().position(is_known);
-        self.arguments[place].truncate(known.unwrap_or(usize::MAX));
-        let others = (0..self.addresses.len()).filter(|other| *other != place);
-        let others: Vec<String> =
-            others.map(|other| self.relay.address(other).to_string()).collect();
-        self.arguments[place].extend(["--join".to_owned(), others.join(",")]);
+        self.joins[place] = true;
     }
 
     /// Ends these nodes as a power cut would, all at once.
@@ -145,26 +107,29 @@ impl Cluster {
 
     /// The same, as this program.
     pub fn start_again_as(&mut self, place: usize, program: &str) {
-        let node = Process::start_program(program, &self.arguments[place]);
-        if place == self.nodes.len() {
-            self.nodes.push(node);
+        let mut arguments = if self.joins[place] {
+            let mut others: Vec<_> =
+                self.nodes.advertised.iter().map(ToString::to_string).collect();
+            others.remove(place);
+            [self.nodes.arguments_without_peers(place), vec!["--join".to_owned(), others.join(",")]]
+                .concat()
         } else {
-            self.nodes[place] = node;
-        }
+            self.nodes.arguments(place)
+        };
+        arguments.extend_from_slice(&self.more[place]);
+        self.nodes.adopt(place, Process::start_program(program, &arguments));
     }
 
     /// The client at this place, which may ask any node.
     pub fn client(&self, place: usize) -> Client {
-        let count = self.addresses.len();
-        let addresses: Vec<SocketAddr> = (0..count).map(|node| self.relay.address(node)).collect();
+        let addresses = self.nodes.advertised.clone();
         let socket = self.sockets[place].try_clone().unwrap();
         self.client_on(socket, &addresses, place as u64)
     }
 
     /// Makes clients at this place, one after the other, each with a session of its own.
     pub fn clients(&self, place: usize) -> impl FnMut() -> Client + Send + use<> {
-        let count = self.addresses.len();
-        let addresses: Vec<SocketAddr> = (0..count).map(|node| self.relay.address(node)).collect();
+        let addresses = self.nodes.advertised.clone();
         let socket = self.sockets[place].try_clone().unwrap();
         let mut seed = (place as u64) << 32;
         move || {
@@ -204,22 +169,9 @@ impl Cluster {
 
     /// Waits until one of these nodes leads, and gives its place.
     pub fn leader(&self, among: &[usize]) -> usize {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            let leads = |node: &usize| {
-                self.status(*node).is_some_and(|status| status.role == RoleName::Leader)
-            };
-            if let Some(leader) = among.iter().copied().find(leads) {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "none of {among:?} leads within {PATIENCE:?}");
-        }
-    }
-
-    /// Sends a signal to a node.
-    pub fn signal(&self, node: usize, signal: Signal) {
-        let id = i32::try_from(self.nodes[node].id()).unwrap();
-        kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
+        let leads = |node: &usize| self.status(*node).is_some_and(|it| it.role == RoleName::Leader);
+        awaited(|| among.iter().copied().find(leads))
+            .unwrap_or_else(|| panic!("none of {among:?} leads"))
     }
 }
 

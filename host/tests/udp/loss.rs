@@ -5,11 +5,11 @@ use std::time::Duration;
 use coracle_udp::{Counts, Faults};
 
 use crate::book::{Book, Until};
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
 
 /// Three clients have their commands done on such a network, and everything adds up.
 fn works(seed: u64, faults: Faults, rounds: usize) -> Counts {
-    let trio = Cluster::start(seed, &["0"; 3], CLIENTS, faults);
+    let trio = Relayed::start(seed, 3, CLIENTS, faults);
     let book = Book::patient();
     book.keep(&trio, CLIENTS, Until::Rounds(rounds), || {});
     let counts = trio.relay.counts();

@@ -9,7 +9,7 @@ use coracle_udp::Faults;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::book::{Book, Until};
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
 use crate::kit::PATIENCE;
 
 /// A network namespace with a loopback interface; it goes with its guard.
@@ -83,7 +83,7 @@ fn works_while_the_kernel_loses(of_thousand: u32, rounds: usize) {
         let inside = scope.spawn(|| {
             namespace.enter();
             namespace.lose(of_thousand);
-            let trio = Cluster::start(1, &["0"; 3], CLIENTS, Faults::default());
+            let trio = Relayed::start(1, 3, CLIENTS, Faults::default());
             // To form a cluster may take longer than a client waits for one command.
             trio.client_of(NODES[0]).integer(PATIENCE).unwrap();
             let book = Book::default();

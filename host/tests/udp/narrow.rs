@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use coracle_udp::{Faults, Way};
 
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
 use crate::kit::{CORACLE, PATIENCE, Process};
 use crate::namespace::{Namespace, run};
 
 #[test]
 fn a_follower_that_gets_no_large_datagrams_catches_up_and_the_log_says_why() {
-    let cluster = Cluster::start(12, &["0"; 3], 1, Faults::default());
+    let cluster = Relayed::start(12, 3, 1, Faults::default());
     let leader = cluster.leader(&NODES);
     let term = cluster.status(leader).unwrap().term;
     let behind = (leader + 1) % 3;
@@ -24,7 +24,7 @@ fn a_follower_that_gets_no_large_datagrams_catches_up_and_the_log_says_why() {
 }
 
 /// A node is cut off while others take more entries than fit one datagram, and gets them then.
-fn miss_entries(cluster: &Cluster, leader: usize, behind: usize) {
+fn miss_entries(cluster: &Relayed, leader: usize, behind: usize) {
     let set = |faults: Faults| {
         for other in NODES.into_iter().filter(|other| *other != behind) {
             cluster.relay.set(Way { from: other, to: behind }, faults);

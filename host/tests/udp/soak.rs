@@ -4,15 +4,15 @@ mod load;
 mod usage;
 
 use std::env;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::NodeId;
 use coracle_udp::Faults;
 
-use crate::cluster::{Cluster, NODES};
-use crate::kit::{CORACLE, PATIENCE, Process, eventually};
+use crate::cluster::{NODES, Relayed};
+use crate::kit::{CORACLE, PATIENCE, Process, SetOnDrop, eventually};
 use load::Load;
 use usage::Used;
 
@@ -32,7 +32,7 @@ fn nothing_that_a_node_uses_goes_on_growing() {
         limits.map(str::to_owned).into_iter().chain([data]).collect()
     };
     let faults = Faults { lost: 5, doubled: 5, ..Faults::default() };
-    let mut cluster = Cluster::start_with(1, &["0"; 3], load::CLIENTS, faults, CORACLE, more);
+    let mut cluster = Relayed::start_with(1, 3, load::CLIENTS, faults, CORACLE, more);
     cluster.leader(&NODES);
     let (load, is_over) = (Load::default(), AtomicBool::new(false));
     let clients: Vec<_> = (0..load::CLIENTS).map(|place| cluster.clients(place)).collect();
@@ -43,7 +43,7 @@ fn nothing_that_a_node_uses_goes_on_growing() {
             let (load, is_over) = (&load, &is_over);
             scope.spawn(move || load.work(place, clients, is_over));
         }
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         let every = (span / SAMPLES).max(Duration::from_millis(500));
         let mut next = started;
         for sample in 1.. {
@@ -82,7 +82,7 @@ fn nothing_that_a_node_uses_goes_on_growing() {
 }
 
 /// A process that is a client once, at an address of its own.
-fn come_and_go(cluster: &Cluster) {
+fn come_and_go(cluster: &Relayed) {
     let servers: Vec<String> = cluster.addresses.iter().map(ToString::to_string).collect();
     let asking = ["client", "--servers", &servers.join(","), "--timeout", "20s", "add", "1"];
     // How soon it is answered depends on what else the machine does, and is not judged here.
@@ -97,7 +97,7 @@ fn come_and_go(cluster: &Cluster) {
 }
 
 /// Kills the third node and starts it again; it does not lead. The others live as long as the test.
-fn restart(cluster: &mut Cluster) {
+fn restart(cluster: &mut Relayed) {
     let is_follower = eventually(|| {
         let leader = cluster.leader(&NODES);
         if leader == RESTARTED {
@@ -108,15 +108,6 @@ fn restart(cluster: &mut Cluster) {
     assert!(is_follower, "leadership does not leave node {}", RESTARTED + 1);
     cluster.kill(&[RESTARTED]);
     cluster.start_again(RESTARTED);
-}
-
-/// Ends the clients when it goes, whatever becomes of the test.
-struct Over<'a>(&'a AtomicBool);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// How often a client asks, 20 s each time, until the cluster counts as lost.

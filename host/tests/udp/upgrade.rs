@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use coracle_udp::Faults;
 
 use crate::book::{Book, Until};
-use crate::cluster::{Cluster, NODES};
-use crate::kit::{CORACLE, Process, free_ports};
+use crate::cluster::{NODES, Relayed};
+use crate::kit::{CORACLE, Cluster, Process, eventually};
 
 #[test]
 #[ignore = "needs the program of an earlier version: run tests/run upgrade"]
@@ -32,66 +32,30 @@ fn an_upgrade_under_a_lease_gives_no_old_answer() {
 #[ignore = "needs the program of an earlier version: run tests/run upgrade"]
 fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
     let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
-    let folder = tempfile::TempDir::new().unwrap();
-    let servers = free_ports::<3>().map(|port| format!("127.0.0.1:{port}"));
-    let start = |program: &str, place: usize| {
-        let data = folder.path().join(place.to_string()).to_str().unwrap().to_owned();
-        let mut words: Vec<String> = ["node", "--no-console", "--data-dir", &data, "--id"]
-            .map(str::to_owned)
-            .into_iter()
-            .chain([(place + 1).to_string()])
-            .collect();
-        for (other, server) in servers.iter().enumerate() {
-            let peer = format!("{}={server}", other + 1);
-            let is_own = other == place;
-            words.push(if is_own { "--listen" } else { "--peer" }.to_owned());
-            words.push(if is_own { server.clone() } else { peer });
-        }
-        words.extend((place == WITNESS).then(|| "--witness".to_owned()));
-        Process::start_program(program, &words)
+    let mut team = Cluster::of(3).durable().witness().no_console();
+    // A leader counts on a server again when that lacks little, and not only when it lacks nothing.
+    let await_whole = |team: &Cluster| {
+        let has_caught_up = eventually(|| {
+            let [one, other] = [0, 1].map(|place| team.status_of(place));
+            let leads = one["copies"] == 2 || other["copies"] == 2;
+            leads && one["durable"].is_u64() && one["durable"] == other["durable"]
+        });
+        assert!(has_caught_up, "no server has caught up");
     };
-    let ask = |words: &[&str]| {
-        let all = servers.join(",");
-        let words = [words, &["--timeout", "20s", "--servers", &all]].concat();
-        let mut asking = Process::start(&words);
-        assert!(asking.status().success(), "{words:?}: {}", asking.errors());
-        asking.rest()
-    };
-    let is_whole = || {
-        let started = Instant::now();
-        let status = |place: usize| {
-            let mut status = Process::start(&["status", "--json", "--server", &servers[place]]);
-            let _is_there = status.status();
-            status.rest()
-        };
-        let durable = |status: &str| {
-            let (_, number) = status.split_once(r#""durable":"#)?;
-            number.split(',').next().map(str::to_owned)
-        };
-        // A leader counts on a server again when that lacks little, and not only when it lacks nothing.
-        let has_caught_up = || {
-            let [one, other] = [0, 1].map(status);
-            let leads = one.contains(r#""copies":2,"#) || other.contains(r#""copies":2,"#);
-            leads && durable(&one).is_some() && durable(&one) == durable(&other)
-        };
-        while !has_caught_up() {
-            assert!(started.elapsed() < SOON, "no server has caught up");
-        }
-    };
-    let mut nodes = NODES.map(|place| start(&earlier, place));
+    NODES.iter().for_each(|place| team.start_as(*place, &earlier));
     let mut programs = [earlier.as_str(); 3];
     for (place, program) in [(WITNESS, CORACLE), (0, CORACLE), (WITNESS, &earlier), (1, CORACLE)] {
-        is_whole();
+        await_whole(&team);
         programs[place] = program;
-        nodes[place].kill();
-        nodes[place] = start(program, place);
+        team[place].kill();
+        team.start_as(place, program);
         for gone in [0, 1] {
-            is_whole();
-            nodes[gone].kill();
+            await_whole(&team);
+            team[gone].kill();
             let value = format!("{place}{gone}");
-            ask(&["client", "set", "last", &value]);
-            nodes[gone] = start(programs[gone], gone);
-            assert_eq!(ask(&["client", "get", "last"]), format!("last = {value}\n"));
+            team.done(&["set", "last", &value]);
+            team.start_as(gone, programs[gone]);
+            assert_eq!(team.done(&["get", "last"]), format!("last = {value}"));
         }
     }
 }
@@ -102,30 +66,10 @@ fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
 fn hold_says_at_the_start_that_two_copies_prevent_failover_with_earlier_servers() {
     let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
     for (copies, is_warned) in [("2", true), ("1", false)] {
-        let folder = tempfile::TempDir::new().unwrap();
-        let servers = free_ports::<3>().map(|port| format!("127.0.0.1:{port}"));
-        let _nodes = NODES.map(|own| {
-            let [first, second] =
-                [1, 2].map(|next| (own + next) % 3).map(|at| format!("{}={}", at + 1, servers[at]));
-            let id = (own + 1).to_string();
-            let words = [
-                "node",
-                "--id",
-                &id,
-                "--listen",
-                &servers[own],
-                "--peer",
-                &first,
-                "--peer",
-                &second,
-            ];
-            let role: &[&str] = if own == WITNESS { &["--witness"] } else { &["--copies", copies] };
-            Process::start_program(&earlier, &[&words, role].concat())
-        });
-        let (all, path) = (servers.join(","), folder.path().to_str().unwrap());
-        let mut writer =
-            Process::start(&["client", "--timeout", "20s", "--servers", &all, "set", "a", "1"]);
-        assert!(writer.status().success(), "{}", writer.errors());
+        let mut team = Cluster::of(3).witness().with(&["--copies", copies]);
+        NODES.iter().for_each(|place| team.start_as(*place, &earlier));
+        team.done(&["set", "a", "1"]);
+        let (all, path) = (team.servers(), team.folder.path());
         let mut hold =
             Process::start(&["hold", "--servers", &all, "--directory", path, "--wait", "1ms", "a"]);
         assert!(!hold.status().success());
@@ -142,14 +86,10 @@ fn holders_of_two_versions_take_turns_with_growing_tokens() {
     let (old, new) = (earlier.as_str(), CORACLE);
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().to_str().unwrap();
-    let ports = free_ports::<3>().map(|port| port.to_string());
-    let servers = ports.clone().map(|port| format!("127.0.0.1:{port}")).join(",");
+    let trio = Cluster::of(3).legacy();
+    let servers = trio.servers();
     let start = |programs: [&str; 3]| {
-        NODES.map(|own| {
-            let [first, second] = [1, 2].map(|next| ports[(own + next) % 3].as_str());
-            let words = ["node", "-m", &ports[own], "-o", first, second];
-            Process::start_program(programs[own], &words)
-        })
+        NODES.map(|own| Process::start_program(programs[own], &trio.arguments(own)))
     };
     let hold = |program: &str, work: &str| {
         // The second of two commands that overlap fails.
@@ -188,8 +128,8 @@ fn long_values_work_in_every_mix_and_long_transactions_wait_for_the_last_upgrade
     let folder = tempfile::TempDir::new().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let arguments = |place: usize| vec!["--data-dir".to_owned(), path(&place.to_string())];
-    let mut cluster = Cluster::start_with(4, &["0"; 3], 1, Faults::default(), &earlier, arguments);
-    let servers = cluster.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let mut cluster = Relayed::start_with(4, 3, 1, Faults::default(), &earlier, arguments);
+    let servers = cluster.nodes.servers();
     let client = |program: &str, words: &[&str]| {
         let options = ["client", "--timeout", "30s", "--servers", &servers];
         Process::start_program(program, &[&options, words].concat())
@@ -209,10 +149,11 @@ fn long_values_work_in_every_mix_and_long_transactions_wait_for_the_last_upgrade
             assert!(client(reader, &["get", "--raw", "long"]).rest() == value, "{upgraded}");
         }
         let (status, errors) = transaction();
-        let Some(node) = cluster.nodes.get_mut(upgraded) else {
+        if upgraded == NODES.len() {
             assert_eq!(status, Some(0), "{errors}");
             break;
-        };
+        }
+        let node = &mut cluster.nodes[upgraded];
         assert!(status == Some(1) && errors.contains("upgrade"), "{status:?}: {errors}");
         node.end_input();
         assert!(node.status().success(), "{}", node.errors());
@@ -232,8 +173,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
         let own = ["--data-dir", &data, "--log-entries", "256", "--log-bytes", "64KiB"];
         own.iter().chain(more).map(|argument| (*argument).to_owned()).collect()
     };
-    let mut cluster =
-        Cluster::start_with(seed, &["0"; 3], CLIENTS, Faults::default(), &earlier, arguments);
+    let mut cluster = Relayed::start_with(seed, 3, CLIENTS, Faults::default(), &earlier, arguments);
     let book = Book::paced(PAUSE);
     let clients = (0..CLIENTS).map(|place| cluster.client(place)).collect();
     let mut programs = [earlier.as_str(); 3];
@@ -255,9 +195,9 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
             book.wait_for(10);
             cluster.start_again_as(leader, programs[leader]);
             goes_on(&cluster, &book, leader);
-            let servers = cluster.addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
+            let servers = cluster.nodes.servers();
             for client in [&earlier, CORACLE] {
-                let asking = ["client", "--servers", &servers.join(","), "get"];
+                let asking = ["client", "--servers", &servers, "get"];
                 let mut client = Process::start_program(client, &asking);
                 assert!(client.status().success(), "{}", client.errors());
             }
@@ -272,7 +212,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
 
 /// A node that was started again has soon all that was acknowledged before, and commands go on.
 #[track_caller]
-fn goes_on(cluster: &Cluster, book: &Book, place: usize) {
+fn goes_on(cluster: &Relayed, book: &Book, place: usize) {
     let (started, promised) = (Instant::now(), book.promised());
     let sum = cluster.client_of(place).integer(SOON).expect("it has the value soon");
     assert_eq!(promised.holds(&sum), Ok(()), "node {place}");

@@ -5,7 +5,8 @@ use std::thread;
 use serde_json::json;
 
 use super::{put, transact};
-use crate::web::{Answer, Nodes, ask, get};
+use crate::kit::Cluster;
+use crate::web::{Answer, ask, get};
 
 fn etag(answer: &Answer) -> String {
     answer.header("etag").unwrap().to_owned()
@@ -13,7 +14,7 @@ fn etag(answer: &Answer) -> String {
 
 /// Sends header lines separated by `|`. `$T` and `$J` are the current tags of the key `a`, raw and as
 /// JSON, and `$N` is its tag as earlier releases gave it.
-fn send(nodes: &Nodes, request: &str, headers: &str) -> Answer {
+fn send(nodes: &Cluster, request: &str, headers: &str) -> Answer {
     let at = nodes.web[0];
     let (raw, json) = (get(at, "/v1/kv/a"), get(at, "/v1/kv/a?json"));
     let bare = format!("\"{}\"", json.json()["version"]);
@@ -24,7 +25,7 @@ fn send(nodes: &Nodes, request: &str, headers: &str) -> Answer {
 
 #[test]
 fn a_read_evaluates_if_match_and_then_if_none_match() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     put(&nodes, "/v1/kv/a", b"value");
     for (path, headers, status) in [
         ("/v1/kv/a", "if-none-match: $T", 304),
@@ -67,7 +68,7 @@ fn a_read_evaluates_if_match_and_then_if_none_match() {
 
 #[test]
 fn a_change_happens_only_if_its_preconditions_hold() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     for (headers, status) in [
         ("if-match: $T", 200),
         ("if-match: $J", 200),
@@ -115,7 +116,7 @@ fn a_change_happens_only_if_its_preconditions_hold() {
 
 #[test]
 fn the_tag_of_json_changes_with_its_bytes_and_still_names_the_version() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let read = || get(nodes.web[0], "/v1/kv/a?json");
     let opaque = || etag(&read()).replace('"', "");
     put(&nodes, "/v1/kv/a?ttl=1h", b"1");
@@ -128,7 +129,7 @@ fn the_tag_of_json_changes_with_its_bytes_and_still_names_the_version() {
 
 #[test]
 fn a_list_of_tags_loses_no_update() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     put(&nodes, "/v1/kv/count", b"0");
     let increment = || {

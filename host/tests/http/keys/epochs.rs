@@ -4,12 +4,12 @@ use serde_json::{Value, json};
 
 use super::watching::Watcher;
 use super::{put, transact};
-use crate::kit::Process;
-use crate::web::{Nodes, ask, get};
+use crate::kit::Cluster;
+use crate::web::{ask, get};
 
 /// What a client keeps.
 struct Kept {
-    nodes: Nodes,
+    nodes: Cluster,
     index: Value,
     tag: String,
     event: String,
@@ -18,7 +18,7 @@ struct Kept {
 }
 
 fn history(value: &str) -> Kept {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let lease = ask(at, "POST /v1/leases?ttl=1h", &[], b"").json()["lease"].clone();
     let next = get(at, "/v1/kv").header("coracle-next-tag").unwrap().to_owned();
@@ -61,10 +61,7 @@ fn nothing_from_an_earlier_epoch_is_accepted() {
     assert!(refused.status == 412 && refused.text().contains("another epoch"), "{refused:?}");
     assert_eq!(transact(&new.nodes, &only_at(&new.tag)).status, 200);
 
-    let server = new.nodes.addresses[0].to_string();
-    let client = |words: &[&str]| {
-        Process::start(&[&["client", "--servers", &server], words].concat()).status().code()
-    };
+    let client = |words: &[&str]| new.nodes.client(words).code;
     assert_eq!(client(&["set", "--if-version", tag, "a", "stale"]), Some(5));
     assert_eq!(client(&["watch", "--from", tag]), Some(6));
     assert_eq!(client(&["lease", "keep-alive", &lease.to_string()]), Some(2));

@@ -4,31 +4,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
-
-use crate::kit::{PATIENCE, Process, eventually};
-use crate::web::{Answer, Nodes, ask, get};
-
-/// The place of the leader.
-fn leader(nodes: &Nodes) -> usize {
-    let mut leader = None;
-    assert!(eventually(|| {
-        let server = nodes.addresses[0].to_string();
-        let printed = Process::start(&["status", "--json", "--server", &server]).rest();
-        let status: Value = serde_json::from_str(&printed).unwrap_or_default();
-        leader = status["leader"].as_u64();
-        leader.is_some()
-    }));
-    usize::try_from(leader.unwrap()).unwrap() - 1
-}
-
-fn signal(nodes: &Nodes, places: &[usize], signal: Signal) {
-    for place in places {
-        let id = i32::try_from(nodes.processes[*place].id()).unwrap();
-        kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
-    }
-}
+use crate::kit::{Cluster, PATIENCE, Signal, eventually};
+use crate::web::{Answer, ask, get};
 
 /// Sets a key that nobody else sets, and goes on as the answers say until it is done. `asked` counts the requests
 /// whose outcome was unknown.
@@ -56,10 +33,10 @@ fn set_once(at: &[SocketAddr], key: &str, value: &str, asked: &mut u32) {
 
 #[test]
 fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
-    let nodes = Nodes::start(3, &[]);
+    let nodes = Cluster::of(3).serve();
     let [first, second] = [nodes.web[0], nodes.web[1]];
     assert_eq!(ask(first, "PUT /v1/kv/before", &[], b"1").status, 200);
-    signal(&nodes, &[1, 2], Signal::STOP);
+    nodes.signal(&[1, 2], Signal::STOP);
     let timed = |request: &str| -> Answer {
         let begun = Instant::now();
         let answer = ask(first, request, &[], b"me");
@@ -85,7 +62,7 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
             });
         }
     });
-    signal(&nodes, &[1, 2], Signal::CONT);
+    nodes.signal(&[1, 2], Signal::CONT);
     // Any node takes it, and however often it is asked, it has taken effect once.
     let retry = |at| ask(at, "POST /v1/retry", &[], token.as_bytes());
     let mut answer = retry(second);
@@ -107,8 +84,8 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
 fn every_acknowledged_value_outlives_the_leader() {
     const CLIENTS: usize = 8;
     const KEYS: usize = 40;
-    let mut nodes = Nodes::start(3, &[]);
-    let leader = leader(&nodes);
+    let mut nodes = Cluster::of(3).serve();
+    let leader = nodes.leader();
     let others: Vec<SocketAddr> =
         (0..3).filter(|place| *place != leader).map(|place| nodes.web[place]).collect();
     thread::scope(|scope| {
@@ -124,7 +101,7 @@ fn every_acknowledged_value_outlives_the_leader() {
         }
         let is_under_way = || get(others[0], "/v1/kv/0/05").status == 200;
         assert!(eventually(is_under_way));
-        nodes.processes[leader].kill();
+        nodes[leader].kill();
     });
     let all = get(others[0], "/v1/kv").json();
     let found: Vec<(&str, &str)> = all

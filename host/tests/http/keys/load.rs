@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::thread;
 
 use super::threads;
-use crate::web::{Nodes, ask, get};
+use crate::kit::Cluster;
+use crate::web::{ask, get};
 
 /// Has each of `clients` threads set a key to values of this length, and read it back.
 fn write_and_read(at: SocketAddr, clients: u8, rounds: u8, bytes: usize) {
@@ -26,8 +27,8 @@ fn write_and_read(at: SocketAddr, clients: u8, rounds: u8, bytes: usize) {
 
 #[test]
 fn concurrent_requests_take_no_threads_on_the_leader_or_a_follower() {
-    let nodes = Nodes::start(3, &[]);
-    for (at, process) in nodes.web.iter().zip(&nodes.processes) {
+    let nodes = Cluster::of(3).serve();
+    for (at, process) in nodes.web.iter().zip(nodes.processes()) {
         let pooled = || threads(process).iter().filter(|name| *name == "http client").count();
         // A slow first election is waited for in a session.
         let before = pooled();
@@ -39,10 +40,10 @@ fn concurrent_requests_take_no_threads_on_the_leader_or_a_follower() {
 
 #[test]
 fn a_node_sends_itself_no_datagrams() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     // Its own socket. Every session would have another.
     let udp_sockets = || {
-        let process = format!("/proc/{}", nodes.processes[0].id());
+        let process = format!("/proc/{}", nodes[0].id());
         let table = std::fs::read_to_string(format!("{process}/net/udp")).unwrap();
         let inodes: Vec<_> = table.lines().filter_map(|it| it.split_whitespace().nth(9)).collect();
         let files = std::fs::read_dir(format!("{process}/fd")).unwrap();
@@ -60,10 +61,10 @@ fn a_node_sends_itself_no_datagrams() {
 #[test]
 fn many_long_values_at_once_all_succeed_in_bounded_memory() {
     const CLIENTS: usize = 256;
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let (at, value) = (nodes.web[0], vec![b'x'; 1 << 20]);
     let peak = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", nodes.processes[0].id()));
+        let status = std::fs::read_to_string(format!("/proc/{}/status", nodes[0].id()));
         let status = status.unwrap();
         let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
         kibibytes.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10

@@ -8,8 +8,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use super::{put, threads, transact};
-use crate::kit::{PATIENCE, eventually};
-use crate::web::{Nodes, ask, get};
+use crate::kit::{Cluster, PATIENCE, eventually};
+use crate::web::{ask, get};
 
 /// A client that is told of changes.
 pub struct Watcher {
@@ -59,7 +59,7 @@ impl Watcher {
 
 #[test]
 fn each_change_is_told_once_whatever_becomes_of_the_connection() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];
     let both = json!([
         { "op": "set", "key": "a/1", "value": "x\n\ndata: y" },
@@ -128,12 +128,12 @@ fn a_node_serves_ten_thousand_watches_with_one_thread() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     assert!(maximum.is_none_or(|files| files >= 16_384), "this test needs `ulimit -Hn 16384`");
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let watchers = fill(nodes.web[0], 10_000);
-    let names = threads(&nodes.processes[0]);
+    let names = threads(&nodes[0]);
     assert!(names.len() < 20 && names.contains(&"watches".to_owned()), "{names:?}");
     drop(watchers);
-    assert!(eventually(|| !threads(&nodes.processes[0]).contains(&"watches".to_owned())));
+    assert!(eventually(|| !threads(&nodes[0]).contains(&"watches".to_owned())));
     let mut another = Watcher::start(nodes.web[0], "", "");
     put(&nodes, "/v1/kv/b", b"1");
     assert_eq!(another.event()["key"], "b");
@@ -141,8 +141,8 @@ fn a_node_serves_ten_thousand_watches_with_one_thread() {
 
 #[test]
 fn a_watch_through_a_session_ends_with_its_client() {
-    let nodes = Nodes::with_witness();
-    let count = || threads(&nodes.processes[2]).iter().filter(|name| *name == "watch").count();
+    let nodes = Cluster::of(3).witness().serve();
+    let count = || threads(&nodes[2]).iter().filter(|name| *name == "watch").count();
     let watchers = fill(nodes.web[2], 200);
     assert_eq!(count(), 200);
     drop(watchers);
@@ -152,7 +152,7 @@ fn a_watch_through_a_session_ends_with_its_client() {
 
 #[test]
 fn a_stalled_watch_delays_nobody_and_then_catches_up() {
-    let nodes = Nodes::start(1, &[]);
+    let nodes = Cluster::of(1).serve();
     let [mut stalled, mut quick] = [(); 2].map(|()| Watcher::start(nodes.web[0], "", ""));
     // More than the sockets buffer, since JSON has six bytes for each of these.
     let (rounds, value) = (20, "\u{1}".repeat(1000));
@@ -172,13 +172,13 @@ fn a_stalled_watch_delays_nobody_and_then_catches_up() {
 
 #[test]
 fn a_cut_off_node_ends_its_watches_and_lets_an_event_source_reconnect() {
-    let mut nodes = Nodes::start(3, &[]);
+    let mut nodes = Cluster::of(3).serve();
     let at = nodes.web[0];
     let mut watcher = Watcher::start(at, "", "");
     put(&nodes, "/v1/kv/a", b"1");
     watcher.event();
-    nodes.processes[1].kill();
-    nodes.processes[2].kill();
+    nodes[1].kill();
+    nodes[2].kill();
     let (begun, mut rest) = (Instant::now(), String::new());
     while watcher.lines.read_line(&mut rest).unwrap() > 0 {
         assert!(begun.elapsed() < PATIENCE, "the stream stays open: {rest}");

@@ -1,6 +1,7 @@
 //! What the prompt does to nodes and to the network between them.
 
 use super::*;
+use crate::kit::{Signal, eventually, signal_process};
 
 fn role(row: &str) -> &str {
     row.split_whitespace().nth(2).unwrap()
@@ -190,7 +191,7 @@ fn doubled_and_delayed_datagrams_have_each_command_take_effect_once() {
 #[test]
 fn a_node_that_does_not_confirm_an_order_is_named_and_catches_up_later() {
     let (mut cluster, nodes) = cluster(&[]);
-    signal(nodes[2], Signal::STOP);
+    signal_process(nodes[2], Signal::STOP);
     let start = Instant::now();
     cluster.send("loss 5%");
     cluster.expect_error(
@@ -202,7 +203,7 @@ fn a_node_that_does_not_confirm_an_order_is_named_and_catches_up_later() {
     cluster.expect_error(
         "failed: node 3 did not confirm the order within 1 s and may still apply it\n",
     );
-    signal(nodes[2], Signal::CONT);
+    signal_process(nodes[2], Signal::CONT);
     // It has two answers to give before this one.
     let healed = "healed: nothing is cut, lost, doubled or delayed; still paused: 3; node ";
     answer(&mut cluster, "heal", healed);

@@ -1,7 +1,7 @@
 //! Where the nodes of a cluster keep themselves.
 
 use super::*;
-use crate::kit::Folder;
+use crate::kit::{Folder, Process, Signal, free_port};
 
 #[test]
 fn nodes_that_are_all_killed_go_on_with_what_was_committed() {
@@ -46,8 +46,7 @@ fn a_temporary_folder_goes_away_with_the_cluster_that_ends() {
     let folder = Folder::new("cluster-temporary");
     let count = || fs::read_dir(folder.path()).unwrap().count();
     for is_interrupted in [false, true] {
-        let [base] = free_ports();
-        let base = base.min(u16::MAX - 100).to_string();
+        let base = free_port().to_string();
         let temporary = [("TMPDIR", folder.path())];
         let mut cluster = Process::start_in(&["cluster", "--base-port", &base], &temporary);
         for start in ["starting ", "from another terminal: ", "ready: node "] {
@@ -55,7 +54,7 @@ fn a_temporary_folder_goes_away_with_the_cluster_that_ends() {
         }
         assert_eq!(count(), 1);
         if is_interrupted {
-            signal(cluster.id(), Signal::INT);
+            cluster.signal(Signal::INT);
             assert_eq!(cluster.status().code(), Some(130));
         } else {
             cluster.send("quit");

@@ -1,7 +1,7 @@
 //! Nodes that come and go at the prompt.
 
 use super::*;
-use crate::kit::{Folder, eventually, free_ports, run, status};
+use crate::kit::{Folder, Process, eventually, free_ports, run, status};
 
 /// The rows of `members`, without the version.
 fn members(cluster: &mut Process, count: usize) -> Vec<String> {
@@ -226,7 +226,7 @@ fn a_folder_of_a_node_that_was_never_taken_in_does_not_keep_the_others_from_star
     answer(&mut first, "add 5", "committed: ");
     first.kill();
     // As the prompt starts it, before it has it added.
-    let data = format!("{}/node-4", folder.path());
+    let data = folder.join("node-4");
     let [port] = free_ports();
     let listen = format!("127.0.0.1:{port}");
     let node =

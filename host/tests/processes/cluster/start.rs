@@ -1,9 +1,10 @@
 //! How a cluster comes to its ports and to its first leader.
 
 use std::net::UdpSocket;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::*;
+use crate::kit::{Process, free_port, free_ports};
 
 /// The ports that the first line names.
 fn ports(line: &str) -> Vec<u16> {
@@ -27,8 +28,7 @@ fn ports_that_are_taken_are_passed_over() {
 
 #[test]
 fn the_line_for_another_terminal_works_there_though_a_node_is_down() {
-    let [base] = free_ports();
-    let base = base.min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let mut cluster = Process::start(&["cluster", "--base-port", &base]);
     expect_start(&mut cluster, "starting 3 nodes ");
     let line = expect_start(&mut cluster, "from another terminal: ");
@@ -44,8 +44,7 @@ fn the_line_for_another_terminal_works_there_though_a_node_is_down() {
 
 #[test]
 fn clusters_that_start_in_the_same_instant_come_to_different_ports() {
-    let [base] = free_ports();
-    let base = base.min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let mut clusters =
         [(); 4].map(|()| Process::start(&["cluster", "-n", "3", "--base-port", &base]));
     let mut taken = Vec::new();
@@ -79,8 +78,7 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 
 #[test]
 fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
-    let [base] = free_ports();
-    let base = base.min(u16::MAX - 100).to_string();
+    let base = free_port().to_string();
     let mut cluster = Process::start(&["cluster", "--base-port", &base]);
     // It is written when all of them listen.
     expect_start(&mut cluster, "starting 3 nodes ");

@@ -8,8 +8,7 @@ use std::thread;
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use super::*;
-use crate::kit::awaited;
+use crate::kit::{awaited, free_ports};
 
 const INTERRUPT: &str = "\x03";
 const END: &str = "\x04";
@@ -35,7 +34,7 @@ impl Terminal {
         let slave = || OpenOptions::new().read(true).write(true).open(&name).unwrap();
         let [base] = free_ports();
         let child = Command::new(env!("CARGO_BIN_EXE_coracle"))
-            .args(["cluster", "--base-port", &base.min(u16::MAX - 100).to_string()])
+            .args(["cluster", "--base-port", &base.to_string()])
             .env("TERM", "xterm")
             .env_remove("RUST_LOG")
             .stdin(slave())

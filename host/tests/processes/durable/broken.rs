@@ -1,10 +1,8 @@
 //! A disk that fails under a node.
 
-use rustix::process::Signal;
 use serde_json::Value;
 
-use super::{Cluster, signal};
-use crate::kit::Process;
+use crate::kit::{Cluster, Process, Signal};
 
 /// What `strace` makes of the syncs of files of a process; it goes with its guard.
 ///
@@ -41,21 +39,20 @@ fn inject_into(id: u32, calls: &str, what: &str) -> Option<Process> {
 
 #[test]
 fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
-    let mut nodes = Cluster::form::<3>("failed-sync");
+    let mut nodes = Cluster::of(3).durable().form();
     nodes.done(&["add", "5"]);
     nodes.settle();
     let broken = (nodes.leader() + 1) % 3;
-    let Some(mut strace) = inject(nodes.node(broken).id(), "error=EIO") else { return };
+    let Some(mut strace) = inject(nodes[broken].id(), "error=EIO") else { return };
     nodes.done(&["add", "10"]);
-    let node = nodes.node(broken);
+    let node = &mut nodes[broken];
     assert_eq!(node.status().code(), Some(1), "{}", node.errors());
     let errors = node.errors();
-    nodes.nodes[broken] = None;
     let file = nodes.data(broken).join("log-00000001");
     assert!(errors.contains(&format!("{} cannot be synced", file.display())), "{errors}");
     assert!(errors.contains("Input/output error"), "{errors}");
     if strace.is_running() {
-        signal(&strace, Signal::TERM);
+        strace.signal(Signal::TERM);
     }
     strace.status();
     nodes.done(&["add", "100"]);
@@ -68,18 +65,18 @@ fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
 
 #[test]
 fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
-    let (mut nodes, leader) = at_work("slow-snapshot", SHORT_LOG);
+    let (mut nodes, leader) = at_work(SHORT_LOG);
     let before = nodes.status_of(leader);
-    let Some(mut strace) = slow_down(nodes.node(leader).id()) else { return };
+    let Some(mut strace) = slow_down(nodes[leader].id()) else { return };
     let saved = |status: &Value| status["counters"]["snapshots_saved"].as_u64();
     let mut sum = 5;
-    while saved(&nodes.status(leader).unwrap()) == saved(&before) {
+    while saved(&nodes.status_of(leader)) == saved(&before) {
         assert!(sum < 3000, "no snapshot was taken");
         // Where the log is full meanwhile a client waits.
         nodes.done(&["--timeout", "60s", "add", "1"]);
         sum += 1;
     }
-    let after = nodes.status(leader).unwrap();
+    let after = nodes.status_of(leader);
     leads_on(&before, &after);
     end(&mut strace);
     assert_eq!(nodes.value(leader), sum.to_string());
@@ -87,9 +84,9 @@ fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
 
 #[test]
 fn a_follower_with_a_slow_disk_answers_while_it_puts_a_snapshot_in_place() {
-    let (mut nodes, leader) = at_work("slow-install", SHORT_LOG);
+    let (mut nodes, leader) = at_work(SHORT_LOG);
     let (late, gone) = ((leader + 1) % 3, (leader + 2) % 3);
-    nodes.kill(late);
+    nodes[late].kill();
     // The log is dropped behind what the late one has.
     let first = |status: &Value| status["log"]["first"].as_u64().unwrap();
     let had = nodes.status_of(leader)["log"]["last"].as_u64().unwrap();
@@ -102,16 +99,16 @@ fn a_follower_with_a_slow_disk_answers_while_it_puts_a_snapshot_in_place() {
     let before = nodes.status_of(leader);
     nodes.start(late);
     // It does not get far before its disk is slow.
-    signal(nodes.node(late), Signal::STOP);
-    let slow = slow_down(nodes.node(late).id());
-    signal(nodes.node(late), Signal::CONT);
+    nodes[late].signal(Signal::STOP);
+    let slow = slow_down(nodes[late].id());
+    nodes[late].signal(Signal::CONT);
     let Some(mut strace) = slow else { return };
     let has_begun = |status: &Value| status["counters"]["chunks_taken"].as_u64() > Some(0);
     let status = nodes.until(late, "sent a snapshot", has_begun);
     let durable = status["durable"].as_u64().unwrap();
     assert!(durable + 1 < first(&status), "it is in place already: {status}");
     // From here on the leader leads only as long as the late one answers.
-    nodes.kill(gone);
+    nodes[gone].kill();
     let installed = |status: &Value| status["counters"]["snapshots_installed"] == 1;
     nodes.until(late, "snapshots_installed", installed);
     let last = nodes.status_of(leader)["log"]["last"].as_u64();
@@ -124,8 +121,8 @@ fn a_follower_with_a_slow_disk_answers_while_it_puts_a_snapshot_in_place() {
 }
 
 /// Three nodes that all have the value 5, and who leads.
-fn at_work(name: &str, more: &'static [&'static str]) -> (Cluster, usize) {
-    let nodes = Cluster::form_with::<3>(name, more);
+fn at_work(more: &[&str]) -> (Cluster, usize) {
+    let nodes = Cluster::of(3).durable().with(more).form();
     nodes.done(&["add", "5"]);
     nodes.settle();
     let leader = nodes.leader();
@@ -141,7 +138,7 @@ fn leads_on(before: &Value, after: &Value) {
 
 /// Lets the process go that `strace` looks at, which was slowed down.
 fn end(strace: &mut Process) {
-    signal(strace, Signal::TERM);
+    strace.signal(Signal::TERM);
     strace.status();
     let delayed = strace.errors().matches("(DELAYED)").count();
     assert!(delayed >= 2, "{delayed} of its syncs were slow: {}", strace.errors());

@@ -3,21 +3,18 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use rustix::process::Signal;
-
-use super::{Cluster, signal};
-use crate::kit::{Process, free_ports};
+use crate::kit::{Cluster, Process, Signal, free_ports};
 
 const NAME: &str = "log-00000001";
 
 #[test]
 fn a_node_refuses_to_start_with_a_byte_of_an_acknowledged_entry_changed() {
-    let mut nodes = Cluster::form::<3>("flipped");
+    let mut nodes = Cluster::of(3).durable().form();
     nodes.settle();
     nodes.done(&["set", "A", "a value to be found"]);
     nodes.done(&["add", "5"]);
     nodes.settle();
-    nodes.kill(1);
+    nodes[1].kill();
     let path = nodes.data(1).join(NAME);
     let bytes = fs::read(&path).unwrap();
     let needle = b"a value to be found";
@@ -43,12 +40,12 @@ fn a_node_refuses_to_start_with_a_byte_of_an_acknowledged_entry_changed() {
 
 #[test]
 fn a_bad_last_block_of_the_log_is_not_taken_for_a_torn_write() {
-    let mut nodes = Cluster::form::<1>("last-block");
+    let mut nodes = Cluster::of(1).durable().form();
     for key in 0..8 {
         nodes.done(&["set", &format!("key{key}"), &"v".repeat(700)]);
     }
-    signal(nodes.node(0), Signal::TERM);
-    nodes.node(0).status();
+    nodes[0].signal(Signal::TERM);
+    nodes[0].status();
     let path = nodes.data(0).join(NAME);
     let used = fs::read(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
     let log = fs::OpenOptions::new().write(true).open(&path).unwrap();
@@ -61,7 +58,7 @@ fn a_bad_last_block_of_the_log_is_not_taken_for_a_torn_write() {
 
 #[test]
 fn a_node_starts_with_a_record_that_a_crash_cut_short() {
-    let mut nodes = Cluster::form::<3>("torn");
+    let mut nodes = Cluster::of(3).durable().form();
     nodes.done(&["add", "5"]);
     nodes.settle();
     nodes.kill_all();
@@ -73,8 +70,7 @@ fn a_node_starts_with_a_record_that_a_crash_cut_short() {
         log.write_at(&[0xa5; 100], used.next_multiple_of(8) as u64).unwrap();
     }
     nodes.start_all();
-    (0..3)
-        .for_each(|place| nodes.node(place).expect_error("cut 100 bytes off the log behind index"));
+    (0..3).for_each(|place| nodes[place].expect_error("cut 100 bytes off the log behind index"));
     nodes.done(&["add", "1"]);
     nodes.settle();
     nodes.kill_all();
@@ -87,7 +83,7 @@ fn a_node_starts_with_a_record_that_a_crash_cut_short() {
 
 #[test]
 fn a_directory_is_used_by_one_process_only() {
-    let mut nodes = Cluster::form::<3>("twice");
+    let mut nodes = Cluster::of(3).durable().form();
     let before = nodes.done(&["add", "5"]);
     assert!(before.starts_with("committed: add 5"), "{before}");
     // The same directory at another address: it is not the port that is in use.

@@ -1,19 +1,17 @@
 //! The first start of nodes with directories, without one of them.
 
-use super::Cluster;
-use crate::kit::Process;
+use crate::kit::{Cluster, Process};
 
 #[test]
 fn a_node_that_is_in_a_cluster_says_that_its_first_start_is_over() {
-    let mut nodes =
-        Cluster { more: &["--first-start", "--log=info"], ..Cluster::blank::<3>("first-over") };
+    let mut nodes = Cluster::of(3).durable().with(&["--first-start", "--log=info"]);
     nodes.start(0);
     nodes.start(1);
     nodes.leader();
     nodes.done(&["add", "3"]);
     nodes.kill_all();
     nodes.start(0);
-    nodes.node(0).expect_error("the option for a first start has no effect; remove it");
+    nodes[0].expect_error("the option for a first start has no effect; remove it");
     nodes.start(1);
     nodes.leader();
     assert_eq!(nodes.done(&["get"]), "3");

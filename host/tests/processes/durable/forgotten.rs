@@ -1,16 +1,15 @@
 //! A member that is started without its `--data-dir`.
 
-use super::Cluster;
-use crate::kit::{Process, run};
+use crate::kit::{Cluster, Process};
 
 #[test]
 fn an_operator_may_have_it_taken_in_without() {
-    let mut nodes = Cluster::form::<3>("forgotten-asked");
+    let mut nodes = Cluster::of(3).durable().form();
     nodes.done(&["add", "7"]);
     let (leader, lost) = forget_one(&mut nodes);
-    nodes.node(leader).expect_error("see `coracle member replace`");
-    let (id, address) = ((lost + 1).to_string(), format!("127.0.0.1:{}", nodes.ports[lost]));
-    let ended = run(&["member", "replace", &id, &address, "--servers", &nodes.servers()]);
+    nodes[leader].expect_error("see `coracle member replace`");
+    let (id, address) = ((lost + 1).to_string(), nodes.server(lost));
+    let ended = nodes.ask(&["member", "replace", &id, &address]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.output.contains(&format!("promoted: node {id}")), "{ended:?}");
     nodes.settle();
@@ -21,10 +20,10 @@ fn an_operator_may_have_it_taken_in_without() {
 fn forget_one(nodes: &mut Cluster) -> (usize, usize) {
     let leader = nodes.leader();
     let lost = (leader + 1) % 3;
-    nodes.kill(lost);
+    nodes[lost].kill();
     let mut arguments = nodes.arguments(lost);
     let at = arguments.iter().position(|it| it == "--data-dir").expect("it has one");
     arguments.drain(at..at + 2);
-    nodes.nodes[lost] = Some(Process::start(&arguments));
+    nodes.adopt(lost, Process::start(&arguments));
     (leader, lost)
 }

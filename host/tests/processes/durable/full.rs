@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
 
-use super::Cluster;
-use crate::kit::{Ended, awaited, eventually, run};
+use crate::kit::{Cluster, Ended, awaited, eventually, run};
 
 /// A file system in memory; it goes with its guard.
 struct Mount(PathBuf);
@@ -41,7 +40,7 @@ impl Drop for Mount {
 #[test]
 #[ignore = "needs root and mount: run tests/run disks"]
 fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_room() {
-    let mut nodes = Cluster::blank::<3>("full");
+    let mut nodes = Cluster::of(3).durable();
     let mounts = [0, 1, 2].map(|place| Mount::new(nodes.data(place), "2m"));
     let fillers = [0, 1, 2].map(|place| nodes.data(place).join(".filler"));
     for filler in &fillers {
@@ -84,7 +83,7 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
     assert!(names_disk, "{:?}", set());
     let says_full = |place: &usize| {
         let full = "accepts no commands, or only small ones: its disk is full";
-        nodes.nodes[*place].as_ref().unwrap().errors().contains(full)
+        nodes[*place].errors().contains(full)
     };
     assert!(eventually(|| (0..3).filter(says_full).count() >= 2), "a majority has room");
 
@@ -133,7 +132,7 @@ fn a_full_disk_refuses_commands_serves_reads_and_takes_commands_when_there_is_ro
 #[test]
 #[ignore = "needs root and mount: run tests/run disks"]
 fn on_a_small_disk_the_next_segment_leaves_room_for_the_next_snapshot() {
-    let mut nodes = Cluster { more: SMALL, ..Cluster::blank::<1>("small") };
+    let mut nodes = Cluster::of(1).durable().with(SMALL);
     let mount = Mount::new(nodes.data(0), "768k");
     nodes.start_all();
     nodes.leader();
@@ -148,7 +147,7 @@ fn on_a_small_disk_the_next_segment_leaves_room_for_the_next_snapshot() {
 #[test]
 #[ignore = "needs root and mount: run tests/run disks"]
 fn a_disk_without_room_for_the_next_snapshot_is_named_until_there_is_room() {
-    let mut nodes = Cluster { more: SMALL, ..Cluster::blank::<1>("outgrown") };
+    let mut nodes = Cluster::of(1).durable().with(SMALL);
     let mount = Mount::new(nodes.data(0), "768k");
     nodes.start_all();
     nodes.leader();
@@ -162,12 +161,12 @@ fn a_disk_without_room_for_the_next_snapshot_is_named_until_there_is_room() {
         .expect("a full disk");
     check_refused(&refused);
     assert!(refused.errors.contains("node 1: the disk is full, for "), "{refused:?}");
-    nodes.node(0).expect_error("Node 1 has no room on its disk for the next snapshot");
+    nodes[0].expect_error("Node 1 has no room on its disk for the next snapshot");
     let warnings = nodes.status_of(0)["warnings"].to_string();
     assert!(warnings.contains("disk_full"), "{warnings}");
     mount.grow("16m");
     assert!(eventually(|| set(&nodes, 0).code == Some(0)), "{:?}", nodes.status(0));
-    nodes.node(0).expect_error("Node 1 has saved a snapshot again: its disk has room");
+    nodes[0].expect_error("Node 1 has saved a snapshot again: its disk has room");
     let has_warning =
         || nodes.status(0).is_some_and(|it| it["warnings"].to_string().contains("disk"));
     assert!(eventually(|| !has_warning()));
@@ -216,7 +215,7 @@ fn up_to_date(nodes: &Cluster) -> Vec<usize> {
 /// Reads the last key, and each of so many before it.
 #[track_caller]
 fn check_some(nodes: &Cluster, place: usize, keys: &[String], value: &str, each: usize) {
-    let server = format!("127.0.0.1:{}", nodes.ports[place]);
+    let server = nodes.server(place);
     for key in keys.iter().rev().step_by(each) {
         let ended = run(&["client", "--servers", &server, "get", key]);
         assert_eq!(ended.output.trim_end(), format!("{key} = {value}"), "{ended:?}");

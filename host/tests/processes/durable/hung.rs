@@ -5,10 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
 
-use rustix::process::Signal;
-
-use super::{Cluster, signal};
-use crate::kit::{eventually, run};
+use crate::kit::{Cluster, Signal, eventually, run};
 
 /// A file system in a file, whose writes can be made to hang. It goes with its guard.
 struct Volume(PathBuf);
@@ -56,24 +53,24 @@ fn does(program: &str, arguments: &[&str]) {
 #[test]
 #[ignore = "needs root and mount: run tests/run disks"]
 fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
-    let mut nodes = Cluster { more: &["--log-entries", "64"], ..Cluster::blank::<3>("hung") };
+    let mut nodes = Cluster::of(3).durable().with(&["--log-entries", "64"]);
     let volume = Volume::new(nodes.data(2));
     nodes.start_all();
     if nodes.leader() == 2 {
-        let ended = run(&["transfer", "--to", "1", "--servers", &nodes.servers()]);
+        let ended = nodes.ask(&["transfer", "--to", "1"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
     }
     // It misses more than the others keep in their logs, and its disk hangs before it can catch up.
-    signal(nodes.node(2), Signal::STOP);
+    nodes[2].signal(Signal::STOP);
     let value = "v".repeat(900);
     for number in 0..120 {
         nodes.done(&["set", &format!("key{number}"), &value]);
     }
     let hanging = volume.hang();
-    signal(nodes.node(2), Signal::CONT);
+    nodes[2].signal(Signal::CONT);
     let taken = |status: &serde_json::Value| status["counters"]["chunks_taken"].as_u64() > Some(3);
     nodes.until(2, "sent a snapshot", taken);
-    let own = format!("127.0.0.1:{}", nodes.ports[2]);
+    let own = nodes.server(2);
     let asked = |words: &[&str]| run(&[&["client", "--servers", &own], words].concat());
     let ended = asked(&["set", "through", "3"]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
@@ -81,15 +78,15 @@ fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
     let status = || run(&["status", "--server", &own]).output;
     let slow = "\nwarning       the disk ";
     assert!(eventually(|| status().contains(slow)), "{}", status());
-    nodes.node(2).expect_error("Node 3 waits for its disk: a write takes longer than 1.0 s");
-    let applied = nodes.status(2).unwrap()["applied"].as_u64();
+    nodes[2].expect_error("Node 3 waits for its disk: a write takes longer than 1.0 s");
+    let applied = nodes.status_of(2)["applied"].as_u64();
     assert!(applied > Some(60), "its state is that of the snapshot: {applied:?}");
     drop(hanging);
-    nodes.node(2).expect_error("Node 3 goes on: its disk has written again, after ");
+    nodes[2].expect_error("Node 3 goes on: its disk has written again, after ");
     nodes.settle();
     assert!(eventually(|| !status().contains(slow)), "{}", status());
     // All of it is there again.
-    nodes.kill(2);
+    nodes[2].kill();
     nodes.start(2);
     nodes.settle();
     assert_eq!(asked(&["get", "key119"]).output, format!("key119 = {value}\n"));

@@ -1,6 +1,6 @@
 //! Nodes that are killed under load, with a ledger of what they have acknowledged.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -9,8 +9,7 @@ use num_bigint::BigUint;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use super::Cluster;
-use crate::kit::{eventually, run};
+use crate::kit::{Cluster, SetOnDrop, eventually, run};
 
 /// What is known of each operation, by its number.
 struct Ledger {
@@ -20,7 +19,7 @@ struct Ledger {
     allowed: AtomicUsize,
     acknowledged: AtomicUsize,
     outcomes: Mutex<Vec<(usize, Outcome)>>,
-    is_over: AtomicUsize,
+    is_over: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +39,16 @@ impl Ledger {
             allowed: AtomicUsize::new(0),
             acknowledged: AtomicUsize::new(0),
             outcomes: Mutex::new(Vec::with_capacity(MOST)),
-            is_over: AtomicUsize::new(0),
+            is_over: AtomicBool::new(false),
         }
     }
 
     /// A client that begins one operation after another.
     fn keep(&self) {
-        while self.is_over.load(Ordering::Relaxed) == 0 {
+        while !self.is_over.load(Ordering::Relaxed) {
             let number = self.begun.fetch_add(1, Ordering::Relaxed);
             while number >= self.allowed.load(Ordering::Relaxed) {
-                if self.is_over.load(Ordering::Relaxed) != 0 {
+                if self.is_over.load(Ordering::Relaxed) {
                     return;
                 }
                 thread::sleep(Duration::from_millis(1));
@@ -112,12 +111,12 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
     let mut random = ChaCha8Rng::seed_from_u64(SEED);
     // A short log, so that there are snapshots too.
     let mut nodes =
-        Cluster::form_with::<3>("ledger", &["--log-entries", "256", "--log-bytes", "64KiB"]);
+        Cluster::of(3).durable().with(&["--log-entries", "256", "--log-bytes", "64KiB"]).form();
     let ledger = Ledger::new(nodes.servers());
     let mut kills = 0;
     let mut blackouts = 0;
     thread::scope(|scope| {
-        let over = Over(&ledger);
+        let over = SetOnDrop(&ledger.is_over);
         for _ in 0..CLIENTS {
             scope.spawn(|| ledger.keep());
         }
@@ -127,7 +126,7 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
                 nodes.kill_all();
                 (kills, blackouts) = (kills + 3, blackouts + 1);
             } else {
-                nodes.kill(random.next_u32() as usize % 3);
+                nodes[random.next_u32() as usize % 3].kill();
                 kills += 1;
             }
             thread::sleep(Duration::from_millis(u64::from(random.next_u32() % 50)));
@@ -144,15 +143,6 @@ fn what_was_acknowledged_outlives_every_kill_and_nothing_happens_twice() {
     for place in 0..3 {
         let first = nodes.status_of(place)["log"]["first"].as_u64();
         assert!(first > Some(1), "node {} has made no snapshot", place + 1);
-    }
-}
-
-/// Ends the clients, whatever becomes of the test.
-struct Over<'a>(&'a Ledger);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        self.0.is_over.store(1, Ordering::Relaxed);
     }
 }
 
@@ -190,7 +180,7 @@ fn check(nodes: &mut Cluster, outcomes: &[(usize, Outcome)]) {
 fn check_keys(nodes: &Cluster, place: usize, outcomes: &[(usize, Outcome)]) {
     nodes.hand_to(place);
     let id = place + 1;
-    let server = format!("127.0.0.1:{}", nodes.ports[place]);
+    let server = nodes.server(place);
     for (number, outcome) in outcomes.iter().filter(|(number, _)| is_key(*number)) {
         let ended = run(&["client", "--servers", &server, "get", &key(*number)]);
         let said = ended.output.trim_end();

@@ -5,12 +5,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use super::Cluster;
-use crate::kit::run;
+use crate::kit::{Cluster, run};
 
 #[test]
 fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {
-    let mut cluster = Cluster::form::<3>("numbers");
+    let mut cluster = Cluster::of(3).durable().form();
     let (servers, claims) = (cluster.servers(), cluster.data(3));
     let client = |words: &[&str]| run(&[&["client", "--servers", &servers], words].concat());
     let token = || -> u64 {
@@ -25,7 +24,7 @@ fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {
     };
     let first = token();
     cluster.settle();
-    cluster.kill(2);
+    cluster[2].kill();
     cluster.leader();
     let (lease, lost) = write(&cluster, "lost");
     let last = token();

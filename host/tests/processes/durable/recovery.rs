@@ -7,13 +7,12 @@ use std::time::Instant;
 use coracle_disk::{Batch, Directory, Medium, Options, Recovered};
 use serde_json::Value;
 
-use super::Cluster;
-use crate::kit::{Ended, Process, eventually, run};
+use crate::kit::{Cluster, Ended, Process, eventually, run};
 
 impl Cluster {
     /// Three nodes with a value, of which only the last one's directory is left. None runs.
-    fn destroyed(name: &str) -> Self {
-        let mut cluster = Self::form::<3>(name);
+    fn destroyed() -> Self {
+        let mut cluster = Self::of(3).durable().form();
         cluster.done(&["add", "5"]);
         cluster.done(&["set", "K", "hello"]);
         cluster.settle();
@@ -31,13 +30,6 @@ impl Cluster {
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
         serde_json::from_str(&ended.output).unwrap()
     }
-
-    fn voters(&self) -> usize {
-        let told = run(&["member", "list", "--json", "--servers", &self.servers()]);
-        let roll: Value = serde_json::from_str(&told.output).unwrap_or_default();
-        let members = roll["members"].as_array();
-        members.map_or(0, |all| all.iter().filter(|member| member["part"] == "voter").count())
-    }
 }
 
 fn last_index(inspected: &Value) -> u64 {
@@ -51,7 +43,7 @@ const ATTEMPTS: u32 = 12;
 
 #[test]
 fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
-    let mut cluster = Cluster::destroyed("recovery");
+    let mut cluster = Cluster::destroyed();
     let before = cluster.inspect(2);
     let ended = cluster.recover(2, &["--yes"]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
@@ -78,7 +70,7 @@ fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
     assert_eq!(cluster.done(&["get", "K"]), "K = hello");
     cluster.done(&["add", "1"]);
     // A second time is no other than the first.
-    cluster.kill(2);
+    cluster[2].kill();
     let ended = cluster.recover(2, &["--yes"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert_ne!(cluster.inspect(2)["epoch"], now["epoch"]);
@@ -88,14 +80,14 @@ fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
     for place in [0, 1] {
         cluster.start(place);
         cluster.until(place, "blank", |status| status["role"] == "blank");
-        let address = format!("127.0.0.1:{}", cluster.ports[place]);
-        let survivor = format!("127.0.0.1:{}", cluster.ports[2]);
+        let address = cluster.server(place);
+        let survivor = cluster.server(2);
         let ended = run(&["member", "add", &address, "--servers", &survivor]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
         assert!(eventually(|| cluster.voters() == place + 2), "it gets its vote");
     }
     cluster.settle();
-    cluster.kill(2);
+    cluster[2].kill();
     assert_eq!(cluster.done(&["get"]), "6");
     assert_eq!(cluster.done(&["get", "K"]), "K = hello");
     cluster.done(&["add", "1"]);
@@ -106,7 +98,7 @@ fn a_survivor_is_a_cluster_of_its_own_and_others_join_it() {
 
 #[test]
 fn two_recoveries_from_one_backup_use_different_indexes() {
-    let mut cluster = Cluster::destroyed("twins");
+    let mut cluster = Cluster::destroyed();
     let backup = cluster.files(2);
     let firsts = [0, 1].map(|_| {
         fs::remove_dir_all(cluster.data(2)).unwrap();
@@ -127,7 +119,7 @@ fn two_recoveries_from_one_backup_use_different_indexes() {
 
 #[test]
 fn the_directory_of_another_program_is_left_alone() {
-    let cluster = Cluster::destroyed("foreign");
+    let cluster = Cluster::destroyed();
     let files = Directory::take(&cluster.data(2)).unwrap();
     let identity = Recovered::read(&files).unwrap().identity.unwrap();
     let (mut medium, found) = Medium::open(files, identity, Options::new(1200, 7)).unwrap();
@@ -144,12 +136,10 @@ fn the_directory_of_another_program_is_left_alone() {
 
 #[test]
 fn one_that_has_halted_says_how_its_directory_becomes_a_cluster() {
-    let mut cluster = Cluster::destroyed("halted");
+    let mut cluster = Cluster::destroyed();
     cluster.start_all();
     cluster.until(2, "halted", |status| status["condition"] == "halted");
-    cluster
-        .node(2)
-        .expect_error("run `coracle recover` on its data directory to start a new cluster");
+    cluster[2].expect_error("run `coracle recover` on its data directory to start a new cluster");
     cluster.kill_all();
     assert_eq!(cluster.recover(2, &["--yes"]).code, Some(0));
     cluster.start(2);
@@ -158,7 +148,7 @@ fn one_that_has_halted_says_how_its_directory_becomes_a_cluster() {
 
 #[test]
 fn nothing_is_recovered_that_nobody_wants_or_that_is_in_use() {
-    let mut cluster = Cluster::destroyed("unwanted");
+    let mut cluster = Cluster::destroyed();
     let before = cluster.files(2);
     let ended = cluster.recover(2, &[]);
     assert_eq!(ended.code, Some(2), "{ended:?}");
@@ -174,7 +164,7 @@ fn nothing_is_recovered_that_nobody_wants_or_that_is_in_use() {
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(ended.errors.contains("is in use by another process"), "{ended:?}");
     // One that stores something is not recovered while it runs.
-    let server = format!("127.0.0.1:{}", cluster.ports[2]);
+    let server = cluster.server(2);
     let ended = run(&["recover", "--server", &server, "--yes"]);
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(
@@ -189,7 +179,7 @@ fn nothing_is_recovered_that_nobody_wants_or_that_is_in_use() {
 
 #[test]
 fn a_recovery_that_is_killed_leaves_the_old_cluster_or_the_new_one() {
-    let cluster = Cluster::destroyed("killed");
+    let cluster = Cluster::destroyed();
     let old = cluster.inspect(2);
     let started = Instant::now();
     assert_eq!(cluster.recover(2, &["--yes"]).code, Some(0));

@@ -3,28 +3,27 @@
 use std::fs;
 use std::path::Path;
 
-use super::Cluster;
-use crate::kit::{Folder, Process, eventually, free_port, status};
+use crate::kit::{Cluster, Folder, Process, eventually, free_port, status};
 
 #[test]
 fn a_clone_of_a_follower_loses_its_identity_even_in_an_idle_cluster() {
-    clone_is_stopped("clone-follower", 0);
+    clone_is_stopped(0);
 }
 
 #[test]
 fn a_stale_clone_of_the_leader_loses_its_identity() {
-    clone_is_stopped("clone-leader", 2);
+    clone_is_stopped(2);
 }
 
 /// Node 3 is cloned, and then the node at this place leads.
-fn clone_is_stopped(name: &str, leader: usize) {
+fn clone_is_stopped(leader: usize) {
     // With slow elections, the other follower has not heard the original lately when the clone speaks.
-    let mut nodes = Cluster::form_with::<3>(name, &["--election", "1500ms..2s"]);
+    let mut nodes = Cluster::of(3).durable().with(&["--election", "1500ms..2s"]).form();
     nodes.hand_to(0);
     nodes.done(&["add", "1"]);
     nodes.settle();
-    nodes.kill(2);
-    let (folder, port) = (Folder::new(&format!("{name}-copy")), free_port());
+    nodes[2].kill();
+    let (folder, port) = (Folder::new("clone"), free_port());
     restore(Path::new(folder.path()), &nodes.files(2));
     nodes.start(2);
     nodes.hand_to(leader);
@@ -47,11 +46,11 @@ fn clone_is_stopped(name: &str, leader: usize) {
     let _clone = Process::start(&line);
     assert!(eventually(|| status(port).is_some_and(|it| it["role"] == "blank")));
     assert!(Path::new(folder.path()).join("rolled-back/state").exists());
-    nodes.node(0).expect_error("node 3 speaks from two addresses");
+    nodes[0].expect_error("node 3 speaks from two addresses");
 
     // The original still counts, also in an election beside the clone.
     nodes.hand_to(0);
-    nodes.kill(0);
+    nodes[0].kill();
     assert!(eventually(|| nodes.client(&["set", "key", "value"]).code == Some(0)));
     assert_eq!(nodes.status_of(2)["incarnation"], original);
 }

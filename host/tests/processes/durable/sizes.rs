@@ -1,18 +1,18 @@
 //! A node that comes back with a smaller log than it had.
 
-use super::Cluster;
+use crate::kit::Cluster;
 
 const LARGE: &[&str] = &["--log-entries", "1024", "--log-bytes", "1MiB"];
 const SMALL: &[&str] = &["--log-entries", "64", "--log-bytes", "16KiB"];
 
 #[test]
 fn a_node_does_not_come_back_with_a_smaller_log_than_it_had() {
-    let mut cluster = Cluster::form_with::<3>("shrunk", LARGE);
+    let mut cluster = Cluster::of(3).durable().with(LARGE).form();
     cluster.done(&["add", "7"]);
     cluster.settle();
-    cluster.kill(2);
+    cluster[2].kill();
     let before = cluster.files(2);
-    cluster.more = SMALL;
+    cluster = cluster.with(SMALL);
     let errors = cluster.refused(2);
     for said in [
         "not started: the log is smaller than when the node was added",
@@ -23,7 +23,7 @@ fn a_node_does_not_come_back_with_a_smaller_log_than_it_had() {
     assert!(!errors.contains("empty directory"), "{errors}");
     let named = |(name, bytes): &(String, Vec<u8>)| name.starts_with("log-") && !bytes.is_empty();
     assert!(before.iter().any(named), "there is a log");
-    cluster.more = LARGE;
+    cluster = cluster.with(LARGE);
     cluster.start(2);
     cluster.settle();
     assert_eq!(cluster.value(2), "7", "nothing was lost");

@@ -4,17 +4,16 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use super::Cluster;
-use crate::kit::eventually;
+use crate::kit::{Cluster, eventually};
 
 impl Cluster {
     /// Node 3 is down, and lacks more than any log holds.
-    fn with_straggler(name: &str, more: &'static [&'static str]) -> Self {
-        let mut cluster = Self::form_with::<3>(name, more);
+    fn with_straggler(more: &[&str]) -> Self {
+        let mut cluster = Self::of(3).durable().with(more).form();
         // Long values need level 2, which the cluster reaches only while all members run.
         cluster.done(&["set", "key0", &"v".repeat(20_000)]);
         cluster.settle();
-        cluster.kill(2);
+        cluster[2].kill();
         for key in 0..16 {
             cluster.done(&["set", &format!("key{key}"), &"v".repeat(20_000)]);
         }
@@ -34,15 +33,15 @@ impl Cluster {
 
 #[test]
 fn a_leader_replaces_a_damaged_snapshot_and_says_so() {
-    let mut cluster = Cluster::with_straggler("resent", &["--log-bytes", "64KiB"]);
+    let mut cluster = Cluster::with_straggler(&["--log-bytes", "64KiB"]);
     let leader = cluster.leader();
     // Its front may have been read already, for the node that is down.
     let path = cluster.damage_snapshot(leader, |length| length - 100);
     cluster.start(2);
     cluster.settle();
-    cluster.node(leader).expect_error(&format!("{} is damaged (", path.display()));
+    cluster[leader].expect_error(&format!("{} is damaged (", path.display()));
     // The file was replaced, so the leader can be restarted.
-    cluster.kill(leader);
+    cluster[leader].kill();
     cluster.start(leader);
     cluster.settle();
 }
@@ -50,7 +49,7 @@ fn a_leader_replaces_a_damaged_snapshot_and_says_so() {
 #[test]
 fn a_follower_deletes_the_staged_file_of_a_transfer_that_is_abandoned() {
     let slow = &["--log-bytes", "64KiB", "--snapshot-chunks", "1", "--heartbeat", "200ms"];
-    let mut cluster = Cluster::with_straggler("abandoned", slow);
+    let mut cluster = Cluster::with_straggler(slow);
     let staged = cluster.data(2).join("staged");
     cluster.start(2);
     assert!(eventually(|| staged.exists()));
@@ -58,7 +57,7 @@ fn a_follower_deletes_the_staged_file_of_a_transfer_that_is_abandoned() {
     let leader = cluster.leader();
     cluster.damage_snapshot(1 - leader, |_| 5000);
     fs::create_dir(cluster.data(1 - leader).join("snapshot.new")).unwrap();
-    cluster.kill(leader);
+    cluster[leader].kill();
     assert!(eventually(|| !staged.exists()));
     assert_eq!(cluster.status_of(2)["counters"]["snapshots_installed"], 0);
 }

@@ -2,15 +2,14 @@
 
 use serde_json::Value;
 
-use super::Cluster;
-use crate::kit::eventually;
+use crate::kit::{Cluster, eventually};
 
 /// Section 5.4.1: a voter refuses a candidate that lacks entries, and its log says so.
 #[test]
 fn a_node_that_lacks_entries_is_refused_a_vote_for_that_reason() {
-    let mut nodes = Cluster::form_with::<3>("lacks", &["--log", "debug"]);
+    let mut nodes = Cluster::of(3).durable().with(&["--log", "debug"]).form();
     let behind = (nodes.leader() + 1) % 3;
-    nodes.kill(behind);
+    nodes[behind].kill();
     nodes.done(&["add", "7"]);
     let voter = nodes.running()[0];
     nodes.kill_all();
@@ -21,7 +20,7 @@ fn a_node_that_lacks_entries_is_refused_a_vote_for_that_reason() {
         line.contains(&format!("sent to Node {}: pre-vote refused for term ", behind + 1))
             && line.contains(", since its own log is newer: it ends with ")
     };
-    let node = nodes.node(voter);
+    let node = &mut nodes[voter];
     assert!(eventually(|| node.errors().lines().any(refused)), "{}", node.errors());
     nodes.leader();
     assert_eq!(nodes.done(&["get"]), "7", "any leader has it");

@@ -4,11 +4,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use rustix::process::Signal;
-
-use super::{Locks, signal};
+use super::Locks;
 use crate::examples::page;
-use crate::kit::{Process, eventually};
+use crate::kit::{Process, Signal, eventually};
 use crate::unread::full_pipe;
 
 #[test]
@@ -18,7 +16,7 @@ fn a_holder_whose_errors_nobody_reads_runs_and_stops_its_command() {
     let words = ["a", "--on-loss", "exit 1", "--", "sh", "-c", "echo up; exec sleep 100"];
     let mut hold = Process::start_with_errors(&locks.words(&words), writer);
     hold.expect("up");
-    signal(hold.id(), Signal::TERM);
+    hold.signal(Signal::TERM);
     assert_eq!(hold.status().code(), Some(123));
 }
 
@@ -61,11 +59,11 @@ fn a_standby_checks_its_command_at_the_start() {
     let ended = locks.ended(&["--user", "no-such-user", "a", "--", "true"]);
     assert!(ended.code == Some(1) && ended.errors.contains("no user"), "{ended:?}");
 
-    let late = format!("{}/late", locks.folder.path());
+    let late = locks.folder.join("late");
     let provide = format!("ln -s /bin/sh {late}");
     let mut standby = locks.start_hold(&["--on-gain", &provide, "a", "--", &late, "-c", "echo up"]);
     standby.expect_error("unless --on-gain provides it");
-    signal(holder.id(), Signal::TERM);
+    holder.signal(Signal::TERM);
     standby.expect("up");
 }
 
@@ -75,7 +73,7 @@ fn a_standby_checks_that_its_user_may_run_the_command_in_the_namespace() {
     let locks = Locks::start("hold-forbidden");
     let holder = locks.start_hold(&["a"]);
     holder.expect_error("held, with token");
-    let file = format!("{}/private", locks.folder.path());
+    let file = locks.folder.join("private");
     fs::write(&file, "#!/bin/sh\n").unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o700)).unwrap();
     let ended = locks.ended(&["--user", "nobody", "a", "--", &file]);
@@ -89,9 +87,9 @@ fn a_standby_reports_that_the_cluster_is_silent_and_that_it_is_back() {
     holder.expect_error("held, with token");
     let standby = locks.start_hold(&["a"]);
     standby.expect_error("waiting behind 1");
-    locks.trio.nodes.iter().for_each(|node| signal(node.id(), Signal::STOP));
+    locks.trio.processes().for_each(|node| node.signal(Signal::STOP));
     standby.expect_error("a: the cluster does not answer; still waiting\n");
-    locks.trio.nodes.iter().for_each(|node| signal(node.id(), Signal::CONT));
+    locks.trio.processes().for_each(|node| node.signal(Signal::CONT));
     standby.expect_error("a: the cluster answers again");
 }
 

@@ -1,19 +1,13 @@
 //! Locks while the cluster changes or fails.
 
-use std::io::Write;
 use std::thread;
 use std::time::Duration;
 
-use crate::kit::{self, Folder, Process, Trio, eventually, free_ports, run, status_of};
-use crate::witness::Team;
+use crate::kit::{Cluster, Folder, Process, eventually, free_ports, run, status_of};
 
 /// Starts `hold` with a directory of its own.
 fn hold(servers: &str, folder: &Folder, words: &[&str]) -> Process {
     Process::start(&[&["hold", "--servers", servers, "--directory", folder.path()], words].concat())
-}
-
-fn servers(team: &Team) -> String {
-    [0, 1, 2].map(|place| team.address(place)).join(",")
 }
 
 #[test]
@@ -29,21 +23,21 @@ fn without_a_cluster_try_does_not_claim_that_the_lock_is_taken() {
 
 #[test]
 fn a_standby_says_that_its_server_is_out_of_date_and_for_whom_it_waits() {
-    let (mut team, folder) = (Team::new("hold-stale", true).start(&[]), Folder::new("hold-stale"));
-    let holder = hold(&servers(&team), &folder, &["a"]);
+    let (mut team, folder) = (Cluster::with_witness(&[]), Folder::new("hold-stale"));
+    let holder = hold(&team.servers(), &folder, &["a"]);
     holder.expect_error("held, with token");
-    let queued = hold(&servers(&team), &folder, &["a"]);
+    let queued = hold(&team.servers(), &folder, &["a"]);
     queued.expect_error("waiting behind 1");
-    team.nodes[0].kill();
+    team[0].kill();
     team.leader_with(1);
-    team.done(&["client", "set", "newer", "1"]);
-    team.nodes[1].kill();
-    team.start_again(0, &[]);
-    let mut late = hold(&servers(&team), &folder, &["b", "--", "echo", "up"]);
+    team.done(&["set", "newer", "1"]);
+    team[1].kill();
+    team.start(0);
+    let mut late = hold(&team.servers(), &folder, &["b", "--", "echo", "up"]);
     for standby in [&queued, &late] {
         standby.expect_error("are out of date, and wait for node 2; still waiting");
     }
-    team.start_again(1, &[]);
+    team.start(1);
     late.expect("up");
 }
 
@@ -101,25 +95,19 @@ impl Clients {
 #[test]
 fn clients_keep_working_when_the_key_is_replaced() {
     let folder = Folder::new("hold-key");
-    let file = format!("{}/key", folder.path());
-    let write = |keys: &[&str]| {
-        let mut new = tempfile::NamedTempFile::new_in(folder.path()).unwrap();
-        new.write_all(keys.concat().as_bytes()).unwrap();
-        new.persist(&file).unwrap();
-    };
+    let file = folder.join("key");
+    let write = |keys: &[&str]| folder.write("key", &keys.concat());
     let old = run(&["key", "new"]).output;
     write(&[&old]);
     let new = run(&["key", "new", "--replacing", &file]).output;
-    let ports: [u16; 3] = free_ports();
-    let nodes = [0, 1, 2].map(|place| {
-        Process::start(&kit::arguments(ports, place, &["--key-file", &file, "--log", "info"]))
-    });
-    let servers = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
+    let mut trio = Cluster::of(3).legacy().with(&["--key-file", &file, "--log", "info"]);
+    trio.start_all();
+    let servers = trio.servers();
     let options = ["--servers", &servers, "--key-file", &file];
     let mut clients = Clients::start(&options);
     for (step, keys) in [&[&*old, &*new][..], &[&new, &old], &[&new]].into_iter().enumerate() {
         write(keys);
-        for node in &nodes {
+        for node in trio.processes() {
             let has_loaded = || node.errors().matches(": the keys are ").count() > step;
             assert!(eventually(has_loaded), "{}", node.errors());
         }
@@ -130,25 +118,19 @@ fn clients_keep_working_when_the_key_is_replaced() {
 #[test]
 fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
     // Only a cluster with disks can change its voters.
-    let folder = Folder::new("hold-members");
-    let data = |port: u16| format!("{}/{port}", folder.path());
-    let ports: [u16; 3] = free_ports();
-    let nodes = [0, 1, 2].map(|place| {
-        Process::start(&kit::arguments(ports, place, &["--data-dir", &data(ports[place])]))
-    });
-    let mut trio = Trio { ports, nodes };
-    trio.leader_of(3);
+    let mut trio = Cluster::of(3).legacy().durable().form();
     let mut clients = Clients::start(&["--servers", &trio.servers()]);
     for (place, port) in free_ports::<3>().into_iter().enumerate() {
         let (id, address) = (port.to_string(), format!("127.0.0.1:{port}"));
         let node = ["node", "--id", &id, "--listen", &address, "--wait-to-be-added"];
-        let new = Process::start(&[&node[..], &["--data-dir", &data(port)]].concat());
+        let new = Process::start(&[&node[..], &["--data-dir", &trio.folder.join(&id)]].concat());
         status_of(port);
         let old = trio.ports[place].to_string();
-        let replaced = run(&["member", "replace", &old, &address, "--servers", &trio.servers()]);
+        let replaced = trio.ask(&["member", "replace", &old, &address]);
         assert_eq!(replaced.code, Some(0), "{replaced:?}");
-        assert_eq!(trio.nodes[place].status().code(), Some(0));
-        (trio.nodes[place], trio.ports[place]) = (new, port);
+        assert_eq!(trio[place].status().code(), Some(0));
+        trio.adopt(place, new);
+        trio.ports[place] = port;
         // Clients learn of new members when they next renew, which they do not report.
         thread::sleep(Duration::from_secs(4));
     }
@@ -157,7 +139,7 @@ fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
 
 #[test]
 fn locks_are_taken_although_other_keys_fill_the_store() {
-    let (trio, folder) = (Trio::start(&["--store-keys", "40"]), Folder::new("hold-full"));
+    let (trio, folder) = (Cluster::trio(&["--store-keys", "40"]), Folder::new("hold-full"));
     let refused = (0..=40).map(|key| trio.client(&["set", &format!("k{key}"), "v"]));
     let refused = refused.into_iter().find(|it| it.code != Some(0)).expect("a full store");
     assert!(refused.errors.contains("no room"), "{refused:?}");
@@ -172,26 +154,26 @@ fn locks_are_taken_although_other_keys_fill_the_store() {
 #[test]
 fn with_two_copies_the_service_moves_when_a_server_dies() {
     for kills_leader in [true, false] {
-        let mut team = Team::new("hold-copies", true).start(&["--copies", "2"]);
+        let mut team = Cluster::with_witness(&["--copies", "2"]);
         let folder = Folder::new("hold-copies");
-        let mut holder = hold(&servers(&team), &folder, &["a"]);
+        let mut holder = hold(&team.servers(), &folder, &["a"]);
         holder.expect_error("held, with token");
-        let mut standby = hold(&servers(&team), &folder, &["a", "--", "echo", "next"]);
+        let mut standby = hold(&team.servers(), &folder, &["a", "--", "echo", "next"]);
         standby.expect_error("waiting behind 1");
         let dead = team.leader_with(2) ^ usize::from(!kills_leader);
-        team.nodes[dead].kill();
+        team[dead].kill();
         holder.kill();
         standby.expect("next");
         assert_eq!(standby.status().code(), Some(0), "{}", standby.errors());
         // As after a restart of the service on the server that is left.
-        hold(&servers(&team), &folder, &["a", "--", "echo", "again"]).expect("again");
+        hold(&team.servers(), &folder, &["a", "--", "echo", "again"]).expect("again");
         assert!(!standby.errors().contains("no failover"), "{}", standby.errors());
     }
 }
 
 #[test]
 fn the_lock_of_a_dead_holder_ends_although_the_leader_keeps_changing() {
-    let (trio, folder) = (Trio::start(&[]), Folder::new("hold-leaders"));
+    let (trio, folder) = (Cluster::trio(&[]), Folder::new("hold-leaders"));
     let mut holder = hold(&trio.servers(), &folder, &["--ttl", "5s", "a"]);
     holder.expect_error("held, with token");
     let standby = hold(&trio.servers(), &folder, &["a"]);
@@ -199,7 +181,7 @@ fn the_lock_of_a_dead_holder_ends_although_the_leader_keeps_changing() {
     holder.kill();
     let mut transfers = 0;
     let has_moved = eventually(|| {
-        transfers += u32::from(run(&["transfer", "--servers", &trio.servers()]).code == Some(0));
+        transfers += u32::from(trio.ask(&["transfer"]).code == Some(0));
         // Far less than the lock's time.
         thread::sleep(Duration::from_millis(1500));
         standby.errors().contains("held, with token")

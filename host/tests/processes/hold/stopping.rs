@@ -5,10 +5,8 @@ use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use rustix::process::Signal;
-
-use super::{Locks, signal};
-use crate::kit::{CORACLE, PATIENCE, Process, run_in};
+use super::Locks;
+use crate::kit::{CORACLE, PATIENCE, Process, Signal, run_in};
 
 /// With and without a namespace.
 const REACHES: [&[&str]; 2] = [&[], &["--no-namespace"]];
@@ -24,7 +22,7 @@ fn the_children_of_a_start_script_are_asked_to_stop_and_waited_for() {
         let words = [reach, &["a", "--"], &script, &script, &["sh", "-c", &service]].concat();
         let mut hold = locks.start_hold(&words);
         hold.expect("up");
-        signal(hold.id(), Signal::TERM);
+        hold.signal(Signal::TERM);
         hold.expect("asked");
         assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(5));
         hold.send("");
@@ -48,10 +46,10 @@ fn with_and_without_a_namespace_a_service_under_runuser_has_time_to_stop() {
             let mut hold = locks.start_hold(&[reach, &[&name, "--"], around, &runuser].concat());
             hold.expect("up");
             if around.is_empty() {
-                signal(hold.id(), Signal::USR1);
+                hold.signal(Signal::USR1);
                 hold.expect("usr1");
             }
-            signal(hold.id(), Signal::TERM);
+            hold.signal(Signal::TERM);
             holds.push(hold);
         }
     }
@@ -61,7 +59,7 @@ fn with_and_without_a_namespace_a_service_under_runuser_has_time_to_stop() {
 #[test]
 fn a_command_is_stopped_by_the_chosen_signal_command_or_timeout() {
     let locks = Locks::start("hold-stop");
-    let file = format!("{}/pid", locks.folder.path());
+    let file = locks.folder.join("pid");
     let service =
         format!("trap 'exit 3' USR2; trap 'exit 4' USR1; trap '' TERM; echo $$ >{file}; {IDLE}");
     let by_file = format!("kill -USR1 $(cat {file})");
@@ -76,7 +74,7 @@ fn a_command_is_stopped_by_the_chosen_signal_command_or_timeout() {
             let words = [reach, options, &["a", "--", "sh", "-c", &service]].concat();
             let mut hold = locks.start_hold(&words);
             hold.expect("up");
-            signal(hold.id(), Signal::TERM);
+            hold.signal(Signal::TERM);
             assert_eq!(hold.status().code(), Some(status), "{options:?}: {}", hold.errors());
         }
     }
@@ -95,7 +93,7 @@ fn a_daemon_that_forks_is_reported_or_kept() {
         let mut hold = locks.start_hold(&words);
         hold.expect("up");
         assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(5));
-        signal(hold.id(), Signal::TERM);
+        hold.signal(Signal::TERM);
         hold.expect("asked");
         assert_eq!(hold.status().code(), Some(0));
     }
@@ -132,9 +130,9 @@ fn a_reload_does_not_end_a_standby() {
     let words = [&detached[..], &locks.words(&["a", "--", "echo", "next"])].concat();
     let mut standby = Process::start_program("env", &words);
     standby.expect_error("waiting behind 1");
-    signal(standby.id(), Signal::HUP);
+    standby.signal(Signal::HUP);
     standby.expect_error("ignoring SIGHUP");
-    signal(holder.id(), Signal::TERM);
+    holder.signal(Signal::TERM);
     standby.expect("next");
 }
 
@@ -185,7 +183,7 @@ fn a_failure_in_a_user_namespace_names_it_as_a_possible_cause() {
     }
     let mut stopped = locks.start_as("daemon", &["a", "--", "sh", "-c", IDLE]);
     stopped.expect("up");
-    signal(stopped.id(), Signal::TERM);
+    stopped.signal(Signal::TERM);
     assert_eq!(stopped.status().code(), Some(143));
     assert!(!stopped.errors().contains("user namespace"), "{}", stopped.errors());
 }
@@ -221,7 +219,7 @@ fn the_proc_of_a_namespace_respects_a_hardened_unit() {
 #[test]
 fn on_request_the_command_gets_the_watchdog_and_sockets_of_a_service_manager() {
     let locks = Locks::start("hold-systemd");
-    let socket = format!("{}/notify", locks.folder.path());
+    let socket = locks.folder.join("notify");
     let manager = UnixDatagram::bind(&socket).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
     let unit = format!(
@@ -245,7 +243,7 @@ fn on_request_the_command_gets_the_watchdog_and_sockets_of_a_service_manager() {
 #[test]
 fn the_file_of_another_user_is_a_reason_for_doubt() {
     let locks = Locks::start("hold-doubt");
-    let (other, servers) = (format!("{}/coracle-4242", locks.folder.path()), locks.trio.servers());
+    let (other, servers) = (locks.folder.join("coracle-4242"), locks.trio.servers());
     let holds = || run_in(&["holds", "doubtful"], &[("TMPDIR", locks.folder.path())]);
     assert_eq!(holds().code, Some(2));
     let hold = Process::start(&["hold", "--servers", &servers, "--directory", &other, "doubtful"]);

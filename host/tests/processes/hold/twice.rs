@@ -2,10 +2,8 @@
 
 use std::fs;
 
-use rustix::process::Signal;
-
-use super::{Locks, child, exists, guard, signal};
-use crate::kit::{CORACLE, Process, eventually};
+use super::{Locks, child, exists, guard};
+use crate::kit::{CORACLE, Process, Signal, eventually, signal_process};
 
 /// Ignores SIGTERM, and prints the id of a grandchild in another session.
 const STUBBORN: &str =
@@ -41,12 +39,12 @@ fn outlive(around_hold: &[&str], around_command: &[&str]) {
         (name, first, second)
     });
     let [killed, stopped, guardless, firstless] = pairs.each_ref().map(|(_, first, _)| first);
-    signal(killed.id(), Signal::KILL);
+    killed.signal(Signal::KILL);
     for process in [stopped.id(), child(stopped.id()), guard(stopped), child(guard(stopped))] {
-        signal(process, Signal::STOP);
+        signal_process(process, Signal::STOP);
     }
-    signal(guard(guardless), Signal::KILL);
-    signal(child(guard(firstless)), Signal::KILL);
+    signal_process(guard(guardless), Signal::KILL);
+    signal_process(child(guard(firstless)), Signal::KILL);
     for (name, _, second) in &mut pairs {
         assert_eq!(second.status().code(), Some(0), "{name}: {}", second.errors());
     }
@@ -66,13 +64,13 @@ fn more_processes_than_descriptors_are_killed() {
 #[test]
 fn a_failed_on_loss_keeps_the_lock_until_a_retry_succeeds() {
     let locks = Locks::start("hold-retry");
-    let file = format!("{}/unmounted", locks.folder.path());
+    let file = locks.folder.join("unmounted");
     let hook = format!("test -e {file}; status=$?; echo tried; exit $status");
     let mut first = locks.start_hold(&["--on-loss", &hook, "--on-loss-retry", "1h", "a"]);
     first.expect_error("held, with token");
     let mut second = locks.start_hold(&["a", "--", "test", "-e", &file]);
     second.expect_error("waiting behind 1");
-    signal(first.id(), Signal::TERM);
+    first.signal(Signal::TERM);
     first.expect_error("a: keeping the lock, and retrying --on-loss\n");
     (0..2).for_each(|_| first.expect("tried"));
     assert_eq!(locks.ended(&["--try", "a", "--", "true"]).code, Some(5));
@@ -112,7 +110,7 @@ fn a_kill_that_was_not_confirmed_is_not_reported() {
     let words = ["--no-namespace", "--on-loss", "echo loss", "a", "--", "sh", "-c", STUBBORN];
     let mut hold = locks.start_hold(&words);
     hold.line();
-    signal(child(hold.id()), Signal::KILL);
+    signal_process(child(hold.id()), Signal::KILL);
     hold.expect("loss");
     // This also waits for all that share its standard error.
     assert_eq!(hold.status().code(), Some(2));
@@ -130,7 +128,7 @@ fn a_child_that_hold_has_inherited_is_not_killed() {
     assert_eq!(hold.status().code(), Some(3), "{}", hold.errors());
     let status = fs::read_to_string(format!("/proc/{bystander}/status")).unwrap();
     assert!(status.contains("State:\tS"), "{status}");
-    signal(bystander, Signal::KILL);
+    signal_process(bystander, Signal::KILL);
 }
 
 #[test]
@@ -156,11 +154,11 @@ fn on_loss_runs_at_the_start_only_if_an_earlier_holder_has_missed_it() {
     let gained = first.line();
     // As a service manager does: nobody is left to run the hook.
     let [reaper, guard] = [child(first.id()), guard(&first)];
-    signal(first.id(), Signal::STOP);
+    first.signal(Signal::STOP);
     let is_stopped = |id| fs::read_to_string(format!("/proc/{id}/status")).unwrap().contains("\tT");
     assert!(eventually(|| is_stopped(first.id())));
-    signal(reaper, Signal::KILL);
-    signal(guard, Signal::KILL);
+    signal_process(reaper, Signal::KILL);
+    signal_process(guard, Signal::KILL);
     first.kill();
     assert_eq!(first.rest(), "");
 
@@ -170,7 +168,7 @@ fn on_loss_runs_at_the_start_only_if_an_earlier_holder_has_missed_it() {
     // A standby on the same machine leaves a living holder's address alone.
     let mut third = locks.start_hold(&words);
     third.expect_error("waiting behind 1");
-    signal(second.id(), Signal::TERM);
+    second.signal(Signal::TERM);
     second.expect(&gained.replace("gain", "loss"));
     assert!(third.line().starts_with("gain "), "{}", third.output);
 }

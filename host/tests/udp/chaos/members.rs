@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::disks::Disks;
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{NODES, Relayed};
 use crate::kit::Process;
 
 /// Who is a member, or on the way.
@@ -35,14 +35,14 @@ impl Members {
     }
 
     /// Begins a change, if there is none under way: this one, unless there are too few members or too many.
-    pub fn begin(&mut self, change: Change, drawn: usize, cluster: &mut Cluster, disks: &Disks) {
+    pub fn begin(&mut self, change: Change, drawn: usize, cluster: &mut Relayed, disks: &Disks) {
         let change = match change {
             Change::Remove if self.all.len() <= LEAST => Change::Add,
             Change::Add if self.all.len() >= MOST => Change::Remove,
             change => change,
         };
         // Nodes are started for the first time in their order.
-        let count = cluster.addresses.len().min(cluster.nodes.len() + 1);
+        let count = cluster.addresses.len().min(cluster.nodes.processes().count() + 1);
         let is_wanted = |place: &usize| self.all.contains(place) != (change == Change::Add);
         let places: Vec<usize> = (0..count).filter(is_wanted).collect();
         let place = places[drawn % places.len()];
@@ -63,7 +63,7 @@ impl Members {
     }
 
     /// Goes on with what is under way. What it was, once it is done.
-    pub fn go_on(&mut self, cluster: &Cluster) -> Option<(Change, usize)> {
+    pub fn go_on(&mut self, cluster: &Relayed) -> Option<(Change, usize)> {
         let (change, place) = self.change?;
         if self.asking.as_mut().is_some_and(Process::is_running) {
             return None;
@@ -90,7 +90,7 @@ impl Members {
 }
 
 /// Whether all members have agreed upon it.
-fn is_done(change: Change, place: usize, listed: &Value, cluster: &Cluster) -> bool {
+fn is_done(change: Change, place: usize, listed: &Value, cluster: &Relayed) -> bool {
     let members = listed["members"].as_array().expect("members");
     let lives: Vec<&Value> = members
         .iter()

@@ -7,12 +7,11 @@ use std::time::Duration;
 use coracle_udp::{Faults, Way};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
-use rustix::process::Signal;
 
 use super::disks::Disks;
 use super::members::{Change, Members};
-use crate::cluster::Cluster;
-use crate::kit::eventually;
+use crate::cluster::Relayed;
+use crate::kit::{Signal, eventually};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trouble {
@@ -30,7 +29,7 @@ const FULL: u64 = 6;
 
 /// A cluster in trouble.
 pub struct Troubles {
-    pub cluster: Cluster,
+    pub cluster: Relayed,
     disks: Disks,
     members: Members,
     seed: u64,
@@ -57,7 +56,7 @@ const FILLED: usize = 4;
 const NOTICED: usize = 8;
 
 impl Troubles {
-    pub fn new(seed: u64, cluster: Cluster, disks: Disks) -> Self {
+    pub fn new(seed: u64, cluster: Relayed, disks: Disks) -> Self {
         let (members, all, counts) = (Members::new(), Vec::new(), [0; KINDS.len()]);
         Self { cluster, disks, members, seed, round: 0, all, counts }
     }
@@ -142,7 +141,7 @@ impl Troubles {
         };
         match trouble {
             Trouble::Deaf(..) | Trouble::Alone(_) => {}
-            Trouble::Paused(node) => self.cluster.signal(node, Signal::STOP),
+            Trouble::Paused(node) => self.cluster.nodes[node].signal(Signal::STOP),
             Trouble::Killed(node) => self.cluster.kill(&[node]),
             Trouble::Full(node) => self.disks.fill(node),
         }
@@ -154,7 +153,7 @@ impl Troubles {
     fn undo(&mut self, trouble: Trouble) {
         match trouble {
             Trouble::Deaf(..) | Trouble::Alone(_) => {} // the next round treats all ways anew
-            Trouble::Paused(node) => self.cluster.signal(node, Signal::CONT),
+            Trouble::Paused(node) => self.cluster.nodes[node].signal(Signal::CONT),
             Trouble::Killed(node) => self.cluster.start_again(node),
             Trouble::Full(node) => {
                 self.disks.make_room(node);

@@ -10,6 +10,8 @@ use coracle_udp::{Client, Failure, History, Ledger};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
+use crate::kit::SetOnDrop;
+
 pub const CLIENTS: usize = 10;
 const KEYS: usize = 20;
 
@@ -38,7 +40,7 @@ impl Work {
                     }
                 });
             }
-            let _over = Over(&self.is_over);
+            let _over = SetOnDrop(&self.is_over);
             trouble();
         });
     }
@@ -172,15 +174,6 @@ impl Worker<'_> {
 
 fn name(key: usize) -> String {
     format!("key{key}")
-}
-
-/// Ends the clients with the troubles.
-struct Over<'a>(&'a AtomicBool);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 /// How long a client waits: short, so that some operations end without an answer.

@@ -2,11 +2,9 @@
 
 use std::fs;
 
-use rustix::process::Signal;
-
-use super::super::{Locks, exists, guard, signal};
+use super::super::{Locks, exists, guard};
 use super::{done, output};
-use crate::kit::{Process, eventually};
+use crate::kit::{Process, Signal, eventually, signal_process};
 
 /// A database whose TLS key belongs to root, as Debian's does.
 struct Database {
@@ -20,7 +18,7 @@ impl Database {
         let locks = Locks::start(name);
         let version = fs::read_dir("/usr/lib/postgresql").unwrap().next().unwrap().unwrap();
         let programs = format!("{}/bin", version.path().display());
-        let data = format!("{}/data", locks.folder.path());
+        let data = locks.folder.join("data");
         let script = format!(
             "set -e; install -d -o postgres -m 700 {data}
             runuser -u postgres -- {programs}/initdb --no-sync --no-locale -A trust -D {data}
@@ -77,7 +75,7 @@ impl Database {
         let mut client = Process::start_program(&psql[0], &psql[1..]);
         client.send("select 1;");
         client.expect("1");
-        signal(hold.id(), Signal::TERM);
+        hold.signal(Signal::TERM);
         assert_eq!(hold.status().code(), Some(0), "{}", hold.errors());
         let control = done(&["env", "LC_ALL=C", &self.program("pg_controldata"), &self.data]);
         assert!(control.contains(" shut down\n"), "{control}");
@@ -102,7 +100,7 @@ fn postgres_reloads_by_its_pid_file_restarts_after_a_kill_and_stops_cleanly() {
 
     let mut second = database.hold(&AS_POSTGRES, "postgres", &[]);
     second.expect_error("waiting behind 1");
-    signal(guard(&first), Signal::KILL);
+    signal_process(guard(&first), Signal::KILL);
     assert_eq!(first.status().code(), Some(2));
     database.expect_up(&second);
     second.expect_error("automatic recovery in progress");
@@ -136,8 +134,8 @@ fn postgres_under_runuser_ends_before_the_next_holder_starts_and_stops_cleanly()
     let mut second = database.hold(&words, "postgres", &[]);
     second.expect_error("waiting behind 1");
     // Neither can do anything to end the server.
-    signal(server, Signal::STOP);
-    signal(first.id(), Signal::STOP);
+    signal_process(server, Signal::STOP);
+    first.signal(Signal::STOP);
     second.expect_error("held, with token");
     assert!(!exists(server));
     database.expect_up(&second);

@@ -3,12 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rustix::process::Signal;
-
-use super::super::{Locks, child, signal};
+use super::super::{Locks, child};
 use super::{done, output};
 use crate::examples::page;
-use crate::kit::{CORACLE, Process, awaited, eventually};
+use crate::kit::{CORACLE, Process, Signal, awaited, eventually};
 
 /// A service manager that knows only the test's units.
 struct Systemd {
@@ -113,7 +111,7 @@ impl Systemd {
 impl Drop for Systemd {
     fn drop(&mut self) {
         if self.unshare.is_running() {
-            signal(self.unshare.id(), Signal::KILL);
+            self.unshare.signal(Signal::KILL);
         }
         let cgroup = self.cgroup.to_str().unwrap();
         let remove = ["find", cgroup, "-type", "d", "-delete"];
