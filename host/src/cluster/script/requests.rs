@@ -53,11 +53,15 @@ impl Requests {
         let answering = thread::spawn(move || {
             let _open_on_drop = OpenOnDrop(end);
             let answer = match reach {
-                Reach::Servers(servers) => answer(&request, &servers, asked, before),
+                Reach::Servers(servers) => answer(&request, &servers, asked, before.as_ref()),
                 Reach::Nothing(why) => Err(why),
             };
             // The script loop notices a closed output.
             let _printed = print(&line(number, &request, answer));
+            // A `set` that gave up must not let later ones overtake its predecessor.
+            if let (Request::Set { .. }, Some(before)) = (&request, before) {
+                before.wait(Duration::MAX);
+            }
         });
         if waits { finish(answering) } else { self.under_way.push_back(answering) }
     }
@@ -73,14 +77,17 @@ fn answer(
     request: &Request,
     servers: &[Server<SocketAddr>],
     asked: Instant,
-    before: Option<Gate>,
+    before: Option<&Gate>,
 ) -> Result<String, String> {
     let (limit, turn) = match request {
         Request::Get { .. } => (GET_LIMIT, GET_TURN),
         Request::Set { .. } => (SET_LIMIT, SET_TURN),
     };
-    if let Some(before) = before {
-        before.wait(turn);
+    if before.is_some_and(|before| !before.wait(turn)) {
+        let seconds = turn.as_secs();
+        return Err(format!(
+            "not sent: an earlier set on this node got no answer within {seconds} s"
+        ));
     }
     let mut session = key::session(servers).map_err(|error| error.to_string())?;
     session.limit(in_tenths(limit.saturating_sub(asked.elapsed()).max(limit - turn)));
@@ -135,11 +142,12 @@ fn finish(answering: JoinHandle<()>) {
 struct Gate(Arc<(Mutex<bool>, Condvar)>);
 
 impl Gate {
-    fn wait(&self, longest: Duration) {
+    /// Returns whether the gate opened in time.
+    fn wait(&self, longest: Duration) -> bool {
         let (is_open, opened) = &*self.0;
         let is_open = is_open.lock().unwrap_or_else(PoisonError::into_inner);
-        // Send the request now, even if the wait timed out.
-        drop(opened.wait_timeout_while(is_open, longest, |is_open| !*is_open));
+        let waited = opened.wait_timeout_while(is_open, longest, |is_open| !*is_open);
+        *waited.unwrap_or_else(PoisonError::into_inner).0
     }
 }
 
@@ -158,6 +166,6 @@ impl Drop for OpenOnDrop {
 const GET_LIMIT: Duration = Duration::from_millis(2500);
 const SET_LIMIT: Duration = Duration::from_millis(4500);
 /// The part of that limit spent waiting for the node's earlier writes.
-const GET_TURN: Duration = Duration::from_millis(1000);
-const SET_TURN: Duration = Duration::from_millis(4000);
+const GET_TURN: Duration = Duration::from_secs(2);
+const SET_TURN: Duration = Duration::from_secs(4);
 const MAX_CONCURRENT: usize = 64;
