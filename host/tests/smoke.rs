@@ -2,7 +2,7 @@
 
 mod kit;
 
-use kit::{Cluster, Process, free_port};
+use kit::{Cluster, Process, base_port};
 
 /// Sends a line to a prompt, and checks how the answer starts.
 #[track_caller]
@@ -14,7 +14,7 @@ fn ask(prompt: &mut Process, line: &str, start: &str) {
 
 #[test]
 fn a_cluster_keeps_its_value_when_the_leader_is_killed() {
-    let mut cluster = Process::start(&["cluster", "--base-port", &free_port().to_string()]);
+    let mut cluster = Process::start(&["cluster", "--base-port", &base_port()]);
     while !cluster.line().starts_with("ready: ") {}
     ask(&mut cluster, "add 5", "committed: add 5");
     ask(&mut cluster, "kill leader", "killed node ");

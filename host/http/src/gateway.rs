@@ -139,7 +139,8 @@ impl Gateway {
             runtime.spawn(certificate.watch(limits.reload, settings.staleness.clone()));
         }
         let slots = Arc::new(Slots::new(settings.connections));
-        let ending = Ending { wanted: Arc::new(watch::Sender::new(false)), slots };
+        let wanted = Arc::new(watch::Sender::new(false));
+        let ending = Ending { wanted, slots, timeout: limits.shutdown };
         let frontend =
             Frontend::new(routes, protocol, access, limits, certificate, ending.wanted.subscribe());
         runtime.spawn(accept(listener, Arc::clone(&ending.slots), Arc::new(frontend)));
@@ -179,13 +180,14 @@ impl Drop for Gateway {
 pub struct Ending {
     wanted: Arc<watch::Sender<bool>>,
     slots: Arc<Slots>,
+    timeout: Duration,
 }
 
 impl Ending {
     /// Stops accepting connections, and waits up to a second for requests in progress.
     pub fn end(&self) {
         self.wanted.send_replace(true);
-        let deadline = Instant::now() + GRACE_PERIOD;
+        let deadline = Instant::now() + self.timeout;
         while !self.slots.are_free() && Instant::now() < deadline {
             thread::sleep(Duration::from_millis(2));
         }
@@ -193,9 +195,7 @@ impl Ending {
 }
 
 const HTTP_1: &[&str] = &["http/1.1"];
-/// How long requests in progress may take during shutdown.
-const GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// How long blocking tasks may take after that.
+/// How long shutdown waits for blocking tasks, after the requests in progress.
 const BLOCKING_GRACE_PERIOD: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

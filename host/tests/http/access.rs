@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,7 +14,7 @@ use coracle_server::Session;
 use coracle_store::{Change, Client};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::kit::{CORACLE, Cluster, PATIENCE, Process, eventually, free_ports};
+use crate::kit::{CORACLE, Cluster, PATIENCE, Process, STEADY, eventually, free_ports};
 use crate::web::{ask, get};
 
 /// Half of a thousand connections are idle or send a byte a second, and half of them ask all the time.
@@ -23,7 +23,7 @@ fn a_thousand_connections_hold_up_nobody() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
     let enough = maximum.map_or(4096, |maximum| maximum.min(4096));
     setrlimit(Resource::Nofile, Rlimit { current: Some(enough), maximum }).unwrap();
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     let (at, id) = (nodes.web[0], nodes[0].id());
     let mut client = client(&nodes);
     let (before, memory_before) = (latency(&mut client), memory(id));
@@ -108,9 +108,7 @@ fn status_and_metrics_warn_until_refused_credential_files_are_loaded() {
 }
 
 fn client(nodes: &Cluster) -> Client {
-    let server = |address: &SocketAddr| Server { address: *address, id: None };
-    let servers: Vec<_> =
-        (0..nodes.ports.len()).map(|place| server(&nodes.address(place))).collect();
+    let servers = [0, 1, 2].map(|place| Server { address: nodes.address(place), id: None });
     Client::new(Session::new(&servers).unwrap())
 }
 

@@ -13,7 +13,7 @@ use coracle_http::{Backend, Gateway, Settings};
 use coracle_server::Session;
 use serde_json::{Value, json};
 
-use crate::kit::{CORACLE, Cluster, eventually};
+use crate::kit::{CORACLE, Cluster, STEADY, eventually};
 use crate::web::{ask, get};
 
 /// The answer to a probe.
@@ -46,7 +46,7 @@ fn a_node_is_ready_while_it_has_a_leader_and_answers_without_one() {
 
 #[test]
 fn the_status_and_the_members_are_those_of_the_command_line() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     for (web, udp) in nodes.web.iter().zip((0..3).map(|place| nodes.address(place))) {
         assert!(eventually(|| probe(*web, "/ready").0 == 200));
         // The counters go on meanwhile.
@@ -87,7 +87,7 @@ fn value<'a>(page: &'a str, metric: &str) -> Option<&'a str> {
 
 #[test]
 fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     let page = metrics_of_a_leader(&nodes);
     assert_eq!(value(&page, "coracle_node_answers"), Some("1"));
     assert_eq!(value(&page, "coracle_members"), Some("3"));
@@ -114,7 +114,7 @@ fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
 
 #[test]
 fn the_leader_alone_reports_how_full_the_store_is() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     assert_eq!(ask(nodes.web[0], "PUT /v1/kv/a", &[], &[b'x'; 995]).status, 200);
     assert_eq!(ask(nodes.web[0], "POST /v1/leases?ttl=1h", &[], b"").status, 200);
     let page = metrics_of_a_leader(&nodes);
@@ -139,7 +139,7 @@ fn metrics_of_a_leader(nodes: &Cluster) -> String {
 #[test]
 #[ignore = "needs promtool: run tests/run http"]
 fn prometheus_likes_the_metrics_the_alerts_and_the_configuration_of_the_page() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     promtool(&["check", "metrics"], &metrics_of_a_leader(&nodes));
     promtool(&["check", "rules", concat!(env!("CARGO_MANIFEST_DIR"), "/http/alerts.yml")], "");
     // Each alert has what sets it off there.

@@ -8,7 +8,7 @@ mod watching;
 
 use serde_json::{Value, json};
 
-use crate::kit::{self, Cluster, Process};
+use crate::kit::{self, Cluster, Process, STEADY};
 use crate::web::{Answer, ask, get};
 pub use watching::Watcher;
 
@@ -42,7 +42,7 @@ fn version(answer: &Answer) -> u64 {
 
 #[test]
 fn every_node_says_that_a_key_is_not_set() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     for at in &nodes.web {
         let answer = get(*at, "/v1/kv/a%2Fb");
         assert_eq!((answer.status, answer.json()), (404, json!({ "error": "the key is not set" })));

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, PATIENCE, Process, free_ports};
+use crate::kit::{Cluster, PATIENCE, Process, STEADY, free_port, free_range};
 use crate::web::{Answer, ask};
 
 /// A local cluster with its page.
@@ -18,7 +18,7 @@ struct LocalCluster {
 
 impl LocalCluster {
     fn start(arguments: &[&str]) -> Self {
-        let [base, free] = free_ports();
+        let (base, free) = (free_range(12), free_port());
         let (base, free) = (base.to_string(), SocketAddr::from((Ipv4Addr::LOCALHOST, free)));
         let http = free.to_string();
         let all = [&["cluster", "--base-port", &base, "--http", &http], arguments].concat();
@@ -195,7 +195,7 @@ fn a_browser_that_reads_nothing_holds_up_nobody() {
 
 #[test]
 fn a_node_by_itself_tells_what_it_sees() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     let mut events = Events::watch(nodes.web[1]);
     let all = events.cluster(|it| states(it) == ["running"; 3]);
     assert_eq!(all["can_order"], false);

@@ -33,6 +33,11 @@ impl Cluster {
         Self::of(3).legacy().with(extra).form()
     }
 
+    /// Like `trio`, but leadership moves only by a transfer, however slow the machine is.
+    pub fn steady(extra: &[&str]) -> Self {
+        Self::trio(&[STEADY, extra].concat())
+    }
+
     /// Describes a cluster of nodes that list each other as peers. None is started yet.
     pub fn of(founders: usize) -> Self {
         let mut cluster = Self::default().spare(founders);
@@ -225,3 +230,11 @@ impl Drop for Cluster {
         }
     }
 }
+
+/// Reserves the ports that `coracle cluster` counts up through, and returns its `--base-port`.
+pub fn base_port() -> String {
+    super::free_range(12).to_string()
+}
+
+/// Election timeouts beyond any deadline. A new cluster elects its first leader without one.
+pub const STEADY: &[&str] = &["--election", "60s..90s"];

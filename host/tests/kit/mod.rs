@@ -4,13 +4,13 @@
 mod clients;
 mod cluster;
 mod files;
-mod ports;
 mod process;
 mod waiting;
 
 pub use clients::*;
 pub use cluster::*;
+pub use coracle_server::address::loopback;
+pub use coracle_udp::ports::*;
 pub use files::*;
-pub use ports::*;
 pub use process::*;
 pub use waiting::*;

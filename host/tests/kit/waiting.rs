@@ -9,12 +9,14 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Polls a condition, and returns whether it became true within [`PATIENCE`].
 pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
+    let start = Instant::now();
+    while start.elapsed() < PATIENCE {
         if holds() {
             return true;
         }
-        thread::sleep(Duration::from_millis(2));
+        // Many conditions start a process, so rapid polling would starve the nodes of all tests.
+        let pause = start.elapsed() / 4;
+        thread::sleep(pause.clamp(Duration::from_millis(2), Duration::from_millis(250)));
     }
     holds()
 }

@@ -13,7 +13,7 @@ fn nowhere() -> String {
 
 #[test]
 fn one_unknown_name_stops_no_client_and_no_joining_node() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let servers = format!("{},{}", nowhere(), trio.servers());
     for words in [
         &["client", "--servers", &servers, "add", "5"][..],

@@ -46,7 +46,7 @@ fn ask(address: &str, words: &[&str]) -> String {
 #[test]
 fn a_cluster_is_restored_at_other_addresses_and_others_join_it() {
     let folder = Folder::new("backup");
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "colour", "red"]);
     let saved = done(&folder, &format!("coracle backup --servers {} copy", trio.servers()));

@@ -108,7 +108,7 @@ impl Broker {
     #[track_caller]
     fn greet(&self, own: &str) {
         thread::sleep(Duration::from_millis(500));
-        for _ in 0..5 {
+        for _ in 0..PATIENCE.as_secs() {
             self.order(Order::Publish(json!({ "type": "hello", "destination": [own] })));
             match self.answers.recv_timeout(Duration::from_secs(1)) {
                 Ok(answer) => {

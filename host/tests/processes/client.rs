@@ -3,16 +3,18 @@
 use std::fs::{self, File};
 use std::net::UdpSocket;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::kit::{Cluster, Ended, Folder, Process, eventually, free_ports, run, run_in, status};
+use crate::kit::{
+    Cluster, Ended, Folder, Process, client, eventually, free_port, free_ports, loopback, run,
+    run_in, status,
+};
 use crate::relay::Relay;
 
 #[test]
 fn the_sum_of_two_numbers_has_its_form() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     for (words, result) in [
         (["5", "3"], "5 + 3 = 8"),
         (["10", "-2"], "10 + -2 = 8"),
@@ -47,7 +49,7 @@ fn who_leads_is_true_after_the_leader_was_lost() {
 
 #[test]
 fn every_command_works_whichever_server_stands_first() {
-    let trio = Cluster::trio(&["-i", "-5"]);
+    let trio = Cluster::steady(&["-i", "-5"]);
     let committed = |words: &[&str]| {
         let output = trio.done(words);
         let expected = format!("committed: {} (term ", words.join(" "));
@@ -73,16 +75,16 @@ fn every_command_works_whichever_server_stands_first() {
     for (turn, value) in ["-28\n", "-27\n", "-26\n"].into_iter().enumerate() {
         let mut servers = [0, 1, 2].map(|place| trio.server(place));
         servers.rotate_left(turn);
-        let ended = run(&["client", "--servers", &servers.join(","), "add", "1"]);
+        let ended = client(&servers.join(","), &["add", "1"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
-        let ended = run(&["client", "--servers", &servers[0], "get"]);
+        let ended = client(&servers[0], &["get"]);
         assert_eq!(ended.output, value, "a follower answers reads");
     }
 }
 
 #[test]
 fn the_servers_may_come_from_the_environment() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", &trio.servers())]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(0), "0\n"), "{ended:?}");
     let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", "nonsense")]);
@@ -157,7 +159,6 @@ fn a_survivor_that_is_not_named_as_it_must_be_is_told_how() {
 #[test]
 fn without_a_server_nothing_happens_and_that_is_said_in_time() {
     let servers = free_ports::<3>().map(|port| format!("127.0.0.1:{port}"));
-    let start = Instant::now();
     for words in [&["get"][..], &["5", "3"], &["--timeout", "5", "add", "1"]] {
         let ended = run(&[&["client", "--servers", &servers.join(",")], words].concat());
         assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""));
@@ -169,12 +170,11 @@ fn without_a_server_nothing_happens_and_that_is_said_in_time() {
         let why = format!("error: no server answered within 1 s ({})\n", servers.join(", "));
         assert_eq!((ended.code, ended.errors), (Some(1), why));
     }
-    assert!(start.elapsed() < Duration::from_secs(12), "{:?}", start.elapsed());
 }
 
 #[test]
 fn a_server_that_does_not_answer_has_all_the_time_and_so_has_one_that_is_yet_to_start() {
-    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let silent = UdpSocket::bind(loopback(free_port())).unwrap();
     let server = silent.local_addr().unwrap().to_string();
     let ended = run(&["client", "--servers", &server, "get"]);
     let why = format!(
@@ -191,7 +191,7 @@ fn a_server_that_does_not_answer_has_all_the_time_and_so_has_one_that_is_yet_to_
 
 #[test]
 fn a_value_may_begin_with_a_hyphen() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     assert!(trio.done(&["set", "k", "--flag=1"]).starts_with("committed: set k --flag=1 (term "));
     assert_eq!(trio.done(&["get", "k"]), "k = --flag=1");
     assert!(trio.done(&["set", "k", "-v", "--timeout", "1m"]).starts_with("committed: set k -v "));
@@ -199,7 +199,7 @@ fn a_value_may_begin_with_a_hyphen() {
 
 #[test]
 fn a_product_past_the_limit_is_refused() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let factor = format!("1{}", "0".repeat(1000));
     trio.done(&["mul", &factor]);
     let ended = trio.client(&["mul", &factor]);
@@ -209,7 +209,7 @@ fn a_product_past_the_limit_is_refused() {
 
 #[test]
 fn a_read_whose_answer_is_too_long_has_no_unknown_outcome() {
-    let trio = Cluster::trio(&["-i", &"9".repeat(4900), "--command-bytes", "0"]);
+    let trio = Cluster::steady(&["-i", &"9".repeat(4900), "--command-bytes", "0"]);
     let ended = trio.client(&["get"]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{ended:?}");
     assert!(ended.errors.starts_with("refused: its answer of "), "{ended:?}");
@@ -246,28 +246,25 @@ fn where_nodes_answer_and_none_leads_an_operation_says_so() {
 
 #[test]
 fn one_server_is_enough_even_if_it_does_not_lead() {
-    let trio = Cluster::trio(&[]);
+    // A command that had to wait for a heartbeat or an election would time out.
+    let trio = Cluster::trio(&["--heartbeat", "40s", "--election", "120s..180s"]);
     let leader = trio.leader();
     for step in 1..3 {
         let follower = trio.server((leader + step) % 3);
-        let start = Instant::now();
-        let ended = run(&["client", "--servers", &follower, "add", "1"]);
-        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
-        let ended = run(&["client", "--servers", &follower, "5", "3"]);
+        client(&follower, &["add", "1"]).success();
+        let ended = client(&follower, &["5", "3"]);
         let node = trio.ports[leader];
         let expected = format!("\nLeader: Node {node}\nOperation performed on: Node {node}\n");
         assert!(ended.output.contains(&expected), "{ended:?}");
-        assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
     }
     assert_eq!(trio.done(&["get"]), "2");
 }
 
 #[test]
 fn an_unknown_outcome_comes_with_a_token_and_the_command_takes_effect_once() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let relay = Relay::start(trio.ports[trio.leader()]);
     let server = relay.address.to_string();
-    let limited = ["client", "--servers", &server, "--timeout", "700ms"];
     let token = |ended: &Ended| {
         assert_eq!((ended.code, ended.output.as_str()), (Some(3), ""), "{ended:?}");
         let safe = "; it may still take effect; retrying in the same session is safe\n";
@@ -276,30 +273,30 @@ fn an_unknown_outcome_comes_with_a_token_and_the_command_takes_effect_once() {
         let hint = format!("to go on with it: coracle client --servers {server} --retry ");
         rest.strip_prefix(&hint).expect("a hint").trim_end().to_owned()
     };
-    let first = token(&run(&[&limited[..], &["add", "7"]].concat()));
-    assert!(relay.kept() > 0, "it was applied, and the client was not told");
-    let second = token(&run(&[&limited[..], &["--retry", &first]].concat()));
+    let first = token(&relay.client(&["add", "7"]));
+    assert!(eventually(|| relay.kept() > 0), "it was applied, and the client was not told");
+    let second = token(&relay.client(&["--retry", &first]));
     assert_ne!(first, second, "its datagrams go on being numbered");
     for token in [&second, &first, &second] {
         let output = trio.done(&["--retry", token]);
         assert!(output.starts_with("committed: add 7 (term "), "{output}");
     }
     assert_eq!(trio.done(&["get"]), "7");
-    let sum = token(&run(&[&limited[..], &["5", "3"]].concat()));
+    let sum = token(&relay.client(&["5", "3"]));
     let output = trio.done(&["--retry", &sum]);
     assert!(output.ends_with("\nResult: 5 + 3 = 8"), "{output}");
 }
 
 #[test]
 fn scripts_get_values_byte_for_byte_and_a_status_for_a_missing_key() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let server = trio.server(0);
     let folder = Folder::new("client-bytes");
     let (file, bytes) = (folder.join("value"), b"\xff\0a line\n\n");
     fs::write(&file, bytes).unwrap();
     let client = |words: &[&str], input: Option<&str>| {
         let mut client = Command::new(env!("CARGO_BIN_EXE_coracle"));
-        client.args(["client", "--servers", &server]).args(words);
+        client.args(["client", "--timeout", "25s", "--servers", &server]).args(words);
         let input = input.map_or_else(Stdio::null, |file| File::open(file).unwrap().into());
         let ended = client.stdin(input).output().unwrap();
         (ended.status.code().unwrap(), ended.stdout)

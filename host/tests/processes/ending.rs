@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::kit::{CORACLE, Cluster, Process, Signal, awaited, eventually, free_ports, run};
+use crate::kit::{CORACLE, Cluster, Process, Signal, awaited, client, eventually, free_ports, run};
 
 /// Elections that take long enough for a handover to be told from them.
 const SLOW: [&str; 5] = ["--heartbeat", "500ms", "--election", "3s..5s", "--log=info"];
@@ -16,7 +16,7 @@ fn a_node_that_nohup_has_started_outlives_a_hang_up() {
     let server = format!("127.0.0.1:{port}");
     let words = [CORACLE, "node", "--no-console", "--id", "1", "--listen", &server, "--log=info"];
     let mut node = Process::start_program("nohup", &words);
-    let add = || run(&["client", "--servers", &server, "add", "1"]).code;
+    let add = || client(&server, &["add", "1"]).code;
     assert_eq!(add(), Some(0));
     node.signal(Signal::HUP);
     assert_eq!(add(), Some(0));
@@ -123,7 +123,7 @@ fn a_node_without_any_input_ends_and_says_what_was_meant() {
 
 #[test]
 fn a_command_that_took_effect_has_another_status_than_a_failure_though_its_answer_is_lost() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let untold = |command: &str| {
         let line = format!("{CORACLE} {command} --servers {} >/dev/full", trio.servers());
         let mut shell = Process::start_program("sh", &["-c", &line]);

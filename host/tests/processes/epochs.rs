@@ -1,7 +1,7 @@
 //! All nodes that store nothing are started again: the next epoch begins empty, and whoever asked the
 //! one before is told.
 
-use crate::kit::{Cluster, Ended, Process, run};
+use crate::kit::{Cluster, Ended, Process, eventually};
 use crate::relay::Relay;
 
 #[test]
@@ -52,10 +52,8 @@ fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
 /// What a client has got for a command that was applied, and of which it was not told.
 fn token_of_add_7(trio: &Cluster) -> String {
     let relay = Relay::start(trio.ports[trio.leader()]);
-    let server = relay.address.to_string();
-    let limited = ["client", "--servers", &server, "--timeout", "700ms", "add", "7"];
-    let ended = run(&limited);
-    assert!(ended.code == Some(3) && relay.kept() > 0, "{ended:?}");
+    let ended = relay.client(&["add", "7"]);
+    assert!(ended.code == Some(3) && eventually(|| relay.kept() > 0), "{ended:?}");
     let (_, token) = ended.errors.split_once(" --retry ").expect("a token");
     token.trim_end().to_owned()
 }

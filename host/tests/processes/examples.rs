@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::kit::{Folder, Process, Scratch, eventually, free_port, free_ports};
+use crate::kit::{Folder, Process, Scratch, eventually, free_port, free_ports, free_range};
 
 /// Ports of the examples; the test takes others, which are free.
 const PORTS: [&str; 6] = ["50051", "50052", "50053", "50059", "8004", "8005"];
@@ -189,15 +188,6 @@ const END: &str = "the-command-has-ended";
 /// How a page says that a command has begun before the next line, and runs until `wait`.
 const IN_THE_BACKGROUND: &str = " -- sleep 3 & sleep 1";
 
-/// Consecutive ports that are free, of those that the system gives to nobody by itself.
-fn free_base(count: u16) -> u16 {
-    let from = 20_000 + u16::try_from(std::process::id() % 1000).unwrap() * 10;
-    let is_free = |base: &u16| {
-        (*base..*base + count).all(|port| UdpSocket::bind(("127.0.0.1", port)).is_ok())
-    };
-    (from..32_000).find(is_free).expect("free ports")
-}
-
 /// The text with the ports of this run in place of these.
 pub fn with_ports(text: &str, names: &[&str], ports: impl Iterator<Item = u16>) -> String {
     // First to names that are in no text, lest one port is taken for another.
@@ -277,7 +267,7 @@ fn the_three_durable_nodes_of_the_page_for_operators_serve_as_shown() {
 
 #[test]
 fn every_command_of_the_examples_prints_what_is_shown() {
-    let base = free_base(6);
+    let base = free_range(6);
     let nodes = Scratch::new("examples", "");
     let page = with_ports(&page("use/nodes.md"), &PORTS, base..);
     let steps = steps(&page.replace("nodes.txt", nodes.path()));

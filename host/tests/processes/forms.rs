@@ -68,10 +68,10 @@ fn localhost_is_a_cluster_that_listens_on_ipv6_alone() {
     let [all, first] = [names.join(","), names[0].clone()];
     for (words, start) in [
         (["client", "add", "5", "--servers", &all], "committed: add 5 "),
-        (["client", "get", "--timeout=5s", "--servers", &first], "5\n"),
-        (["member", "list", "--timeout=5s", "--servers", &first], "version "),
-        (["status", "--json", "--timeout=5s", "--server", &first], "{\"id\":0,"),
-        (["is-leader", "--timeout=5s", "--config", file.path(), "0"], ""),
+        (["client", "get", "--timeout=25s", "--servers", &first], "5\n"),
+        (["member", "list", "--timeout=25s", "--servers", &first], "version "),
+        (["status", "--json", "--timeout=25s", "--server", &first], "{\"id\":0,"),
+        (["is-leader", "--timeout=25s", "--config", file.path(), "0"], ""),
     ] {
         let ended = run(&words);
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{words:?}");

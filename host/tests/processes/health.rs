@@ -37,7 +37,7 @@ fn the_exit_status_follows_the_members_as_they_die() {
 
 #[test]
 fn it_names_the_holder_of_a_lock_and_its_standby() {
-    let (trio, folder) = (Cluster::trio(&[]), Folder::new("health-locks"));
+    let (trio, folder) = (Cluster::steady(&[]), Folder::new("health-locks"));
     let servers = trio.servers();
     let hold = |who| {
         let directory = format!("{}/{who}", folder.path());
@@ -60,7 +60,7 @@ fn it_names_the_holder_of_a_lock_and_its_standby() {
 
 #[test]
 fn a_full_store_shows_in_health_and_in_status() {
-    let trio = Cluster::trio(&["--store-keys", "10"]);
+    let trio = Cluster::steady(&["--store-keys", "10"]);
     let set = |number: u32| trio.done(&["set", "--if-absent", &format!("key-{number}"), "v"]);
     (1..=9).for_each(|number| drop(set(number)));
     await_health(&trio.servers(), 1, "\nWARNING: the store is 90 % full, counting keys\n");

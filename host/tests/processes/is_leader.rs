@@ -1,6 +1,6 @@
 //! `coracle is-leader` against real nodes.
 
-use crate::kit::{Process, Scratch, eventually, free_ports, run};
+use crate::kit::{Process, Scratch, awaited, eventually, free_ports, run};
 
 #[test]
 fn one_node_of_a_file_leads_and_the_others_do_not() {
@@ -16,8 +16,8 @@ fn one_node_of_a_file_leads_and_the_others_do_not() {
         said.iter().filter(|said| *said == "True\n").count() == 1
             && said.iter().filter(|said| *said == "False\n").count() == 2
     };
-    assert!(eventually(|| has_one(&leads())), "{:?}", leads());
-    let leader = leads().iter().position(|said| said == "True\n").unwrap();
+    let said = awaited(|| Some(leads()).filter(has_one)).unwrap_or_else(|| panic!("{:?}", leads()));
+    let leader = said.iter().position(|said| said == "True\n").unwrap();
     nodes[leader].kill();
     let moved = eventually(|| (0..3).any(|at| at != leader && ask(numbers[at]).output == "True\n"));
     assert!(moved);

@@ -45,7 +45,7 @@ fn without_a_console_a_node_outlives_its_input_prints_nothing_and_hands_over_at_
 
 #[test]
 fn a_follower_that_a_signal_ends_changes_nothing() {
-    let mut trio = Cluster::trio(&["--log=info"]);
+    let mut trio = Cluster::steady(&["--log=info"]);
     let leader = trio.leader();
     let place = (leader + 1) % 3;
     let before = term(trio.ports[leader]);

@@ -67,7 +67,7 @@ fn the_lines_have_their_form() {
 #[test]
 fn the_first_leader_is_a_candidate_before_it_wins_and_follows_nobody() {
     // No timer expires, and no other node ever leads.
-    let trio = Cluster::trio(&["--log", "info", "--election", "60s..90s"]);
+    let trio = Cluster::steady(&["--log", "info"]);
     let place = trio.leader();
     let (node, port) = (&trio[place], trio.ports[place]);
     expect(node, &format!("Node {port} is ready"));
@@ -83,7 +83,7 @@ fn the_first_leader_is_a_candidate_before_it_wins_and_follows_nobody() {
 #[test]
 fn stored_values_are_logged_at_trace_only() {
     for (level, is_shown) in [("info", false), ("debug", false), ("trace", true)] {
-        let trio = Cluster::trio(&["--log", level]);
+        let trio = Cluster::steady(&["--log", level]);
         trio.done(&["set", "pin", "s3cret"]);
         for node in trio.processes() {
             assert!(eventually(|| {
@@ -99,7 +99,7 @@ fn stored_values_are_logged_at_trace_only() {
 
 #[test]
 fn a_log_is_quiet_unless_it_is_asked_for() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "1"]);
     assert!(trio.processes().all(|node| node.errors().is_empty()));
     let [port, other] = free_ports();

@@ -8,7 +8,7 @@ use crate::kit::{
 
 #[test]
 fn the_members_are_listed_with_the_version_of_their_configuration() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let ended = trio.ask(&["member", "list"]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert!(ended.output.starts_with("version "), "{ended:?}");
@@ -40,7 +40,7 @@ fn a_node_without_a_cluster_lists_no_members_and_says_why() {
 
 #[test]
 fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let before = trio.ask(&["member", "list"]).output;
     let id = trio.ports[0].to_string();
     for (verb, id, why) in [
@@ -62,7 +62,7 @@ fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
 
 #[test]
 fn leadership_goes_to_the_node_that_is_named_and_commands_stay() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
     for _ in 0..2 {
         let next = trio.ports[(trio.leader() + 1) % 3];
@@ -78,7 +78,7 @@ fn leadership_goes_to_the_node_that_is_named_and_commands_stay() {
 
 #[test]
 fn leadership_is_not_handed_to_the_leader_or_to_a_stranger() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let leader = trio.ports[trio.leader()];
     for (id, why) in [(leader, format!("node {leader} leads already")), (7, NO_MEMBER.to_owned())] {
         let ended = trio.ask(&["transfer", "--to", &id.to_string()]);
@@ -105,7 +105,7 @@ fn where_nobody_answers_a_change_that_was_sent_has_an_unknown_outcome() {
 
 #[test]
 fn a_learner_joins_by_any_member_gets_the_log_and_ends_when_it_is_removed() {
-    let trio = Cluster::trio(&["--log=info"]);
+    let trio = Cluster::steady(&["--log=info"]);
     trio.done(&["add", "5"]);
     let [port] = free_ports();
     let listen = format!("127.0.0.1:{port}");
@@ -142,7 +142,7 @@ fn a_learner_joins_by_any_member_gets_the_log_and_ends_when_it_is_removed() {
 
 #[test]
 fn a_node_of_a_file_joins_the_members_that_it_is_told_of() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
     let [port, nowhere] = free_ports();
     // The file may name nodes that there are no more.
@@ -178,7 +178,7 @@ fn a_learner_behind_a_wildcard_joins_over_ipv6_with_and_without_an_address_to_ad
     });
     let servers = [0, 1, 2].map(address).join(",");
     let client = |words: &[&str]| {
-        let ended = run(&[&["client", "--servers", &servers], words].concat());
+        let ended = crate::kit::client(&servers, words);
         assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
         ended.output
     };

@@ -77,7 +77,8 @@ fn a_node_that_waits_is_added_as_a_voter_or_as_a_learner() {
         (cluster.server(5), 1, "error: no server answered within 0.5 s "),
         ("0.0.0.0:7".to_owned(), 1, "error: other nodes cannot reach 0.0.0.0:7"),
     ] {
-        let ended = cluster.ask(&["member", "add", &address, "--timeout", "500ms"]);
+        let timeout = if address == cluster.server(5) { "500ms" } else { "25s" };
+        let ended = cluster.ask(&["member", "add", &address, "--timeout", timeout]);
         assert_eq!((ended.code, ended.output.as_str()), (Some(status), ""), "{ended:?}");
         assert!(ended.errors.starts_with(why), "{ended:?}");
         assert!(ended.errors.ends_with("; nothing happened\n"), "{ended:?}");
@@ -162,7 +163,7 @@ fn a_replacement_that_cannot_go_on_says_what_was_done_and_goes_on_when_it_is_ask
 
 #[test]
 fn where_nothing_is_stored_a_node_is_added_as_a_learner_only_and_replaces_no_voter() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let [port] = free_ports();
     let own = format!("127.0.0.1:{port}");
     let newcomer =

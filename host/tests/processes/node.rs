@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Process, Signal, free_ports};
+use crate::kit::{Process, Signal, free_port, free_ports, loopback};
 use num_bigint::BigInt;
 
 const PROMPT: &str = "* Enter a command: ";
@@ -200,7 +200,7 @@ fn three_nodes_are_ready_well_within_two_seconds() {
 
 #[test]
 fn a_port_that_stays_in_use_is_an_error() {
-    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let taken = UdpSocket::bind(loopback(free_port())).unwrap();
     let port = taken.local_addr().unwrap().port();
     let [other] = free_ports();
     let mut node = node(&[port, other], 0, "0");
@@ -213,7 +213,7 @@ fn a_port_that_stays_in_use_is_an_error() {
 
 #[test]
 fn a_port_that_becomes_free_is_taken() {
-    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let taken = UdpSocket::bind(loopback(free_port())).unwrap();
     let port = taken.local_addr().unwrap().port();
     let [other] = free_ports();
     let mut node = node(&[port, other], 0, "3");

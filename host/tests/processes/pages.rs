@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::examples::{page, pages_in, run as run_steps, shape, steps, with_ports};
 use crate::kit::{
-    CORACLE, Cluster, Ended, Folder, Process, Signal, eventually, free_port, free_ports, run,
+    CORACLE, Cluster, Ended, Folder, Process, Signal, base_port, eventually, free_ports, run,
 };
 
 /// The pages with commands, all of which some test runs.
@@ -183,7 +183,7 @@ fn a_cluster_starts_by_the_line_of_the_pages_and_says_what_is_shown() {
     assert_eq!([install.command, test.command], ["cargo install --path host", "cargo test"]);
     assert_eq!(start.command, of_readme.command);
     let words = start.command.strip_prefix("cargo run --no-default-features -- ").unwrap();
-    let base = free_port().to_string();
+    let base = base_port();
     let mut cluster = Process::start(&[words, "--base-port", &base]);
     for line in &start.printed {
         // The program names itself as it was called.
@@ -309,7 +309,7 @@ fn nodes_that_store_nothing_get_directories_one_after_the_other() {
 fn a_cluster_is_backed_up_and_restored_by_the_steps_of_the_page() {
     let [backup, inspect, restore, node, _, _, _, _] = commands("operate/recovery.md");
     let machines = Machines::new("backup-page");
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
     let file = machines.folder.join("store.backup");
     let [backup, inspect, restore, node] = [backup, inspect, restore, node].map(|it| {
@@ -437,7 +437,7 @@ fn snapshots_on_their_way_are_measured_by_the_commands_of_their_page() {
     let both: [Shown; 2] = commands("figures.md#snapshot-transfer");
     for shown in &both {
         // A debug build is slow enough to lose its leader by a shorter timeout.
-        let smaller = [("--snapshot 5", "--snapshot 2"), ("--seconds 5", "--seconds 1")];
+        let smaller = [("--snapshot 5", "--snapshot 1"), ("--seconds 5", "--seconds 1")];
         measure(shown, &[&smaller[..], &[("1s..2s", "20s..30s")]].concat());
     }
 }

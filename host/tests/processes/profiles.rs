@@ -1,9 +1,9 @@
 //! `--profile`: timeouts for a kind of links.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::kit::{Cluster, run, status_of};
+use crate::kit::{Cluster, client, run, status_of};
 
 fn heartbeats(port: u16) -> u64 {
     let status = status_of(port);
@@ -14,18 +14,19 @@ fn heartbeats(port: u16) -> u64 {
 fn a_quiet_cluster_sends_little_and_answers_at_once() {
     let trio = Cluster::trio(&["--profile", "quiet"]);
     let leader = trio.ports[trio.leader()];
+    let start = Instant::now();
     let before = heartbeats(leader);
     sleep(Duration::from_secs(4));
     let sent = heartbeats(leader) - before;
-    assert!((1..=2).contains(&sent), "{sent} heartbeats in 4 s");
+    let seconds = start.elapsed().as_secs();
+    assert!((1..=seconds.div_ceil(2)).contains(&sent), "{sent} heartbeats in {seconds} s");
     // If those to the leader, or those to the followers, waited for a heartbeat, each would see one pass.
     let (to_leader, to_others): (Vec<u16>, _) =
         trio.ports.iter().partition(|port| **port == leader);
     for ports in [to_leader, to_others] {
         let before = heartbeats(leader);
         for port in ports.iter().cycle().take(6) {
-            let ended =
-                run(&["client", "--servers", &format!("127.0.0.1:{port}"), "set", "key", "1"]);
+            let ended = client(&format!("127.0.0.1:{port}"), &["set", "key", "1"]);
             assert_eq!(ended.code, Some(0), "{ended:?}");
         }
         let passed = heartbeats(leader) - before;

@@ -6,10 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
+use coracle_server::{Session, address};
+use coracle_store::Client;
 use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
-use crate::kit::{Cluster, Folder, Process, Scratch, eventually, free_ports, run, status};
+use crate::kit::{
+    Cluster, Folder, PATIENCE, Process, Scratch, client, eventually, free_ports, loopback, run,
+    status,
+};
 
 /// The files of one kind, by name.
 fn kept(folder: &str, ending: &str) -> Vec<PathBuf> {
@@ -40,12 +45,7 @@ fn is_listed(key: &str, list: &str) -> bool {
 
 #[test]
 fn a_node_goes_on_from_every_directory_that_an_earlier_version_has_left() {
-    // Each waits most of the time.
-    thread::scope(|scope| {
-        for table in kept("directories", ".txt") {
-            scope.spawn(move || goes_on_from(&table));
-        }
-    });
+    kept("directories", ".txt").iter().for_each(|table| goes_on_from(table));
 }
 
 fn goes_on_from(table: &Path) {
@@ -72,18 +72,27 @@ fn goes_on_from(table: &Path) {
         let options = options.strip_prefix("node\t").unwrap().split(' ');
         let options: Vec<&str> = options.chain(own).collect();
         let mut node = Process::start(&[&["node"], &options[..]].concat());
-        // All of them start at once, and a client does not wait long where nothing listens.
+        // A client does not wait long where nothing listens.
         let leads = || status(port).is_some_and(|status| status["role"] == "leader");
         assert!(eventually(leads), "{name}: {}", node.errors());
         let ask = |words: &[&str]| {
-            let ended = run(&[&["client", "--servers", &server], words].concat());
+            let ended = client(&server, words);
             assert_eq!(ended.code, Some(0), "{name}: {words:?}: {ended:?}");
             ended.output.trim_end_matches('\n').to_owned()
         };
+        // A process for each key would take most of the suite's time.
+        let mut store = Client::new(Session::new(&[address::server(loopback(port))]).unwrap());
+        store.session().limit(PATIENCE);
         for line in answers.lines() {
             let (key, answer) = line.split_once('\t').unwrap();
-            let words = if key.is_empty() { vec!["get"] } else { vec!["get", key] };
-            assert_eq!(ask(&words), answer, "{name}: {words:?}");
+            let found = if key.is_empty() {
+                ask(&["get"])
+            } else if let Some(value) = store.value(key).unwrap() {
+                format!("{key} = {}", String::from_utf8(value).unwrap())
+            } else {
+                format!("{key} is not set")
+            };
+            assert_eq!(found, answer, "{name}");
         }
         if !keys.is_empty() {
             let list = ask(&["list", "--json"]);
@@ -100,27 +109,33 @@ fn goes_on_from(table: &Path) {
 /// Server 2 lacks a command that the others have confirmed. So the witness must remember that there is one.
 #[test]
 fn a_witness_goes_on_from_every_directory_that_an_earlier_version_has_left() {
-    for archive in kept("witnesses", ".tar.gz") {
-        let name = archive.file_name().unwrap().to_str().unwrap();
-        let folder = unpacked(&archive, name);
-        let ended = run(&["inspect", "--json", &folder.join("3")]);
-        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
-        let sound: Value = serde_json::from_str(&ended.output).unwrap();
-        assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
-
-        let mut cluster = Cluster::of(3).durable().witness().no_console();
-        cluster.folder = folder;
-        let ask = |timeout: &str, key: &str| cluster.client(&["--timeout", timeout, "get", key]);
-        let _witness = cluster.spawn(2, &[]);
-        let mut second = cluster.spawn(1, &[]);
-        let ended = ask("2s", "both");
-        assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
-        second.kill();
-        let _first = cluster.spawn(0, &[]);
-        for (key, value) in [("both", "of them"), ("late", "on one server")] {
-            let ended = ask("20s", key);
-            assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");
+    thread::scope(|scope| {
+        for archive in kept("witnesses", ".tar.gz") {
+            scope.spawn(move || witness_goes_on(&archive));
         }
+    });
+}
+
+fn witness_goes_on(archive: &Path) {
+    let name = archive.file_name().unwrap().to_str().unwrap();
+    let folder = unpacked(archive, name);
+    let ended = run(&["inspect", "--json", &folder.join("3")]);
+    assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{name}: {ended:?}");
+    let sound: Value = serde_json::from_str(&ended.output).unwrap();
+    assert!(sound["witness"] == true && sound["state_repaired"] == false, "{name}: {sound}");
+
+    let mut cluster = Cluster::of(3).durable().witness().no_console();
+    cluster.folder = folder;
+    let ask = |timeout: &str, key: &str| cluster.client(&["--timeout", timeout, "get", key]);
+    let _witness = cluster.spawn(2, &[]);
+    let mut second = cluster.spawn(1, &[]);
+    let ended = ask("2s", "both");
+    assert_eq!(ended.code, Some(1), "{name}: server 2 leads: {ended:?}");
+    second.kill();
+    let _first = cluster.spawn(0, &[]);
+    for (key, value) in [("both", "of them"), ("late", "on one server")] {
+        let ended = ask("20s", key);
+        assert_eq!(ended.output, format!("{key} = {value}\n"), "{name}: {ended:?}");
     }
 }
 

@@ -37,8 +37,7 @@ fn a_live_survivor_takes_the_others_back_once_it_is_recovered() {
     }
     // Nothing happens by itself, however long they wait.
     sleep(A_WHILE);
-    let survivor = trio.status_of(2);
-    assert!(survivor["leader"].is_null(), "{survivor}");
+    let survivor = trio.until(2, "without a leader", |status| status["leader"].is_null());
     assert_eq!(trio.status_of(0)["role"], "blank");
     let server = trio.server(2);
     let ended = run(&["recover", "--server", &server]);

@@ -10,6 +10,8 @@ use coracle::Checksum;
 use coracle::message::{Answer, Message};
 use coracle::wire;
 
+use crate::kit::{Ended, awaited, client};
+
 /// Passes on what a client asks of a node, and its answers, but never that a command was applied.
 pub struct Relay {
     pub address: SocketAddr,
@@ -51,6 +53,16 @@ impl Relay {
         });
         let threads = threads.collect();
         Self { address, kept, is_over, threads }
+    }
+
+    /// Runs a client through the relay until it times out. Tries again if that happens before the
+    /// command was sent.
+    pub fn client(&self, words: &[&str]) -> Ended {
+        let attempt =
+            || client(&self.address.to_string(), &[&["--timeout", "700ms"], words].concat());
+        let kept = self.kept();
+        let was_sent = |ended: &Ended| ended.code != Some(1) || self.kept() > kept;
+        awaited(|| Some(attempt()).filter(was_sent)).expect("the command is sent")
     }
 
     /// How many answers it has kept to itself.

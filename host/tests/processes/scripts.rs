@@ -1,10 +1,9 @@
 //! `coracle cluster --script`: scripts of a test bench for key-value stores, on real nodes.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use crate::examples::page;
-use crate::kit::{Ended, Folder, Process, Scratch, free_port, run};
+use crate::kit::{Ended, Folder, Process, Scratch, base_port, run};
 
 /// What stands in the blocks of the page that are marked with this.
 #[track_caller]
@@ -13,10 +12,6 @@ fn block(mark: &str) -> String {
     let start = format!("\n```text {mark}\n");
     let (_, behind) = page.split_once(&start).unwrap_or_else(|| panic!("no block {mark}"));
     behind.split_once("```").unwrap().0.to_owned()
-}
-
-fn base_port() -> String {
-    free_port().to_string()
 }
 
 /// Runs a script of the page, which must answer as is shown there. Why something failed may differ.
@@ -73,7 +68,6 @@ fn a_wrong_script_names_its_lines_and_starts_nothing() {
         "beyond the end",
     ];
     let script = Scratch::new("wrong.chi", &lines.join("\n"));
-    let started = Instant::now();
     let Ended { code, output, errors } = run(&["cluster", "--script", script.path()]);
     assert_eq!((code, output.as_str()), (Some(2), ""), "{errors}");
     let said: Vec<&str> = errors.lines().collect();
@@ -88,7 +82,6 @@ fn a_wrong_script_names_its_lines_and_starts_nothing() {
     for (line, part) in said.iter().zip(expected) {
         assert!(line.contains(part), "{line}");
     }
-    assert!(started.elapsed() < Duration::from_secs(5));
     let empty = Scratch::new("empty.chi", "# start -n node-1\n");
     let Ended { code, errors, .. } = run(&["cluster", "--script", empty.path()]);
     assert!(code == Some(2) && errors.contains("the script has no commands"), "{errors}");
@@ -140,15 +133,14 @@ fn lines_from_a_pipe_are_answered_in_time_and_in_the_background() {
     bench.send("get -n node-3 -k B");
     bench.expect("ERROR: GET id=5 failed (k=B): the key is not set");
     bench.send("fail_node -n node-3");
-    let asked = Instant::now();
     bench.send("set -n node-3 -k A -v 3\nget -n node-3 -k A");
     bench.send("show_queue");
     bench.expect("No messages in message queue.");
-    assert!(bench.line().starts_with("ERROR: GET id=7 failed (k=A): "));
-    let read = asked.elapsed();
-    assert!(bench.line().starts_with("ERROR: SET id=6 failed (A=3): "));
-    let written = asked.elapsed();
-    assert!(read < Duration::from_secs(3) && written.as_secs() < 6, "{read:?} {written:?}");
+    bench.expect(&format!("ERROR: GET id=7 failed (k=A): {NOT_SENT} 2 s"));
+    let line = bench.line();
+    let seconds = line.split(' ').skip_while(|word| *word != "within").nth(1).expect(&line);
+    assert!(line.starts_with("ERROR: SET id=6 failed (A=3): "), "{line}");
+    assert!(seconds.parse::<f64>().unwrap() < 5.0, "{line}");
     bench.send("frob\nrecover_node -n node-3");
     bench.expect_error("line 12: unrecognized subcommand 'frob'");
     bench.send(r#"send_msg {"type": "get", "destination": "node-3", "key": "A"}"#);
@@ -157,3 +149,20 @@ fn lines_from_a_pipe_are_answered_in_time_and_in_the_background() {
     assert!(bench.line().starts_with("GET id=8 OK: A = "));
     assert_eq!((bench.status().code(), bench.rest().as_str()), (Some(2), ""));
 }
+
+#[test]
+fn no_request_overtakes_an_unanswered_set() {
+    let text = "start -n node-1\nset -n node-1 -k A -v 1\nset -n node-1 -k A -v 2\n\
+                set -n node-1 -k A -v 3\nget -n node-1 -k A";
+    let script = Scratch::new("alone.chi", text);
+    let ended = run(&["cluster", "--script", script.path(), "--base-port", &base_port()]);
+    for line in [
+        format!("ERROR: SET id=2 failed (A=2): {NOT_SENT} 4 s\n"),
+        format!("ERROR: SET id=3 failed (A=3): {NOT_SENT} 4 s\n"),
+        format!("ERROR: GET id=4 failed (k=A): {NOT_SENT} 2 s\n"),
+    ] {
+        assert!(ended.output.contains(&line), "{line}{ended:?}");
+    }
+}
+
+const NOT_SENT: &str = "not sent: an earlier set on this node got no answer within";

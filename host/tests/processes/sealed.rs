@@ -3,10 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
-use crate::kit::{Cluster, Folder, Process, eventually, free_port, run};
+use crate::kit::{Cluster, Folder, Process, base_port, eventually, run};
 
 /// Starts three nodes, each with its key file.
 fn start(cluster: &mut Cluster, files: [Option<&str>; 3]) {
@@ -86,7 +84,8 @@ fn nodes_with_different_keys_name_each_other() {
 
 #[test]
 fn a_key_is_replaced_while_commands_go_on() {
-    let mut all = Cluster::of(3);
+    let mut all = Cluster::of(3).with(&["--log=info"]);
+    let mut sum = 0;
     let old = key(&["new"]);
     let file = all.folder.write("nodes", &old);
     let new = other_than(&file);
@@ -106,13 +105,16 @@ fn a_key_is_replaced_while_commands_go_on() {
         if step == 1 {
             all.folder.write("client", &new);
         }
-        for number in 0..8 {
+        let has_loaded = |node: &Process| node.errors().matches(": the keys are ").count() > step;
+        assert!(eventually(|| {
+            let is_loaded = all.processes().all(has_loaded);
             let ended = all.client(&["--key-file", &client, "add", "1"]);
-            assert_eq!(ended.code, Some(0), "step {step}, command {number}: {ended:?}");
-            thread::sleep(Duration::from_millis(200));
-        }
+            assert_eq!(ended.code, Some(0), "step {step}, command {sum}: {ended:?}");
+            sum += 1;
+            is_loaded && sum >= 8 * (step + 1)
+        }));
     }
-    assert_eq!(all.client(&["--key-file", &client, "get"]).output, "24\n");
+    assert_eq!(all.client(&["--key-file", &client, "get"]).output, format!("{sum}\n"));
     assert_eq!(all.client(&["--key-file", &client, "set", "w", "after"]).code, Some(0));
     assert!(watcher.line().contains("w = after"), "a running client reloads its key");
     let late = all.folder.write("late", &old);
@@ -139,7 +141,7 @@ fn a_local_cluster_makes_a_key_and_says_where_it_is() {
     let folder = Folder::new("sealed-cluster");
     let data = format!("{}/data of mine", folder.path());
     for options in [&["--memory"][..], &["--data-dir", &data], &["--data-dir", &data]] {
-        let base = free_port().to_string();
+        let base = base_port();
         let all = [&["cluster", "--sealed", "--base-port", &base], options].concat();
         let mut cluster = Process::start(&all);
         cluster.line();

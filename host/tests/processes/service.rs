@@ -101,7 +101,7 @@ impl Pair {
 
 #[test]
 fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let pair = Pair::new("service-moves", &trio.servers());
     let hook =
         format!("echo $CORACLE_STATE $CORACLE_REASON >>{}.$CORACLE_MACHINE", pair.path("hook"));
@@ -153,7 +153,7 @@ fn a_service_moves_by_request_for_maintenance_after_crashes_and_at_shutdown() {
 
 #[test]
 fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let pair = Pair::new("service-suspended", &trio.servers());
     let start = |machine: &str| {
         let device = pair.path(&format!("watchdog.{machine}"));
@@ -177,7 +177,7 @@ fn a_suspended_agent_loses_its_command_and_stops_feeding_the_watchdog() {
 
 #[test]
 fn a_failing_check_moves_the_service_unless_that_is_in_maintenance() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let pair = Pair::new("service-check", &trio.servers());
     let (listener, status) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(AtomicU16::new(200)));

@@ -333,7 +333,7 @@ fn flags_and_the_environment_override_the_file() {
     assert_eq!([&limits["sessions"]["bound"], &limits["pending"]["bound"]], [7, 11]);
 
     // The file's key is not used for another cluster.
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["set", "k", "elsewhere"]);
     assert_eq!(a.done(&["client", "--servers", &trio.servers(), "--raw", "get", "k"]), "elsewhere");
     let variables = [("CORACLE_CONFIG", path.as_str()), ("CORACLE_SERVERS", &trio.servers())];

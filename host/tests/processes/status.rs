@@ -8,7 +8,7 @@ use crate::kit::{Cluster, Process, eventually, free_ports, run, status, status_o
 
 #[test]
 fn a_leader_knows_how_far_each_follower_is() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     trio.done(&["add", "1"]);
     let leader = trio.ports[trio.leader()];
     let mut seen = Value::Null;
@@ -61,7 +61,7 @@ fn many_peers_are_shown_page_by_page() {
 
 #[test]
 fn tables_are_as_large_as_the_flags_say() {
-    let trio = Cluster::trio(&["--sessions", "2", "--pending", "3"]);
+    let trio = Cluster::steady(&["--sessions", "2", "--pending", "3"]);
     for _client in 0..4 {
         trio.done(&["add", "1"]);
     }
@@ -106,7 +106,7 @@ fn garbage_is_dropped_counted_and_shown() {
 
 #[test]
 fn a_status_is_watched_until_it_is_ended() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let server = trio.server(0);
     let mut watch = Process::start(&["status", "--server", &server, "--json", "--watch", "5ms"]);
     let mut rounds = [0; 3].map(|_| {
@@ -127,7 +127,7 @@ fn a_status_is_watched_until_it_is_ended() {
 
 #[test]
 fn each_command_takes_both_spellings_of_its_servers() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let [server, servers] = [trio.server(0), trio.servers()];
     let [dead] = free_ports();
     let mixed = format!("127.0.0.1:{dead},{server}");

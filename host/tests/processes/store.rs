@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
-use crate::kit::{CORACLE, Cluster, Ended, Folder, Process, Signal, eventually, free_ports, run};
+use crate::kit::{CORACLE, Cluster, Ended, Folder, Process, Signal, eventually, free_ports};
 use crate::relay::Relay;
 
 /// A client that goes on while the test does other things.
@@ -31,7 +31,7 @@ fn every_command_of_the_page_of_the_store_prints_what_is_shown() {
 
 #[test]
 fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     for lock in ["first", "second"] {
         let names: Vec<String> = (0..8).map(|number| format!("client-{number}")).collect();
         let mut clients: Vec<Process> =
@@ -50,7 +50,7 @@ fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
 
 #[test]
 fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let version = |key: &str| shown(&trio, &["get", "--json", key])[0]["version"].to_string();
     trio.done(&["set", "mode", "--on"]);
     // From the first list on there are versions.
@@ -76,7 +76,7 @@ fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
 
 #[test]
 fn several_things_happen_together_or_not_at_all() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let together = |lines: &str| -> Ended {
         let mut client = start(&trio, &["txn"]);
         client.send(lines);
@@ -103,22 +103,22 @@ fn several_things_happen_together_or_not_at_all() {
 
 #[test]
 fn a_key_ends_with_its_time_or_with_its_lease_and_not_before() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let is_set = |key: &str| trio.client(&["get", "--raw", key]).code == Some(0);
     let begun = Instant::now();
     trio.done(&["set", "--ttl", "1500ms", "brief", "1"]);
-    let lease = trio.done(&["lease", "grant", "3s"]);
-    trio.done(&["set", "--lease", &lease, "held", "1"]);
     assert!(eventually(|| !is_set("brief")));
     assert!(begun.elapsed() >= Duration::from_millis(1500), "{:?}", begun.elapsed());
+    let lease = trio.done(&["lease", "grant", "3s"]);
+    trio.done(&["set", "--lease", &lease, "held", "1"]);
     // Longer than the span of the lease.
     let kept = trio.client(&["lease", "keep-alive", &lease, "--", "sh", "-c", "sleep 3.5; exit 7"]);
     assert_eq!((kept.code, kept.errors.as_str()), (Some(7), ""));
     assert!(begun.elapsed() >= Duration::from_secs(5));
     assert!(!is_set("held"), "the lease has ended with the command");
 
-    let lease = trio.done(&["lease", "grant", "3s"]);
     let begun = Instant::now();
+    let lease = trio.done(&["lease", "grant", "3s"]);
     trio.done(&["set", "--lease", &lease, "left", "1"]);
     assert!(eventually(|| !is_set("left")));
     assert!(begun.elapsed() >= Duration::from_millis(2900), "{:?}", begun.elapsed());
@@ -127,7 +127,7 @@ fn a_key_ends_with_its_time_or_with_its_lease_and_not_before() {
 
 #[test]
 fn a_command_ends_with_the_lease_that_it_counts_on() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let lease = trio.done(&["lease", "grant", "5s"]);
     let script = "trap 'echo stopped; exit 0' TERM; echo begun; while :; do sleep 0.05; done";
     let mut kept = start(&trio, &["lease", "keep-alive", &lease, "--", "sh", "-c", script]);
@@ -174,7 +174,7 @@ fn a_watcher_sees_each_change_once_though_a_node_dies() {
 
 #[test]
 fn a_command_is_run_for_each_change_one_after_the_other() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let from = shown(&trio, &["set", "--json", "--if-absent", "a", "x y"])[0]["index"].to_string();
     trio.done(&["set", "--ttl", "100ms", "a", "2"]);
     let exec =
@@ -193,7 +193,7 @@ fn a_command_is_run_for_each_change_one_after_the_other() {
 
 #[test]
 fn a_mebibyte_comes_back_byte_for_byte() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let folder = Folder::new("mebibyte");
     let file = folder.join("value");
     let value: Vec<u8> =
@@ -201,7 +201,7 @@ fn a_mebibyte_comes_back_byte_for_byte() {
     fs::write(&file, &value).unwrap();
     trio.done(&["set", "--file", &file, "large"]);
     let read = Command::new(CORACLE)
-        .args(["client", "--servers", &trio.servers(), "get", "--raw", "large"])
+        .args(["client", "--timeout", "25s", "--servers", &trio.servers(), "get", "--raw", "large"])
         .stdin(Stdio::null())
         .output()
         .unwrap();
@@ -214,7 +214,7 @@ fn a_mebibyte_comes_back_byte_for_byte() {
 
 #[test]
 fn keys_are_listed_in_order_and_page_by_page() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     for number in 0..40 {
         trio.done(&["set", &format!("k{number:02}"), &"v".repeat(number)]);
     }
@@ -231,7 +231,7 @@ fn keys_are_listed_in_order_and_page_by_page() {
 
 #[test]
 fn a_full_store_takes_no_further_key_until_one_is_deleted() {
-    let trio = Cluster::trio(&["--store-keys", "2"]);
+    let trio = Cluster::steady(&["--store-keys", "2"]);
     trio.done(&["set", "--if-absent", "a", "1"]);
     // The leader has the cluster agree on its limit a moment after that has versions.
     let mut number = 0;
@@ -250,7 +250,7 @@ fn a_full_store_takes_no_further_key_until_one_is_deleted() {
 
 #[test]
 fn every_status_means_one_thing() {
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let status = |words: &[&str]| trio.client(words).code.unwrap();
     assert_eq!(status(&["set", "a", "1"]), 0);
     assert_eq!(status(&["set", "--lease", "1", "a", "1"]), 1);
@@ -260,9 +260,7 @@ fn every_status_means_one_thing() {
     assert_eq!(status(&["set", "--if-absent", "a", "1"]), 5);
     assert_eq!(status(&["watch", "--from", "1"]), 6);
     let relay = Relay::start(trio.ports[trio.leader()]);
-    let server = relay.address.to_string();
-    let limited = ["client", "--servers", &server, "--timeout", "700ms"];
-    let unknown = run(&[&limited[..], &["set", "--if-absent", "once", "1"]].concat());
+    let unknown = relay.client(&["set", "--if-absent", "once", "1"]);
     assert_eq!(unknown.code, Some(3), "{unknown:?}");
     let token = unknown.errors.trim_end().rsplit(' ').next().unwrap();
     for _again in 0..2 {

@@ -89,7 +89,7 @@ fn a_mounted_secret_needs_an_option_that_the_refusal_and_the_image_name() {
 #[test]
 fn no_message_passes_on_a_terminal_escape() {
     const TEXT: &str = "a\u{1b}[2J\u{9b}2J\u{7}\rz";
-    let trio = Cluster::trio(&[]);
+    let trio = Cluster::steady(&[]);
     let folder = Folder::new("escapes");
     let (path, servers) = (format!("{}/{TEXT}", folder.path()), trio.servers());
     let address = format!("{}:x", TEXT.replace('\r', ""));

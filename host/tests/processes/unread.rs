@@ -5,7 +5,7 @@ use std::thread;
 
 use rustix::io::ioctl_fionbio;
 
-use crate::kit::{Process, Signal, eventually, free_port, free_ports, run};
+use crate::kit::{Process, Signal, base_port, client, eventually, free_ports};
 
 /// A pipe with room for nothing, and how many bytes it holds.
 pub fn full_pipe() -> (PipeReader, PipeWriter, usize) {
@@ -33,7 +33,7 @@ fn node(errors: PipeWriter) -> (Process, String) {
 }
 
 fn add_one(server: &str) {
-    let ended = run(&["client", "--servers", server, "add", "1"]);
+    let ended = client(server, &["add", "1"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
@@ -78,7 +78,7 @@ fn a_node_that_cannot_go_on_ends_though_nobody_reads_why() {
 #[test]
 fn a_cluster_whose_log_nobody_reads_answers_and_ends() {
     let (_reader, writer, _) = full_pipe();
-    let base = free_port().to_string();
+    let base = base_port();
     let arguments = ["cluster", "--base-port", &base, "--log", "info"];
     let mut cluster = Process::start_with_errors(&arguments, writer);
     assert!(eventually(|| cluster.line().starts_with("ready: ")));

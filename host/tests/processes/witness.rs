@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
 use crate::kit::{
-    Cluster, Folder, Process, awaited, client, eventually, free_port, free_ports, run,
+    Cluster, Folder, Process, awaited, base_port, client, eventually, free_ports, run,
 };
 
 impl Cluster {
@@ -183,7 +183,7 @@ fn a_witness_refuses_options_that_are_about_data() {
 
 #[test]
 fn a_local_cluster_has_a_witness_if_it_is_asked_for() {
-    let base = free_port().to_string();
+    let base = base_port();
     let mut cluster = Process::start(&["cluster", "--witness", "--base-port", &base]);
     while !cluster.line().starts_with("ready: node ") {}
     cluster.send("kill 1");

@@ -3,28 +3,24 @@
 mod divided;
 mod first_start;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
 use crate::invariants::Violation;
 use crate::message::Body;
 use crate::mistakes::Mistake;
 use crate::rules::{Role, Rules};
 use crate::world::{Step, World};
 
-/// A small generator (splitmix64): the same seed, the same walk.
+/// A seeded generator: the same seed, the same walk.
 #[derive(Clone, Debug)]
-pub struct Chance(u64);
+pub struct Chance(SplitMix64);
 
 impl Chance {
     /// Begins with a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// One of `0..bound`.
@@ -33,7 +29,7 @@ impl Chance {
     /// If `bound` is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound).expect("a small bound");
-        usize::try_from(self.next() % bound).expect("below a small bound")
+        usize::try_from(self.0.next_u64() % bound).expect("below a small bound")
     }
 }
 

@@ -16,6 +16,7 @@ mod growth;
 mod history;
 mod ledger;
 pub mod model;
+pub mod ports;
 mod relay;
 
 pub use adversary::Adversary;

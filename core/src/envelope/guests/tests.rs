@@ -21,11 +21,8 @@ fn salt(name: u8) -> Salt {
 fn clients_come_move_and_go_as_in_a_list() {
     let mut table = Guests::<u8, ROOM>::new();
     let mut list: List<(u8, Option<u8>, Ticks)> = List::new();
-    let mut dice = 1_u64;
-    let mut draw = |below: u8| {
-        dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        u8::try_from((dice >> 33) % u64::from(below)).unwrap()
-    };
+    let mut dice = crate::dice::Dice(1);
+    let mut draw = |below: u8| u8::try_from(dice.below(below.into())).unwrap();
     let mut was_full = false;
     for now in (0..3000).map(Ticks) {
         let (name, address) = (draw(SALTS), draw(ADDRESSES));

@@ -16,7 +16,6 @@ use tokio::net::TcpStream;
 use tokio::select;
 use tokio::time::timeout;
 
-use super::GRACE_PERIOD;
 use super::frontend::Frontend;
 use super::protocol::Peer;
 use super::settings::MAX_HEAD_BYTES;
@@ -51,7 +50,7 @@ async fn exchange(stream: TcpStream, slot: &Arc<Slot>, frontend: &Arc<Frontend>)
         result = &mut connection => result,
         () = frontend.ended() => {
             Pin::new(&mut connection).graceful_shutdown();
-            let moment = if slot.is_answering() { GRACE_PERIOD } else { BRIEF_LINGER };
+            let moment = if slot.is_answering() { frontend.limits.shutdown } else { BRIEF_LINGER };
             timeout(moment, &mut connection).await.unwrap_or(Ok(()))
         }
     };

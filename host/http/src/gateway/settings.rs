@@ -100,6 +100,8 @@ pub struct Limits {
     pub stall: Duration,
     /// The interval between checks for changed files.
     pub reload: Duration,
+    /// For requests in progress during shutdown.
+    pub shutdown: Duration,
 }
 
 impl Default for Limits {
@@ -111,6 +113,7 @@ impl Default for Limits {
             answer: Duration::from_secs(30),
             stall: Duration::from_secs(2),
             reload: Duration::from_secs(1),
+            shutdown: Duration::from_secs(1),
         }
     }
 }

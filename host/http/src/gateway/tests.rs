@@ -6,6 +6,7 @@ mod certificate;
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -23,6 +24,7 @@ const SHORT: Limits = Limits {
     answer: Duration::from_millis(300),
     stall: Duration::from_millis(50),
     reload: Duration::from_millis(10),
+    shutdown: Duration::from_secs(1),
 };
 const PATIENT: Limits = Limits {
     head: Duration::from_secs(60),
@@ -31,6 +33,7 @@ const PATIENT: Limits = Limits {
     answer: Duration::from_secs(60),
     stall: Duration::from_secs(60),
     reload: Duration::from_millis(10),
+    shutdown: Duration::from_secs(1),
 };
 
 fn local() -> Settings {
@@ -38,13 +41,8 @@ fn local() -> Settings {
 }
 
 fn start(settings: &Settings, limits: Limits) -> Gateway {
-    let slow = async || {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        "slow"
-    };
     let routes = Router::new()
         .route("/", get(async || "page"))
-        .route("/slow", get(slow))
         .route("/long", get(async || Body::from(vec![b'x'; LONG])))
         .route("/length", put(async |body: String| body.len().to_string()));
     Gateway::serve(settings, limits, routes.into()).unwrap()
@@ -176,15 +174,29 @@ fn a_client_that_does_not_take_its_answer_is_closed() {
 
 #[test]
 fn a_request_under_way_is_answered_before_the_end_and_no_other_one_is_waited_for() {
-    let gateway = start(&local(), PATIENT);
-    let (mut asking, idle) = (connect(gateway.address()), connect(gateway.address()));
-    asking.write_all(b"GET /slow HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-    std::thread::sleep(Duration::from_millis(50));
-    let start = Instant::now();
-    drop(gateway);
-    assert!(start.elapsed() < Duration::from_millis(900), "{:?}", start.elapsed());
-    expect(&rest(&mut asking), "200", "slow");
-    drop(idle);
+    let (enter, entered) = std::sync::mpsc::channel();
+    let release = Arc::new(tokio::sync::Notify::new());
+    let released = Arc::clone(&release);
+    let held = async move || {
+        enter.send(()).unwrap();
+        released.notified().await;
+        "done"
+    };
+    let limits = Limits { shutdown: Duration::from_secs(600), ..PATIENT };
+    let routes = Router::new().route("/", get(held));
+    let gateway = Gateway::serve(&local(), limits, routes.into()).unwrap();
+    let (mut idle, mut asking) = (connect(gateway.address()), connect(gateway.address()));
+    asking.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    entered.recv_timeout(PATIENT.head).unwrap();
+    let (end, ended) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        drop(gateway);
+        end.send(())
+    });
+    assert_eq!(rest(&mut idle), "");
+    release.notify_one();
+    expect(&rest(&mut asking), "200", "done");
+    ended.recv_timeout(PATIENT.head / 2).expect("the shutdown waits for neither client to close");
 }
 
 #[test]

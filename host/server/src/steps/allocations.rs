@@ -25,10 +25,8 @@ pub fn store() -> Store {
     Machine::new(vec![0; 4096].into(), vec![Slot::EMPTY; 64].into(), Number::default())
 }
 
-/// Three ports that were free a moment ago.
 pub fn ports() -> [u16; 3] {
-    let sockets: [UdpSocket; 3] = array::from_fn(|_| bind(loopback(0), Duration::ZERO).unwrap());
-    sockets.map(|socket| socket.local_addr().unwrap().port())
+    coracle_udp::ports::free_ports()
 }
 
 /// One of three members on these ports, with its loop.

@@ -1,13 +1,14 @@
 //! The generals, as the readers of `docs/use/exercises.md` use them: the real program, and curl.
 
 use std::io::{BufRead, BufReader, Read};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use coracle_udp::ports::free_range;
 
 fn program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
@@ -85,16 +86,9 @@ impl Drop for General {
     }
 }
 
-/// The first of three ports that are free.
-fn ports(from: u16) -> u16 {
-    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut first = (from..from + 900).step_by(3);
-    first.find(|first| (*first..first + 3).all(is_free)).expect("free ports")
-}
-
-/// The same, without what generals on these ports have stored before.
-fn fresh_ports(from: u16) -> u16 {
-    let first = ports(from);
+/// Returns the first of three free ports, and removes what generals on them have stored before.
+fn fresh_ports() -> u16 {
+    let first = free_range(3);
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("generals-{first}"));
     let _nothing_is_left = std::fs::remove_dir_all(folder);
     first
@@ -102,7 +96,7 @@ fn fresh_ports(from: u16) -> u16 {
 
 #[test]
 fn a_follower_answers_as_the_exercise_says() {
-    let first = ports(21_000);
+    let first = free_range(3);
     let follower = General::start(first, 1, &["-node", "1"]);
     follower.prints(&format!("node=1 state= FOLLOWER: Start on port {} ...", first + 1));
     assert_eq!(follower.curl(&[], "/heartbeat"), "Node 1\n200");
@@ -121,7 +115,7 @@ fn a_follower_answers_as_the_exercise_says() {
 
 #[test]
 fn a_leader_that_is_told_to_follow_stops() {
-    let first = ports(22_000);
+    let first = free_range(3);
     let leader = General::start(first, 0, &["--node=0", "--attack-after", "1"]);
     let start = format!("node=0 state=   LEADER: Start on port {first} ...");
     assert_eq!(leader.prints(&start), [""; 0]);
@@ -138,7 +132,7 @@ fn a_leader_that_is_told_to_follow_stops() {
 
 #[test]
 fn two_generals_elect_a_leader_and_agree() {
-    let first = ports(23_000);
+    let first = free_range(3);
     let one = General::start(first, 1, &["--node", "1"]);
     let two = General::start(first, 2, &["--node", "2"]);
     let before = one.prints("node=1 state=CANDIDATE: Vote won");
@@ -162,7 +156,7 @@ fn two_generals_elect_a_leader_and_agree() {
 
 #[test]
 fn two_generals_agree_by_raft_and_no_heartbeat_from_outside_stops_a_leader() {
-    let first = fresh_ports(24_000);
+    let first = fresh_ports();
     let zero = General::start(first, 0, &["--node", "0", "--raft"]);
     let one = General::start(first, 1, &["--node", "1", "--raft"]);
     zero.prints("node=0 state=   LEADER: Node switches to state LEADER in term 1");
@@ -178,7 +172,7 @@ fn two_generals_agree_by_raft_and_no_heartbeat_from_outside_stops_a_leader() {
 
 #[test]
 fn a_raft_leader_attacks_by_itself_and_an_attack_that_failed_never_happens() {
-    let first = fresh_ports(26_000);
+    let first = fresh_ports();
     let start = |node: u16| {
         let number = node.to_string();
         General::start(first, node, &["--node", &number, "--raft", "--attack-after", "1"])
@@ -199,7 +193,7 @@ fn a_raft_leader_attacks_by_itself_and_an_attack_that_failed_never_happens() {
 
 #[test]
 fn help_shows_the_options() {
-    let general = General::start(ports(27_000), 0, &["--help"]);
+    let general = General::start(free_range(3), 0, &["--help"]);
     general.prints("usage: --node 0|1|2 [--attack-after SECONDS] [--raft]");
     assert_eq!(general.end(), (Some(0), String::new()));
 }
@@ -212,7 +206,7 @@ fn a_wrong_option_is_told() {
         (&["--node"], "--node needs a value\n"),
         (&["--knot", "1"], "unknown option '--knot'\n"),
     ] {
-        let (status, errors) = General::start(ports(25_000), 0, arguments).end();
+        let (status, errors) = General::start(free_range(3), 0, arguments).end();
         assert_eq!(status, Some(1), "{errors}");
         assert!(errors.starts_with(why), "{errors}");
     }

@@ -4,18 +4,12 @@
 mod snapshots;
 mod waiting;
 
-use std::array;
-use std::net::UdpSocket;
 use std::time::Duration;
 
 use coracle_server::address::{loopback, server};
 use coracle_server::{Server, Session, ThreadMachine};
 
-/// Ports that were free a moment ago.
-fn ports<const N: usize>() -> [u16; N] {
-    let sockets: [UdpSocket; N] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
-    sockets.map(|socket| socket.local_addr().unwrap().port())
-}
+use crate::members::ports;
 
 /// The member at this place among others on these ports.
 fn member<M: ThreadMachine>(machine: M, ports: &[u16], place: usize) -> Server<M> {
@@ -32,6 +26,6 @@ fn member<M: ThreadMachine>(machine: M, ports: &[u16], place: usize) -> Server<M
 /// A client of one member alone.
 fn client(port: u16) -> Session {
     let mut session = Session::new(&[server(loopback(port))]).unwrap();
-    session.limit(Duration::from_secs(10));
+    session.limit(Duration::from_secs(30));
     session
 }

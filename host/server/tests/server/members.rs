@@ -3,6 +3,7 @@
 use std::array;
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::mpsc::channel;
 use std::thread;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use coracle::{BadSnapshot, Change, Full, NodeId, Part, Sink, Source, StateMachine};
 use coracle_server::address::{encode, loopback, server};
 use coracle_server::{End, Failure, Handle, Server, Session, snapshot};
+pub use coracle_udp::ports::free_ports as ports;
 use serde::{Deserialize, Serialize};
 
 /// A set of numbers, and how many were added.
@@ -53,12 +55,6 @@ impl StateMachine for Numbers {
     }
 }
 
-/// Ports that were free a moment ago.
-pub fn ports<const N: usize>() -> [u16; N] {
-    let sockets: [UdpSocket; N] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
-    sockets.map(|socket| socket.local_addr().unwrap().port())
-}
-
 fn member(ports: &[u16], place: usize) -> Server<Numbers> {
     let address = |port: &u16| loopback(*port).to_string();
     let id = |place: usize| u32::try_from(place).unwrap() + 1;
@@ -77,8 +73,11 @@ fn trio() -> [Handle<Numbers>; 3] {
 
 /// The place of the leader, once there is one.
 fn leader(members: &[Handle<Numbers>]) -> usize {
-    members[0].command(&Command::Add(0)).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    // Some tests give their members a short timeout.
+    while let Err(failure) = members[0].command(&Command::Add(0)) {
+        assert!(Instant::now() < deadline, "{failure}");
+    }
     loop {
         let place = members.iter().position(|member| member.view().is_ok_and(|view| view.leads()));
         if let Some(place) = place {
@@ -142,14 +141,12 @@ fn an_operation_that_was_begun_calls_a_function_when_it_is_over() {
 #[test]
 fn a_leader_that_is_stopped_hands_over_first() {
     let ports = ports::<3>();
-    // Without a hand-over the next leader would come after six seconds at least.
-    let slow = |place| member(&ports, place).heartbeat(Duration::from_secs(2));
+    // Without a hand-over the next leader would never come.
+    let slow = |place| member(&ports, place).heartbeat(Duration::from_secs(2)).election(NEVER);
     let mut members: Vec<_> = (0..3).map(|place| slow(place).start().unwrap()).collect();
     let stopped = members.remove(leader(&members));
-    let since = Instant::now();
     assert_eq!(stopped.stop().unwrap(), End::Left);
     members[0].command(&Command::Add(1)).unwrap();
-    assert!(since.elapsed() < Duration::from_secs(5), "{:?}", since.elapsed());
 }
 
 #[test]
@@ -266,18 +263,19 @@ fn a_state_machine_that_panics_ends_its_member_and_says_so() {
 #[test]
 fn without_a_majority_operations_fail_in_time_and_say_what_is_known() {
     let ports = ports::<3>();
-    let patient = |place| member(&ports, place).patience(Duration::from_millis(300));
+    let patient =
+        |place| member(&ports, place).patience(Duration::from_millis(300)).election(NEVER);
     let mut members: Vec<_> = (0..3).map(|place| patient(place).start().unwrap()).collect();
     let place = leader(&members);
     let kept = members.remove(place);
     members.iter().for_each(Handle::kill);
-    let since = Instant::now();
     let (command, read) = (kept.begin_command(&Command::Add(1)), kept.begin_read(|_| ()));
-    assert!(matches!(command.wait(), Err(Failure::Unknown(_))), "it is in the log");
-    assert!(matches!(read.wait(), Err(Failure::Refused(_))));
-    let late = kept.command(&Command::Add(2)).unwrap_err();
-    assert!(late.to_string().contains("no answer within 0.3 s"), "{late}");
-    assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
+    let (command, read) = (command.wait().unwrap_err(), read.wait().unwrap_err());
+    assert!(matches!(command, Failure::Unknown(_)), "it is in the log");
+    assert!(matches!(read, Failure::Refused(_)));
+    for late in [command, read, kept.command(&Command::Add(2)).unwrap_err()] {
+        assert!(late.to_string().contains("no answer within 0.3 s"), "{late}");
+    }
 }
 
 #[test]
@@ -324,3 +322,6 @@ fn what_does_not_go_together_is_refused_at_the_start() {
     let unanswered = alone().join(loopback(other).to_string(), true);
     assert!(error(unanswered).contains("did not join"));
 }
+
+/// Election timeouts that no test outlasts. A new cluster elects its first leader without one.
+pub const NEVER: RangeInclusive<Duration> = Duration::from_secs(600)..=Duration::from_secs(900);

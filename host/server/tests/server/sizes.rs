@@ -11,6 +11,9 @@ use coracle_server::address::{loopback, server};
 use coracle_server::limits::{COMMAND_BYTES, TRANSFER_BYTES};
 use coracle_server::{Failure, Filter, Handle, Server, Session, Way, decode_token, snapshot};
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
 use crate::members::ports;
 
 /// Records the number of each command, and responds with its text.
@@ -84,11 +87,8 @@ impl Trio {
     /// One datagram in ten is lost, in either direction.
     fn lossy() -> Self {
         Self::new(|place, member| {
-            let mut state = place as u64;
-            member.filter(Loss(move |_, _: &[u8]| {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                (state >> 33).is_multiple_of(10)
-            }))
+            let mut random = SplitMix64::seed_from_u64(place as u64);
+            member.filter(Loss(move |_, _: &[u8]| random.next_u64().is_multiple_of(10)))
         })
     }
 

@@ -15,6 +15,8 @@ use coracle_server::address::loopback;
 use coracle_server::{Filter, Handle, Restore, Server, ThreadMachine, Way};
 use coracle_store::lock::{Stand, Wish};
 use coracle_store::{Backup, Change, Client, Key, Life, STANDARD_CAPACITY, Store};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
 use crate::Over;
 use crate::cluster::client;
@@ -60,12 +62,11 @@ fn alone<M: ThreadMachine>(server: Server<M>) -> (Handle<M>, Client) {
 }
 
 /// Loses a tenth of all datagrams that a member sends, and of those that it receives.
-struct Lossy(u64);
+struct Lossy(SplitMix64);
 
 impl Filter for Lossy {
     fn admits(&mut self, _: Way, _: SocketAddr, _: &[u8], _: Ticks) -> bool {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        !(self.0 >> 33).is_multiple_of(10)
+        !self.0.next_u64().is_multiple_of(10)
     }
 
     fn next_due(&mut self, _: Way, _: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
@@ -88,7 +89,7 @@ fn lossy_cluster() -> (Arc<Vec<Handle<Store>>>, [SocketAddr; 3]) {
         let server = if id == 3 { server.never_lead() } else { server };
         let peers = (1..).zip(addresses).filter(|(other, _)| *other != id);
         let server = peers.fold(server, |server, (id, at)| server.peer(id, at.to_string()));
-        server.filter(Lossy(id.into())).start().unwrap()
+        server.filter(Lossy(SplitMix64::seed_from_u64(id.into()))).start().unwrap()
     };
     (Arc::new((1..).zip(sockets).map(start).collect()), addresses)
 }

@@ -1,12 +1,11 @@
 //! Three members on the loopback interface.
 
-use std::array;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use coracle::message::Message;
 use coracle::{Checksum, Ticks, wire};
@@ -45,8 +44,7 @@ impl Cluster {
     }
 
     fn new(clocks: Option<[fn() -> SystemTime; 3]>, command_bytes: [usize; 3]) -> Self {
-        let sockets: [UdpSocket; 3] = array::from_fn(|_| UdpSocket::bind(loopback(0)).unwrap());
-        let addresses = sockets.map(|socket| socket.local_addr().unwrap());
+        let addresses = coracle_udp::ports::free_ports().map(loopback);
         let mut cluster = Self {
             members: Vec::new(),
             addresses,
@@ -67,6 +65,7 @@ impl Cluster {
             .id(id(place))
             .listen(address(place))
             .heartbeat(Duration::from_millis(20))
+            .election(Duration::from_millis(300)..=Duration::from_millis(500))
             .log(1 << 16, 128)
             .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())
@@ -94,7 +93,14 @@ impl Cluster {
 
     pub fn leader(&self) -> usize {
         let leads = |member: &Handle<Store>| member.view().is_ok_and(|view| view.leads());
-        self.members.iter().position(leads).unwrap()
+        let deadline = Instant::now() + Duration::from_secs(30);
+        loop {
+            if let Some(leader) = self.members.iter().position(leads) {
+                return leader;
+            }
+            assert!(Instant::now() < deadline, "no member leads");
+            thread::sleep(Duration::from_millis(5));
+        }
     }
 
     /// All members lose everything, for they store nothing.
@@ -111,7 +117,10 @@ impl Cluster {
 
 pub fn client(addresses: &[SocketAddr]) -> Client {
     let servers: Vec<_> = addresses.iter().copied().map(server).collect();
-    Client::new(Session::new(&servers).unwrap())
+    let mut session = Session::new(&servers).unwrap();
+    // Tests that expect a timeout set their own.
+    session.limit(Duration::from_secs(30));
+    Client::new(session)
 }
 
 struct Mute {

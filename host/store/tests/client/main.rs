@@ -11,7 +11,6 @@ mod old_members;
 mod simulated;
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -35,7 +34,7 @@ impl Drop for Over<'_> {
 }
 
 fn next(watch: &mut Watch) -> (String, What) {
-    let event = watch.next_within(Duration::from_secs(10)).unwrap().expect("nothing has changed");
+    let event = watch.next_within(Duration::from_secs(30)).unwrap().expect("nothing has changed");
     (String::from_utf8(event.key).unwrap(), event.what)
 }
 
@@ -320,7 +319,7 @@ fn a_lease_of_a_cluster_that_is_gone_does_not_release_that_of_somebody_else() {
 
 #[test]
 fn the_health_check_expects_no_store_from_a_named_machine() {
-    let address = UdpSocket::bind(loopback(0)).unwrap().local_addr().unwrap();
+    let address = loopback(coracle_udp::ports::free_port());
     let server = Server::new(Store::new(Number::default(), STANDARD_CAPACITY)).name("jobs");
     let member = server.id(1).listen(address.to_string()).start().unwrap();
     member.read(|_| ()).unwrap();

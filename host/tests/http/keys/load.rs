@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 
 use super::threads;
-use crate::kit::Cluster;
+use crate::kit::{Cluster, STEADY};
 use crate::web::{ask, get};
 
 /// Has each of `clients` threads set a key to values of this length, and read it back.
@@ -27,7 +27,7 @@ fn write_and_read(at: SocketAddr, clients: u8, rounds: u8, bytes: usize) {
 
 #[test]
 fn concurrent_requests_take_no_threads_on_the_leader_or_a_follower() {
-    let nodes = Cluster::of(3).serve();
+    let nodes = Cluster::of(3).with(STEADY).serve();
     for (at, process) in nodes.web.iter().zip(nodes.processes()) {
         let pooled = || threads(process).iter().filter(|name| *name == "http client").count();
         // A slow first election is waited for in a session.

@@ -1,7 +1,7 @@
 //! Where the nodes of a cluster keep themselves.
 
 use super::*;
-use crate::kit::{Folder, Process, Signal, free_port};
+use crate::kit::{Folder, Process, Signal, base_port};
 
 #[test]
 fn nodes_that_are_all_killed_go_on_with_what_was_committed() {
@@ -46,7 +46,7 @@ fn a_temporary_folder_goes_away_with_the_cluster_that_ends() {
     let folder = Folder::new("cluster-temporary");
     let count = || fs::read_dir(folder.path()).unwrap().count();
     for is_interrupted in [false, true] {
-        let base = free_port().to_string();
+        let base = base_port();
         let temporary = [("TMPDIR", folder.path())];
         let mut cluster = Process::start_in(&["cluster", "--base-port", &base], &temporary);
         for start in ["starting ", "from another terminal: ", "ready: node "] {

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::kit::{Process, free_port, free_ports};
+use crate::kit::{Process, base_port, free_range};
 
 /// The ports that the first line names.
 fn ports(line: &str) -> Vec<u16> {
@@ -14,7 +14,7 @@ fn ports(line: &str) -> Vec<u16> {
 
 #[test]
 fn ports_that_are_taken_are_passed_over() {
-    let [base] = free_ports();
+    let base = free_range(3);
     let taken = UdpSocket::bind(("127.0.0.1", base)).unwrap();
     let mut cluster = Process::start(&["cluster", "--base-port", &base.to_string(), "-n", "2"]);
     let ports = ports(&expect_start(&mut cluster, "starting 2 nodes on 127.0.0.1, ports "));
@@ -28,7 +28,7 @@ fn ports_that_are_taken_are_passed_over() {
 
 #[test]
 fn the_line_for_another_terminal_works_there_though_a_node_is_down() {
-    let base = free_port().to_string();
+    let base = base_port();
     let mut cluster = Process::start(&["cluster", "--base-port", &base]);
     expect_start(&mut cluster, "starting 3 nodes ");
     let line = expect_start(&mut cluster, "from another terminal: ");
@@ -44,7 +44,7 @@ fn the_line_for_another_terminal_works_there_though_a_node_is_down() {
 
 #[test]
 fn clusters_that_start_in_the_same_instant_come_to_different_ports() {
-    let base = free_port().to_string();
+    let base = base_port();
     let mut clusters =
         [(); 4].map(|()| Process::start(&["cluster", "-n", "3", "--base-port", &base]));
     let mut taken = Vec::new();
@@ -78,7 +78,7 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 
 #[test]
 fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
-    let base = free_port().to_string();
+    let base = base_port();
     let mut cluster = Process::start(&["cluster", "--base-port", &base]);
     // It is written when all of them listen.
     expect_start(&mut cluster, "starting 3 nodes ");

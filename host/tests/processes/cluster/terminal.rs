@@ -8,7 +8,7 @@ use std::thread;
 
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::kit::{awaited, free_ports};
+use crate::kit::{awaited, base_port};
 
 const INTERRUPT: &str = "\x03";
 const END: &str = "\x04";
@@ -32,9 +32,8 @@ impl Terminal {
         unlockpt(&master).unwrap();
         let name = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
         let slave = || OpenOptions::new().read(true).write(true).open(&name).unwrap();
-        let [base] = free_ports();
         let child = Command::new(env!("CARGO_BIN_EXE_coracle"))
-            .args(["cluster", "--base-port", &base.to_string()])
+            .args(["cluster", "--base-port", &base_port()])
             .env("TERM", "xterm")
             .env_remove("RUST_LOG")
             .stdin(slave())

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
 
-use crate::kit::{Cluster, Ended, awaited, eventually, run};
+use crate::kit::{Cluster, Ended, awaited, client, eventually};
 
 /// A file system in memory; it goes with its guard.
 struct Mount(PathBuf);
@@ -217,7 +217,7 @@ fn up_to_date(nodes: &Cluster) -> Vec<usize> {
 fn check_some(nodes: &Cluster, place: usize, keys: &[String], value: &str, each: usize) {
     let server = nodes.server(place);
     for key in keys.iter().rev().step_by(each) {
-        let ended = run(&["client", "--servers", &server, "get", key]);
+        let ended = client(&server, &["get", key]);
         assert_eq!(ended.output.trim_end(), format!("{key} = {value}"), "{ended:?}");
     }
 }

@@ -56,10 +56,7 @@ fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
     let mut nodes = Cluster::of(3).durable().with(&["--log-entries", "64"]);
     let volume = Volume::new(nodes.data(2));
     nodes.start_all();
-    if nodes.leader() == 2 {
-        let ended = nodes.ask(&["transfer", "--to", "1"]);
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-    }
+    nodes.hand_to(0);
     // It misses more than the others keep in their logs, and its disk hangs before it can catch up.
     nodes[2].signal(Signal::STOP);
     let value = "v".repeat(900);
@@ -71,7 +68,7 @@ fn a_node_whose_disk_hangs_takes_a_snapshot_answers_and_says_what_is_wrong() {
     let taken = |status: &serde_json::Value| status["counters"]["chunks_taken"].as_u64() > Some(3);
     nodes.until(2, "sent a snapshot", taken);
     let own = nodes.server(2);
-    let asked = |words: &[&str]| run(&[&["client", "--servers", &own], words].concat());
+    let asked = |words: &[&str]| crate::kit::client(&own, words);
     let ended = asked(&["set", "through", "3"]);
     assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
     assert_eq!(nodes.done(&["get", "through"]), "through = 3");

@@ -9,7 +9,7 @@ use num_bigint::BigUint;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::kit::{Cluster, SetOnDrop, eventually, run};
+use crate::kit::{Cluster, SetOnDrop, client, eventually, run};
 
 /// What is known of each operation, by its number.
 struct Ledger {
@@ -55,8 +55,8 @@ impl Ledger {
             }
             let words = words(number);
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            let client = ["client", "--servers", &self.servers, "--timeout", "1s"];
-            let ended = run(&[&client[..], &words].concat());
+            let options = ["client", "--servers", &self.servers, "--timeout", "1s"];
+            let ended = run(&[&options[..], &words].concat());
             let outcome = match ended.code {
                 Some(0) => Outcome::Acknowledged,
                 Some(3) => Outcome::Unknown,
@@ -182,7 +182,7 @@ fn check_keys(nodes: &Cluster, place: usize, outcomes: &[(usize, Outcome)]) {
     let id = place + 1;
     let server = nodes.server(place);
     for (number, outcome) in outcomes.iter().filter(|(number, _)| is_key(*number)) {
-        let ended = run(&["client", "--servers", &server, "get", &key(*number)]);
+        let ended = client(&server, &["get", &key(*number)]);
         let said = ended.output.trim_end();
         let is_there = said == format!("{} = {}", key(*number), value(*number));
         let is_missing = said == format!("{} is not set", key(*number));

@@ -11,7 +11,7 @@ use crate::kit::{Cluster, run};
 fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {
     let mut cluster = Cluster::of(3).durable().form();
     let (servers, claims) = (cluster.servers(), cluster.data(3));
-    let client = |words: &[&str]| run(&[&["client", "--servers", &servers], words].concat());
+    let client = |words: &[&str]| crate::kit::client(&servers, words);
     let token = || -> u64 {
         let place = ["hold", "db", "--servers", &servers, "--directory", claims.to_str().unwrap()];
         let held = run(&[&place[..], &["--", "sh", "-c", "echo $CORACLE_TOKEN"]].concat());

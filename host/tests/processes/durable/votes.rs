@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, eventually};
+use crate::kit::{Cluster, STEADY, eventually};
 
 /// Section 5.4.1: a voter refuses a candidate that lacks entries, and its log says so.
 #[test]
@@ -15,13 +15,16 @@ fn a_node_that_lacks_entries_is_refused_a_vote_for_that_reason() {
     nodes.kill_all();
     nodes.start(behind);
     nodes.until(behind, "a candidate", stands(1));
-    nodes.start(voter);
+    // The voter must not win before the other node has asked it.
+    nodes.start_with(voter, STEADY);
     let refused = |line: &str| {
         line.contains(&format!("sent to Node {}: pre-vote refused for term ", behind + 1))
             && line.contains(", since its own log is newer: it ends with ")
     };
     let node = &mut nodes[voter];
     assert!(eventually(|| node.errors().lines().any(refused)), "{}", node.errors());
+    nodes.start_all();
+    nodes[voter].kill();
     nodes.leader();
     assert_eq!(nodes.done(&["get"]), "7", "any leader has it");
 }

@@ -2,18 +2,20 @@
 
 use std::{vec, vec::Vec};
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
 use super::{
     super::{KeyValue, tree::Link},
     Model, Store, check, set_model, snapshot, store,
 };
 
 /// The same numbers in each run.
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-        usize::try_from(self.0 >> 33).unwrap() % limit
+        usize::try_from(self.0.next_u32()).unwrap() % limit
     }
 }
 
@@ -48,7 +50,7 @@ fn height(store: &Store, link: Link) -> u8 {
 /// command moved.
 fn live(slots: usize, bytes: usize) -> usize {
     let (mut store, mut model) = (store(bytes, slots), Model::new());
-    let mut random = Random(7);
+    let mut random = Random(SplitMix64::seed_from_u64(7));
     let (mut most_moved, mut refused) = (0, 0);
     for step in 0..5 * slots {
         let key = u32::try_from(random.below(slots)).unwrap().to_le_bytes();

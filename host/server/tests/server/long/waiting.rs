@@ -12,6 +12,7 @@ use coracle_server::{Failure, Handle, Keyring, Questions, Server, Session};
 use serde::{Deserialize, Serialize};
 
 use super::{client, member, ports};
+use crate::members::NEVER;
 
 /// Counts.
 #[derive(Default)]
@@ -88,7 +89,7 @@ fn waiting(ports: &[u16], place: usize) -> (Server<Counter>, Receiver<usize>) {
 fn trio(ports: [u16; 3]) -> Vec<(Handle<Counter>, Receiver<usize>)> {
     let start = |place| {
         let (server, told) = waiting(&ports, place);
-        (server.start().unwrap(), told)
+        (server.election(NEVER).start().unwrap(), told)
     };
     let members: Vec<_> = (0..3).map(start).collect();
     members[0].0.command(&Command::Add(1)).unwrap();

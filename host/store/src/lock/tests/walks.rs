@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use coracle::Epoch;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
 use super::super::{Ask, Contender, MAX_HOLD, MIN_HOLD, Next, Question, Stand, Trouble};
 use super::cluster::{Cluster, Told};
 use super::{LONG, SPAN};
@@ -34,7 +37,7 @@ struct Walk {
     /// For how long a lock is held without a renewal.
     span: Duration,
     clients: Vec<Client>,
-    random: u64,
+    random: SplitMix64,
     last_token: u64,
     /// How often somebody got the lock.
     held: usize,
@@ -46,7 +49,7 @@ impl Walk {
             cluster: Cluster::new(STANDARD_CAPACITY),
             span,
             clients: Vec::new(),
-            random: seed.wrapping_mul(0x2545_f491_4f6c_dd1d),
+            random: SplitMix64::seed_from_u64(seed),
             last_token: 0,
             held: 0,
         };
@@ -75,10 +78,7 @@ impl Walk {
 
     /// A number below this one.
     fn draw(&mut self, below: u64) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % below
+        self.random.next_u64() % below
     }
 
     fn rate(&mut self) -> f64 {

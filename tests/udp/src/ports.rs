@@ -2,12 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{TcpListener, UdpSocket};
 use std::sync::Mutex;
-
-pub fn loopback(port: u16) -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, port).into()
-}
 
 /// Returns free ports in ascending order.
 pub fn free_ports<const N: usize>() -> [u16; N] {
@@ -19,19 +15,24 @@ pub fn free_ports<const N: usize>() -> [u16; N] {
 /// Returns a port that is free for UDP and TCP, and below the ephemeral range that clients use.
 /// No other test gets it, in this process or another.
 pub fn free_port() -> u16 {
+    free_range(1)
+}
+
+/// Like [`free_port`], for `count` consecutive ports. Returns the first.
+pub fn free_range(count: u16) -> u16 {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    loop {
-        let random = RandomState::new().build_hasher().finish() % u64::from(MOST_PORTS);
-        let port = FIRST_PORT + u16::try_from(random).unwrap();
-        // A port is reserved before it is probed: the probe could make its owner's bind fail.
-        let is_free = GIVEN.lock().unwrap().insert(port)
+    // A port is reserved before it is probed: the probe could make its owner's bind fail.
+    let take = |port| {
+        GIVEN.lock().unwrap().insert(port)
             && reserve(port)
             && UdpSocket::bind(("127.0.0.1", port)).is_ok()
-            && TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if is_free {
-            return port;
-        }
-    }
+            && TcpListener::bind(("127.0.0.1", port)).is_ok()
+    };
+    let mut candidates = (0..MOST_PORTS).map(|_| {
+        let random = RandomState::new().build_hasher().finish() % u64::from(MOST_PORTS - count);
+        FIRST_PORT + u16::try_from(random).unwrap()
+    });
+    candidates.find(|first| (*first..first + count).all(take)).expect("free ports")
 }
 
 /// Reserves a port against other test processes until this one ends, by locking one byte of a shared file.
