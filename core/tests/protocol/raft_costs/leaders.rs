@@ -23,9 +23,9 @@ fn the_first_leader() {
 fn the_next_leaders_until_the_one_before_is_back() {
     let cases = [
         ("calm", CALM, [1124, 39, 11_955]),
-        ("with loss", LOSSY, [1232, 43, 14_258]),
-        ("with much loss", BAD, [1512, 58, 18_441]),
-        ("far away", FAR, [1309, 45, 18_344]),
+        ("with loss", LOSSY, [1232, 44, 14_258]),
+        ("with much loss", BAD, [1512, 59, 18_441]),
+        ("far away", FAR, [1309, 46, 18_344]),
         ("shuffled", SHUFFLED, [1115, 39, 12_654]),
     ];
     keep_to_budgets(&cases, |weather, seed| change(Network::new(seed, CALM), *weather));

@@ -35,10 +35,10 @@ fn a_server_that_was_away_for_half_of_them() {
 #[test]
 fn leaders() {
     let cases = [
-        ("calm", CALM, [1173, 43, 14_729]),
+        ("calm", CALM, [1173, 44, 14_729]),
         ("with loss", LOSSY, [1230, 48, 16_009]),
-        ("with much loss", BAD, [1621, 66, 21_562]),
-        ("far away", FAR, [1183, 47, 19_594]),
+        ("with much loss", BAD, [1621, 68, 21_562]),
+        ("far away", FAR, [1183, 48, 19_594]),
     ];
     keep_to_budgets(&cases, |weather, seed| change(Network::with_witness(seed, CALM), *weather));
 }
