@@ -375,9 +375,6 @@ const FORMING: u64 = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chance::Chance;
-    use crate::dimensions::Choice;
-    use crate::run::{Trace, run_plan};
 
     #[test]
     fn a_run_from_which_nothing_is_left_out_is_the_same_run() {
@@ -387,23 +384,4 @@ mod tests {
             assert_eq!(format!("{plan:?}"), format!("{same:?}"));
         }
     }
-
-    #[test]
-    fn whatever_is_left_out_what_must_hold_of_a_run_holds_of_the_rest() {
-        let mut choice = Choice::default();
-        choice.draw_all();
-        for seed in 0..RUNS {
-            let chance = &mut Chance::new(seed, 0);
-            let often = chance.pick(&[100, 500, 900, 1000]);
-            let plan = Plan::of(seed, &choice);
-            let numbers = 0..plan.parts().len();
-            let omitted = numbers.filter(|_| chance.permille(often)).collect();
-            let redraw = chance.below(3);
-            let outcome = run_plan(plan.without(&omitted, redraw), Trace::Off);
-            assert_eq!(outcome.verdict, Ok(()), "seed {seed} without {omitted:?}, {redraw}");
-        }
-    }
-
-    /// A debug build has little time.
-    const RUNS: u64 = if cfg!(debug_assertions) { 100 } else { 20_000 };
 }

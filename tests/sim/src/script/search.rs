@@ -21,14 +21,19 @@ pub fn scenario(invariant: u8, plan: &Plan) -> Result<String, &'static str> {
 
 fn search(invariant: u8, plan: &Plan) -> Option<String> {
     let drafts = (0..TRIES).filter_map(|number| {
-        let mut draft = Draft::new(plan, Chance::new(number, u64::from(invariant)));
-        let (lines, violation) = draft.play()?;
+        let (lines, violation) = play_random(plan, Chance::new(number, u64::from(invariant)))?;
         (violation.invariant == invariant).then(|| shorten(lines, invariant))
     });
     let lines = drafts.take(ENOUGH).min_by_key(Vec::len)?;
     let ran = Script::parse("found", &(lines.join("\n") + "\n")).ok()?.run();
     let broken = ran.error.map(|error| error.what).unwrap_or_default();
     Some(format!("{}# {broken}\n", ran.text))
+}
+
+/// Plays one random scenario. Returns its lines if it breaks an invariant.
+#[must_use]
+pub fn play_random(plan: &Plan, chance: Chance) -> Option<(Vec<String>, Violation)> {
+    Draft::new(plan, chance).play()
 }
 
 /// Leaves out every line without which it breaks all the same.
@@ -154,21 +159,3 @@ const ENOUGH: usize = 10;
 /// How many scenarios are made up, and how many lines they have at most.
 const TRIES: u64 = 30_000;
 const LINES: usize = 50;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dimensions::Choice;
-
-    #[test]
-    fn scenarios_that_are_made_up_break_nothing_of_a_sound_core() {
-        for number in 0..DRAFTS {
-            let plan = Plan::of(number, &Choice::default());
-            let mut draft = Draft::new(&plan, Chance::new(number, 0));
-            let broken = draft.play();
-            assert!(broken.is_none(), "{broken:?}");
-        }
-    }
-
-    const DRAFTS: u64 = if cfg!(debug_assertions) { 100 } else { 5000 };
-}

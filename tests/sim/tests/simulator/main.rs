@@ -1,6 +1,5 @@
 //! The simulator's integration tests: seeded runs, scenarios and their pictures.
 
-mod corpus;
 mod page;
 mod picture;
 mod runs;

@@ -1,0 +1,5 @@
+//! Hundreds of seeded runs, with debug assertions.
+
+mod corpus;
+mod runs;
+mod shrinking;
