@@ -106,4 +106,19 @@ mod tests {
         }
         assert_eq!(counts.at_wake.load(Ordering::SeqCst), 20);
     }
+
+    #[tokio::test]
+    async fn a_steady_stream_of_requests_does_not_keep_the_member_asleep() {
+        let counts = Arc::<Counts>::default();
+        let inbox = Inbox::new(Arc::clone(&counts).into());
+        let batcher = Batcher::new(&inbox.handle());
+        tokio::spawn(batcher.clone().run());
+        for _ in 0..MAX_YIELDS + 3 {
+            counts.submitted.fetch_add(1, Ordering::SeqCst);
+            drop(batcher.handle().begin_status());
+            yield_now().await;
+        }
+        let batch = counts.at_wake.load(Ordering::SeqCst) as usize;
+        assert!(batch >= MAX_YIELDS, "woken after {batch} requests");
+    }
 }
