@@ -139,14 +139,16 @@ fn the_first_comes_first_and_each_has_a_higher_token() {
     assert_eq!(locks.holds("silent"), Some(1));
 }
 
-/// Writes the time since the machine was started, every ten milliseconds.
-const BEAT: &str = "while :; do read up rest < /proc/uptime; echo $up; sleep 0.01; done";
+/// Writes the time since the machine was started, every ten milliseconds. It must not fork: with
+/// autogroups, Linux gives its session as much processor time as all other tests together.
+const BEAT: &str = "while :; do read up rest < /proc/uptime; echo $up; read -t 0.01; done";
 
 #[test]
 fn a_command_is_gone_in_time_though_hold_is_stopped() {
     let locks = Locks::start("hold-stopped");
     // The one that writes is a child that has left the group of its parent.
-    let script = format!("setsid sh -c '{BEAT}' & trap '' TERM; while :; do sleep 1; done");
+    let script =
+        format!("sleep 1000 | setsid bash -c '{BEAT}' & trap '' TERM; while :; do sleep 1; done");
     let cases: [(&str, &[Signal], &[Signal]); 5] = [
         ("hold is stopped", &[Signal::STOP], &[]),
         ("both are stopped", &[Signal::STOP], &[Signal::STOP]),
@@ -191,9 +193,8 @@ fn a_command_ends_by_itself_when_the_cluster_is_lost() {
     hold.expect("begun");
     assert_eq!(locks.holds("db"), Some(0));
     locks.trio.kill_all();
-    let begun = Instant::now();
+    // It could not say so after the kernel's timer had killed it.
     hold.expect("asked");
-    assert!(begun.elapsed() < Duration::from_millis(2000), "{:?}", begun.elapsed());
     assert_ne!(locks.holds("db"), Some(0));
     hold.expect("cleared");
     assert_eq!(hold.status().code(), Some(2));

@@ -1,7 +1,6 @@
 //! `coracle node` as real processes that are driven on standard input.
 
 use std::net::UdpSocket;
-use std::time::{Duration, Instant};
 
 use crate::kit::{Process, Signal, free_port, free_ports, loopback};
 use num_bigint::BigInt;
@@ -164,10 +163,10 @@ fn a_termination_signal_ends_a_node_at_once_though_a_command_waits() {
         node.line();
     }
     node.send("add 1");
-    let start = Instant::now();
     node.signal(Signal::TERM);
     assert_eq!(node.status().code(), Some(0));
-    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+    let printed = node.rest() + &node.errors();
+    assert!(!printed.contains("no answer within"), "the command timed out first: {printed}");
 }
 
 #[test]
@@ -188,14 +187,6 @@ fn a_command_that_comes_before_the_others_waits_for_them() {
     for other in &mut others {
         assert!(other.is_running());
     }
-}
-
-#[test]
-fn three_nodes_are_ready_well_within_two_seconds() {
-    let mut nodes = three(["0", "0", "0"]);
-    let start = Instant::now();
-    commit(&mut nodes[1], "add 1");
-    assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The examples do what they say. They share their ports, so one runs after the other.
 
+use std::fs::File;
 use std::process::Command;
 
 /// What an example prints.
@@ -12,6 +13,9 @@ fn run(name: &str) -> String {
 
 #[test]
 fn every_example_works() {
+    // Other copies of this suite need the same ports.
+    let turn = File::open(std::env::current_exe().unwrap()).unwrap();
+    turn.lock().unwrap();
     let locks = run("locks");
     assert!(locks.contains("member 1 has the lock: true; its holder is Some(1)"), "{locks}");
     assert!(locks.contains("member 3 has the lock: false; its holder is Some(1)"), "{locks}");

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, Process, Signal};
+use crate::kit::{Cluster, Process, STEADY, Signal};
 
 /// What `strace` makes of the syncs of files of a process; it goes with its guard.
 ///
@@ -65,7 +65,14 @@ fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
 
 #[test]
 fn a_leader_with_a_slow_disk_goes_on_leading_while_it_takes_a_snapshot() {
-    let (mut nodes, leader) = at_work(SHORT_LOG);
+    // A leader hands over if its disk stalls it for four of its own election timeouts. The
+    // followers keep short ones, and so notice any gap in the heartbeats.
+    let (mut nodes, leader) = (Cluster::of(3).durable().with(&["--log-entries", "64"]), 0);
+    nodes.start_with(leader, STEADY);
+    let mut nodes = nodes.with(SHORT_LOG).form();
+    nodes.done(&["add", "5"]);
+    nodes.hand_to(leader);
+    nodes.settle();
     let before = nodes.status_of(leader);
     let Some(mut strace) = slow_down(nodes[leader].id()) else { return };
     let saved = |status: &Value| status["counters"]["snapshots_saved"].as_u64();

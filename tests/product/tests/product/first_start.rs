@@ -53,6 +53,21 @@ fn without_the_option_nodes_wait_for_all() {
 }
 
 #[test]
+fn three_nodes_serve_within_a_second_of_the_last_start() {
+    for has_disk in [false, true] {
+        Sim::test(move |sim| {
+            install(sim, 3, false, &Spec { has_disk, ..Spec::default() });
+            (1..=2).for_each(|id| sim.start(id));
+            sim.sleep(3 * SECOND);
+            let start = sim.now();
+            sim.start(3);
+            set(sim, "key", "first");
+            assert!(sim.now() < start + SECOND, "from {start:?} to {:?}", sim.now());
+        });
+    }
+}
+
+#[test]
 fn latecomers_vote_within_a_second_even_with_slow_heartbeats() {
     Sim::test(|sim| {
         install(sim, 5, true, &Spec { timing: Timing::quiet(Ticks(1_000_000)), ..Spec::default() });
