@@ -1,8 +1,6 @@
 //! Checks that a member's loop allocates nothing for a client's command, with a counting allocator
 //! and three members on the loopback interface.
 
-use std::array;
-use std::net::UdpSocket;
 use std::thread;
 use std::time::Duration;
 
@@ -12,8 +10,6 @@ use coracle_machines::{LIMIT_BYTES, Machine, Number, Slot};
 
 use super::Steps;
 use super::calls::{Clients, cluster};
-use crate::address::loopback;
-use crate::event_loop::bind;
 use crate::keyring::Keyring;
 use crate::roster::Roster;
 use crate::server::Server;
