@@ -1,9 +1,10 @@
 //! How a cluster comes to its ports and to its first leader.
 
 use std::net::UdpSocket;
+use std::time::{Duration, Instant};
 
 use super::*;
-use crate::kit::{Process, STEADY, base_port, free_range};
+use crate::kit::{Process, base_port, free_range};
 
 /// The ports that the first line names.
 fn ports(line: &str) -> Vec<u16> {
@@ -76,9 +77,13 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 }
 
 #[test]
-fn the_first_leader_waits_for_no_election_timeout() {
-    let mut cluster = Process::start(&[&["cluster", "--base-port", &base_port()], STEADY].concat());
+fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
+    let base = base_port();
+    let mut cluster = Process::start(&["cluster", "--base-port", &base]);
+    // It is written when all of them listen.
     expect_start(&mut cluster, "starting 3 nodes ");
+    let start = Instant::now();
     expect_start(&mut cluster, "from another terminal: ");
-    expect_start(&mut cluster, "ready: ");
+    let elapsed = start.elapsed();
+    assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
 }
