@@ -14,7 +14,7 @@ use coracle_server::{Failure, Filter, Handle, Server, Session, Way, decode_token
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
-use crate::members::ports;
+use crate::members::{NEVER, ports};
 
 /// Records the number of each command, and responds with its text.
 #[derive(Default)]
@@ -134,7 +134,8 @@ fn every_size_around_a_datagram_works_through_any_single_member() {
 
 #[test]
 fn more_long_commands_than_the_memory_holds_wait_for_their_turn() {
-    let trio = Trio::new(|_, member| member);
+    // Each election would restart all uploads.
+    let trio = Trio::new(|_, member| member.election(NEVER));
     let clients = u32::try_from(TRANSFER_BYTES >> 20).unwrap() + 8;
     thread::scope(|scope| {
         for client in 0..clients {

@@ -131,12 +131,17 @@ impl Troubles {
             && self.cluster.nodes[one].is_running();
         // It takes some time to be felt. With two of them there would be no majority all that time.
         let is_full = self.all.iter().any(|(trouble, _)| matches!(trouble, Trouble::Full(_)));
+        // A node that cannot even create its directory exits with an error, as it should.
+        let log = self.cluster.nodes[one].errors();
+        let has_directory = log.contains("has an empty directory") || log.contains(" in term ");
         let (trouble, kind) = match kind {
             0..=2 if one != other => (Trouble::Deaf(one, other), 0),
             3 => (Trouble::Alone(one), 1),
             4 | 5 if is_free => (Trouble::Paused(one), 2),
             6 | 7 if is_free => (Trouble::Killed(one), 3),
-            8 | 9 if !is_full && self.disks.are_small => (Trouble::Full(one), FILLED),
+            8 | 9 if !is_full && has_directory && self.disks.are_small => {
+                (Trouble::Full(one), FILLED)
+            }
             _ => return,
         };
         match trouble {
