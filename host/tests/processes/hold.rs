@@ -168,8 +168,10 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
         to_guard.iter().for_each(|it| signal_process(guard, *it));
         to_hold.iter().for_each(|it| first.signal(*it));
     }
+    let begun = Instant::now();
     for (name, to_hold, _, first, second) in &mut pairs {
         let next: f64 = second.line().parse().unwrap();
+        assert!(begun.elapsed() < Duration::from_secs(12), "{name}: {:?}", begun.elapsed());
         if to_hold.contains(&Signal::STOP) {
             first.signal(Signal::CONT);
         }
@@ -193,8 +195,9 @@ fn a_command_ends_by_itself_when_the_cluster_is_lost() {
     hold.expect("begun");
     assert_eq!(locks.holds("db"), Some(0));
     locks.trio.kill_all();
-    // It could not say so after the kernel's timer had killed it.
+    let begun = Instant::now();
     hold.expect("asked");
+    assert!(begun.elapsed() < Duration::from_millis(2000), "{:?}", begun.elapsed());
     assert_ne!(locks.holds("db"), Some(0));
     hold.expect("cleared");
     assert_eq!(hold.status().code(), Some(2));

@@ -144,12 +144,15 @@ fn commands_keep_flowing_when_three_of_ten_datagrams_are_lost() {
     let (mut cluster, _) = cluster(&[]);
     let lost = "each datagram between nodes is lost with a probability of 30%";
     answer(&mut cluster, "loss 30%", lost);
+    let start = Instant::now();
     for _ in 0..100 {
         cluster.send("add 1");
     }
     for _ in 0..100 {
         expect_start(&mut cluster, "committed: add 1 (term ");
     }
+    let elapsed = start.elapsed();
+    assert!(elapsed.as_secs() < 20, "{elapsed:?}");
     answer(&mut cluster, "get", "100");
     table(&mut cluster, 3);
     cluster.expect(lost);
