@@ -16,6 +16,8 @@ pub(super) struct Placement {
     failback: Option<Duration>,
     view: Option<View>,
     first_view_at: Duration,
+    /// After the service's maintenance, the time by which the standbys should be back in line.
+    standbys_due: Duration,
     /// Since when the preferred machine has been in line.
     preferred_since: Option<Duration>,
     /// The last order whose target was seen to get the lock.
@@ -34,6 +36,7 @@ impl Placement {
             failback: definition.failback.map(|delay| delay.0),
             view: None,
             first_view_at: Duration::ZERO,
+            standbys_due: Duration::ZERO,
             preferred_since: None,
             spent_order: None,
             turn: None,
@@ -52,6 +55,11 @@ impl Placement {
     pub(super) fn on_view(&mut self, view: View, now: Duration) {
         if self.view.is_none() {
             self.first_view_at = now;
+        }
+        if view.line.iter().any(|machine| *machine != self.machine) {
+            self.standbys_due = Duration::ZERO;
+        } else if self.is_paused() && self.turn.is_some() && view.reports.len() > 1 {
+            self.standbys_due = now + RETURN_LIMIT;
         }
         let is_there = self.prefer.as_ref().is_some_and(|prefer| view.is_in_line(prefer));
         self.preferred_since = is_there.then(|| self.preferred_since.unwrap_or(now));
@@ -86,7 +94,9 @@ impl Placement {
         // When all machines come up together, the preferred one gets a head start.
         let is_early = self.prefer.is_some() && now < self.first_view_at + HEAD_START;
         let Some(view) = &self.view else { return false };
-        !self.is_in_maintenance() && (!is_early || !view.line.is_empty())
+        // A holder that failed during maintenance would otherwise race them for the next turn.
+        let awaits_standby = self.turn.is_none() && now < self.standbys_due;
+        !self.is_in_maintenance() && !awaits_standby && (!is_early || !view.line.is_empty())
     }
 
     /// Whether a lock that was just granted should be passed on without a start.
@@ -135,3 +145,4 @@ impl Placement {
 }
 
 const HEAD_START: Duration = Duration::from_secs(1);
+const RETURN_LIMIT: Duration = Duration::from_secs(5);

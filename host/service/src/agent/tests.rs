@@ -266,6 +266,29 @@ fn a_service_in_maintenance_is_left_alone_but_still_needs_its_lock() {
 }
 
 #[test]
+fn a_holder_that_failed_during_maintenance_lets_a_standby_queue_first() {
+    let view = |is_paused, machines| {
+        let reports = ["a", "b"].map(|name| (name.into(), Report::default())).into();
+        Event::View(View { is_paused, reports, ..line(machines) })
+    };
+    for is_standby_alive in [true, false] {
+        let mut bench = Bench::running(json!({"restarts": 0}));
+        bench.handle(view(true, &["b"]));
+        bench.handle(view(false, &["b"]));
+        assert_eq!(bench.crash(), [&STOP[..], &[Release]].concat());
+        bench.pass(4999);
+        assert_eq!(bench.settle(), []);
+        match is_standby_alive {
+            true => bench.handle(view(false, &["a"])),
+            false => bench.pass(1),
+        }
+        assert_eq!(bench.settle(), [Queue]);
+        bench.handle(view(false, &["b"]));
+        assert_eq!(bench.settle(), [], "it keeps its place when the other leaves");
+    }
+}
+
+#[test]
 fn a_machine_without_carrier_gives_the_service_up() {
     let mut bench = Bench::running(json!({}));
     bench.handle(Event::Ready(Err("eth0 has no carrier".to_owned())));
