@@ -182,7 +182,8 @@ impl Cluster {
 
     /// Waits until every node has joined the cluster and follows one leader.
     fn wait_for_all(&mut self) -> io::Result<NodeId> {
-        let deadline = Instant::now() + START_LIMIT;
+        let limit = START_LIMIT + self.nodes.election_delay();
+        let deadline = Instant::now() + limit;
         loop {
             let places = 0..self.nodes.members().len();
             let statuses: Vec<Option<Status>> =
@@ -197,7 +198,7 @@ impl Cluster {
                 }
             }
             if Instant::now() >= deadline {
-                let limit = START_LIMIT.as_secs();
+                let limit = limit.as_secs();
                 let why = format!("the nodes elected no leader within {limit} s");
                 return Err(io::Error::other(why));
             }
@@ -233,6 +234,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
         let members = members.map(|(id, port)| Member { id: *id, address: loopback(port) });
         children.keep(Folder::new(arguments)?);
         let mut nodes = Nodes::new(members.collect(), witness, children.clone());
+        nodes.election = arguments.election;
         match nodes.start_all() {
             Ok(()) => return Ok(nodes),
             Err(StartError::InUse(address)) => last = Some(address),

@@ -146,18 +146,18 @@ impl Cluster {
             return Err(format!("failed: node {id} did not restart, and is down: {why}"));
         }
         self.send_faults([place])?;
-        self.await_status(place, |_| true);
+        let mut status = self.await_status(place, |_| true);
         let lead = self.wait_for_lead();
         if matches!(lead, Leadership::By { .. }) {
             if must_rejoin {
                 self.rejoin(place);
             }
-            self.await_status(place, |status| status.role != RoleName::Blank);
+            status = self.await_status(place, |status| status.role != RoleName::Blank);
         }
-        let fresh = match self.observer.status(place).map(|status| status.role) {
-            Err(_) => "it does not answer yet",
-            Ok(RoleName::Blank) => "it is blank, and has not joined yet",
-            Ok(_) => "it takes part",
+        let fresh = match status.map(|status| status.role) {
+            None => "it does not answer yet",
+            Some(RoleName::Blank) => "it is blank, and has not joined yet",
+            Some(_) => "it takes part",
         };
         Ok(format!("restarted node {id}: {fresh}; {lead}"))
     }
@@ -169,7 +169,7 @@ impl Cluster {
         }
         let confirmed = self.nodes.order(place, &[Order::Pause]);
         // An unconfirmed pause may still take effect, so `resume` must remain possible.
-        if matches!(confirmed, Ok(()) | Err(OrderFailure::Silent(_))) {
+        if matches!(confirmed, Ok(()) | Err(OrderFailure::Silent)) {
             self.paused.push(id);
             self.show();
         }
@@ -298,7 +298,7 @@ impl Cluster {
     }
 
     pub(super) fn wait_for_lead(&mut self) -> Leadership {
-        let deadline = Instant::now() + LEAD_LIMIT;
+        let deadline = Instant::now() + LEAD_LIMIT + self.nodes.election_delay();
         loop {
             let answers = self.answers();
             let voters = self.voters(&answers);
@@ -343,13 +343,19 @@ impl Cluster {
         )
     }
 
-    /// Polls a node for up to a few seconds until its status is as wanted. The caller reports
-    /// whatever state the node is in afterwards.
-    pub(super) fn await_status(&mut self, place: usize, is_wanted: impl Fn(&Status) -> bool) {
-        let deadline = Instant::now() + LEAD_LIMIT;
-        while !self.observer.status(place).is_ok_and(|status| is_wanted(&status))
-            && Instant::now() < deadline
-        {
+    /// Polls a node for up to a few seconds until its status is as wanted, and returns the last
+    /// status that it sent.
+    pub(super) fn await_status(
+        &mut self,
+        place: usize,
+        is_wanted: impl Fn(&Status) -> bool,
+    ) -> Option<Status> {
+        let (deadline, mut last) = (Instant::now() + LEAD_LIMIT, None);
+        loop {
+            last = self.observer.status(place).ok().or(last);
+            if last.as_ref().is_some_and(&is_wanted) || Instant::now() >= deadline {
+                return last;
+            }
             thread::sleep(POLL_INTERVAL);
         }
     }
@@ -357,7 +363,7 @@ impl Cluster {
 
 fn order_failed(id: NodeId, why: &OrderFailure) -> String {
     match why {
-        OrderFailure::Silent(_) => format!("failed: node {id} {why}"),
+        OrderFailure::Silent => format!("failed: node {id} {why}"),
         OrderFailure::Ended | OrderFailure::NotFollowed(_) => {
             refused(format_args!("node {id} {why}"))
         }
@@ -368,5 +374,5 @@ pub(super) fn refused(why: impl std::fmt::Display) -> String {
     format!("refused: {why}; nothing happened")
 }
 
-/// Many times the longest election timeout.
+/// Many times the default election timeout.
 pub(super) const LEAD_LIMIT: Duration = Duration::from_secs(3);

@@ -7,6 +7,7 @@ use coracle_server::limits::MAX_NODES;
 
 #[cfg(feature = "http")]
 use crate::http::HttpArguments;
+use crate::timing::{SpanRange, TimingArguments};
 
 /// `coracle cluster`.
 #[derive(Args)]
@@ -40,6 +41,9 @@ pub struct ClusterArguments {
     /// --key-file, any local program can use the cluster
     #[arg(long)]
     pub sealed: bool,
+    /// Range of the nodes' random election timeout [default: 150ms..300ms]
+    #[arg(long, value_name = "MIN..MAX", value_parser = election, conflicts_with = "script")]
+    pub election: Option<SpanRange>,
     /// Run this chistributed script instead of the prompt, or - for standard input. Its commands
     /// look like `set -n node-1 -k A -v 42`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["memory", "witness"])]
@@ -59,4 +63,11 @@ pub struct ClusterArguments {
     #[cfg(feature = "http")]
     #[command(flatten)]
     pub http: HttpArguments,
+}
+
+/// Parses an election timeout that the nodes will accept.
+fn election(text: &str) -> Result<SpanRange, String> {
+    let range = text.parse()?;
+    TimingArguments { election: Some(range), ..TimingArguments::default() }.timing()?;
+    Ok(range)
 }

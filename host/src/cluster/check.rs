@@ -13,7 +13,7 @@ use super::{Cluster, POLL_INTERVAL};
 impl Cluster {
     /// Waits up to a few seconds, to allow for an election and for reachable nodes to notice it.
     pub(super) fn check(&mut self) -> Result<String, String> {
-        let deadline = Instant::now() + LEAD_LIMIT;
+        let deadline = Instant::now() + LEAD_LIMIT + self.nodes.election_delay();
         loop {
             let lead = self.wait_for_lead();
             let Leadership::By { leader, term } = lead else {

@@ -13,6 +13,7 @@ use coracle::NodeId;
 use super::children::{Children, Input};
 use crate::faults::{NodeReply, Order, to_line};
 use crate::key;
+use crate::timing::SpanRange;
 
 /// A member of the cluster, with its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub struct Nodes {
     founders: Vec<NodeId>,
     /// The witness, if there is one.
     witness: Option<NodeId>,
+    /// The election timeout, unless it is the default.
+    pub election: Option<SpanRange>,
     /// Nodes that have not been added yet.
     waiting: Vec<NodeId>,
     /// A link to each member's process, unless we killed it.
@@ -42,8 +45,6 @@ pub struct Nodes {
 struct Link {
     input: Input,
     replies: Receiver<String>,
-    /// Whether it is known to be up. Until then it may be reading its stored data.
-    is_up: bool,
 }
 
 /// The reason a node did not start.
@@ -61,7 +62,7 @@ pub enum OrderFailure {
     /// The node is not running.
     Ended,
     /// It did not answer in time, and may still obey.
-    Silent(Duration),
+    Silent,
     /// It refused, for this reason.
     NotFollowed(String),
 }
@@ -71,12 +72,17 @@ impl Nodes {
     pub fn new(members: Vec<Member>, witness: Option<NodeId>, children: Children) -> Self {
         let links = members.iter().map(|_| None).collect();
         let founders = members.iter().map(|member| member.id).collect();
-        Self { members, founders, witness, waiting: Vec::new(), links, children }
+        Self { members, founders, witness, election: None, waiting: Vec::new(), links, children }
     }
 
     /// All members, running or not.
     pub fn members(&self) -> &[Member] {
         &self.members
+    }
+
+    /// The extra time that `--election` needs for two rounds of voting.
+    pub fn election_delay(&self) -> Duration {
+        self.election.map_or(Duration::ZERO, |range| 2 * Duration::from(range.max))
     }
 
     /// Whether the nodes have data directories.
@@ -134,11 +140,7 @@ impl Nodes {
     /// If it does not start.
     pub fn start(&mut self, place: usize) -> Result<(), StartError> {
         self.spawn(place)?;
-        self.await_listening(place)?;
-        if let Some(link) = &mut self.links[place] {
-            link.is_up = false;
-        }
-        Ok(())
+        self.await_listening(place)
     }
 
     fn spawn(&mut self, place: usize) -> Result<(), StartError> {
@@ -157,7 +159,7 @@ impl Nodes {
             return Err(StartError::Other("it has no input or output".to_owned()));
         };
         let replies = listen(output, member.id, self.children.clone());
-        self.links[place] = Some(Link { input, replies, is_up: true });
+        self.links[place] = Some(Link { input, replies });
         Ok(())
     }
 
@@ -169,7 +171,8 @@ impl Nodes {
         let is_peer = |other: &&Member| !forgets || self.founders.contains(&other.id);
         let others = self.members.iter().filter(|other| other.id != id).filter(is_peer);
         let others = others.map(|other| ("--peer", format!("{}={}", other.id, other.address)));
-        let all = own.into_iter().chain(others).chain(folder);
+        let election = self.election.map(|it| ("--election", format!("{}..{}", it.min, it.max)));
+        let all = own.into_iter().chain(others).chain(folder).chain(election);
         let all = all.flat_map(|(name, value)| [name.to_owned(), value]);
         let waits = self.waiting.contains(&id).then(|| "--wait-to-be-added".to_owned());
         let is_witness = (self.witness == Some(id)).then(|| "--witness".to_owned());
@@ -178,7 +181,7 @@ impl Nodes {
 
     fn await_listening(&mut self, place: usize) -> Result<(), StartError> {
         let address = self.members[place].address;
-        let replies = self.links[place].as_ref().map(|link| link.replies.recv_timeout(START_LIMIT));
+        let replies = self.links[place].as_ref().map(|link| link.replies.recv_timeout(REPLY_LIMIT));
         let error = match replies {
             Some(Ok(line)) => match NodeReply::parse(&line) {
                 Some(NodeReply::Listening) => return Ok(()),
@@ -188,7 +191,7 @@ impl Nodes {
                 }
             },
             Some(Err(RecvTimeoutError::Timeout)) => {
-                StartError::Other(format!("it printed nothing for {} s", START_LIMIT.as_secs()))
+                StartError::Other(format!("it printed nothing for {} s", REPLY_LIMIT.as_secs()))
             }
             Some(Err(RecvTimeoutError::Disconnected)) | None => {
                 StartError::Other("it has ended".to_owned())
@@ -222,15 +225,13 @@ impl Nodes {
         let link = self.links[place].as_mut().ok_or(OrderFailure::Ended)?;
         let line = to_line(orders);
         link.input.write(&line).map_err(|_| OrderFailure::Ended)?;
-        let limit = if link.is_up { ORDER_LIMIT } else { START_LIMIT };
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + REPLY_LIMIT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let answer = link.replies.recv_timeout(left).map_err(|error| match error {
-                RecvTimeoutError::Timeout => OrderFailure::Silent(limit),
+                RecvTimeoutError::Timeout => OrderFailure::Silent,
                 RecvTimeoutError::Disconnected => OrderFailure::Ended,
             })?;
-            link.is_up = true;
             match NodeReply::parse(&answer) {
                 Some(NodeReply::Followed(followed)) if followed == line => return Ok(()),
                 Some(NodeReply::NotFollowed(why)) => {
@@ -282,8 +283,8 @@ impl fmt::Display for OrderFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Ended => f.write_str("has ended"),
-            Self::Silent(limit) => {
-                let limit = limit.as_secs();
+            Self::Silent => {
+                let limit = REPLY_LIMIT.as_secs();
                 write!(f, "did not confirm the order within {limit} s and may still apply it")
             }
             Self::NotFollowed(why) => write!(f, "rejected the order ({why})"),
@@ -291,5 +292,5 @@ impl fmt::Display for OrderFailure {
     }
 }
 
-const START_LIMIT: Duration = Duration::from_secs(5);
-const ORDER_LIMIT: Duration = Duration::from_secs(1);
+/// How long a node may take to reply. It may be reading its stored data, or waiting for a sync.
+const REPLY_LIMIT: Duration = Duration::from_secs(5);
