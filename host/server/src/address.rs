@@ -375,7 +375,7 @@ mod tests {
     fn a_name_of_both_families_means_the_one_in_which_a_node_answers() {
         let (older, newer) = (Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into());
         let (first, second, third) = (node(older), node(newer), node(newer));
-        let start = Instant::now();
+        let start = coracle_udp::Stopwatch::start();
         assert_eq!(any_address(&format!("localhost:{first}")).unwrap(), loopback(first));
         assert_eq!(any_address(&format!("LocalHost:{second}")).unwrap(), loopback_v6(second));
         assert_eq!(

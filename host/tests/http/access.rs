@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use coracle::Server;
 use coracle_server::Session;
 use coracle_store::{Change, Client};
+use coracle_udp::Stopwatch;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::kit::{CORACLE, Cluster, PATIENCE, Process, STEADY, eventually, free_ports};
@@ -116,7 +117,7 @@ fn client(nodes: &Cluster) -> Client {
 fn latency(client: &mut Client) -> Duration {
     let mut times: Vec<_> = (0..COMMANDS)
         .map(|_| {
-            let start = Instant::now();
+            let start = Stopwatch::start();
             client.change(&Change::new().set("key", "value")).unwrap();
             start.elapsed()
         })

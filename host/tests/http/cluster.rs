@@ -6,11 +6,12 @@ use std::net::{SocketAddr, UdpSocket};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::Server;
 use coracle_http::{Backend, Gateway, Settings};
 use coracle_server::Session;
+use coracle_udp::Stopwatch;
 use serde_json::{Value, json};
 
 use crate::kit::{CORACLE, Cluster, STEADY, eventually};
@@ -208,7 +209,7 @@ fn a_node_that_is_stuck_is_reported_at_once_whatever_the_number_of_probes() {
     let settings = Settings::new("127.0.0.1:0".parse().unwrap());
     let gateway = Gateway::start(&settings, Arc::new(stuck)).unwrap();
     let at = gateway.address();
-    let begun = Instant::now();
+    let begun = Stopwatch::start();
     let paths = ["/health", "/ready", "/v1/status", "/v1/members", "/metrics"];
     std::thread::scope(|scope| {
         for path in paths.iter().cycle().take(50) {

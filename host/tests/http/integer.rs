@@ -4,7 +4,9 @@ use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use coracle_udp::Stopwatch;
 
 use crate::kit::{CORACLE, Cluster, Process, Signal, eventually, free_ports};
 use crate::web::{Answer, ask, get};
@@ -113,7 +115,7 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
     trio[2].kill();
     let at = trio.web[0];
     let timed = |ask: &dyn Fn() -> Answer| {
-        let begun = Instant::now();
+        let begun = Stopwatch::start();
         (ask().status, begun.elapsed())
     };
     thread::scope(|scope| {
@@ -130,7 +132,7 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
         }
     });
     let ended = |node: &mut Process| {
-        let begun = Instant::now();
+        let begun = Stopwatch::start();
         node.signal(Signal::TERM);
         assert!(node.status().success());
         begun.elapsed()

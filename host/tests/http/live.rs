@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, PATIENCE, Process, STEADY, free_port, free_range};
+use crate::kit::{CALM, Cluster, PATIENCE, Process, STEADY, base_port, free_port, loopback};
 use crate::web::{Answer, ask};
 
 /// A local cluster with its page.
@@ -18,8 +18,7 @@ struct LocalCluster {
 
 impl LocalCluster {
     fn start(arguments: &[&str]) -> Self {
-        let (base, free) = (free_range(12), free_port());
-        let (base, free) = (base.to_string(), SocketAddr::from((Ipv4Addr::LOCALHOST, free)));
+        let (base, free) = (base_port(), loopback(free_port()));
         let http = free.to_string();
         let all = [&["cluster", "--base-port", &base, "--http", &http], arguments].concat();
         let mut process = Process::start(&all);
@@ -181,7 +180,7 @@ fn the_prompt_answers_browsers_in_text_and_goes_on_itself() {
 
 #[test]
 fn a_browser_that_reads_nothing_holds_up_nobody() {
-    let cluster = LocalCluster::start(&[]);
+    let cluster = LocalCluster::start(CALM);
     let _slow: Vec<Events> = (0..8).map(|_| Events::watch(cluster.at)).collect();
     let mut events = Events::watch(cluster.at);
     let term = events.cluster(|_| true)["nodes"][0]["term"].clone();

@@ -8,14 +8,13 @@ use std::fs::File;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::kit::{Cluster, Process, free_port, free_range};
+use crate::kit::{Cluster, Process, base_port, free_port, loopback};
 use crate::locks::hold;
 use browser::Browser;
 
 /// Three nodes with a prompt, and the address of their page.
 fn cluster(more: &str) -> (Process, String) {
-    let (base, http) = (free_range(12), free_port());
-    let (base, http) = (base.to_string(), format!("127.0.0.1:{http}"));
+    let (base, http) = (base_port(), loopback(free_port()).to_string());
     let mut cluster = Process::start(&["cluster", "--http", &http, "--base-port", &base, more]);
     let mut page = None;
     loop {

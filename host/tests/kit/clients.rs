@@ -36,7 +36,9 @@ impl Cluster {
     #[track_caller]
     pub fn until(&self, index: usize, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let Some(status) = awaited(|| self.status(index).filter(&holds)) else {
-            panic!("node {}: never {what}: {:?}", self.id(index), self.status(index));
+            let all = self.running().into_iter().filter_map(|it| self.status(it));
+            let all: Vec<_> = all.map(|status| status.to_string()).collect();
+            panic!("node {}: never {what}:\n{}", self.id(index), all.join("\n"));
         };
         status
     }

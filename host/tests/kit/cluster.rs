@@ -238,3 +238,5 @@ pub fn base_port() -> String {
 
 /// Election timeouts beyond any deadline. A new cluster elects its first leader without one.
 pub const STEADY: &[&str] = &["--election", "60s..90s"];
+/// Election timeouts that a dead or blocked leader exceeds, but not one on a busy machine.
+pub const CALM: &[&str] = &["--election", "1500ms..2s"];

@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use coracle_udp::Stopwatch;
 use serde_json::{Value, json};
 use zeromq::{PubSocket, RouterSendHalf, RouterSocket, Socket, SocketRecv, SocketSend, ZmqMessage};
 
@@ -67,6 +68,8 @@ impl Broker {
                             }
                         }
                         "get" | "set" | "hello" => publish(&mut publisher, &message).await,
+                        // A slow node is greeted again, and answers each greeting.
+                        "helloResponse" if known.contains(&message["source"]) => {}
                         kind => {
                             if kind == "helloResponse" {
                                 known.push(message["source"].clone());
@@ -125,7 +128,7 @@ impl Broker {
     /// Asks a node, which must answer within this time, and once.
     #[track_caller]
     fn ask(&self, question: &Value, limit: Duration) -> Value {
-        let asked = Instant::now();
+        let asked = Stopwatch::start();
         self.order(Order::Publish(question.clone()));
         let answer = self.answers.recv_timeout(PATIENCE).unwrap();
         assert!(asked.elapsed() < limit, "{question}: {answer} after {:?}", asked.elapsed());

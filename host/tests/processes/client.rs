@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::net::UdpSocket;
 use std::process::{Command, Stdio};
 
+use coracle_udp::Stopwatch;
 use serde_json::{Value, json};
 
 use crate::kit::{
@@ -159,6 +160,7 @@ fn a_survivor_that_is_not_named_as_it_must_be_is_told_how() {
 #[test]
 fn without_a_server_nothing_happens_and_that_is_said_in_time() {
     let servers = free_ports::<3>().map(|port| format!("127.0.0.1:{port}"));
+    let start = Stopwatch::start();
     for words in [&["get"][..], &["5", "3"], &["--timeout", "5", "add", "1"]] {
         let ended = run(&[&["client", "--servers", &servers.join(",")], words].concat());
         assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""));
@@ -170,6 +172,7 @@ fn without_a_server_nothing_happens_and_that_is_said_in_time() {
         let why = format!("error: no server answered within 1 s ({})\n", servers.join(", "));
         assert_eq!((ended.code, ended.errors), (Some(1), why));
     }
+    assert!(start.elapsed().as_secs() < 12, "{:?}", start.elapsed());
 }
 
 #[test]

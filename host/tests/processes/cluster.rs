@@ -11,7 +11,9 @@ mod terminal;
 
 use std::fs;
 
-use crate::kit::{Process, Signal, base_port, run, signal_process};
+use coracle_udp::Stopwatch;
+
+use crate::kit::{CALM, Process, Signal, base_port, run, signal_process};
 
 /// Why nodes that are there do nothing.
 const NO_LEADER: &str = "nodes can be reached, but none of them leads";
@@ -19,7 +21,7 @@ const NO_LEADER: &str = "nodes can be reached, but none of them leads";
 /// A cluster that is ready, and its nodes' process ids.
 fn cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
     let base = base_port();
-    let all = [&["cluster", "--base-port", &base], arguments].concat();
+    let all = [&["cluster", "--base-port", &base], CALM, arguments].concat();
     let mut cluster = Process::start(&all);
     for start in ["starting ", "from another terminal: ", "ready: node "] {
         expect_start(&mut cluster, start);
@@ -300,14 +302,18 @@ fn two_of_three_serve_and_one_of_three_says_that_it_cannot() {
     let none = "; no node can lead: of 3 voters, 2 must reach each other, and 1 can";
     assert!(line.ends_with(none), "{line}");
     let missing = "(no majority, with 2 of 3 voters missing)";
+    let start = Stopwatch::start();
     cluster.send("get");
     cluster.expect_error(&format!(
         "refused: no answer within 3 s: {NO_LEADER} {missing}; nothing happened\n"
     ));
+    let read = start.elapsed();
     cluster.send("add 7");
     cluster.expect_error(&format!(
         "outcome unknown: no answer within 5 s: {NO_LEADER} {missing}; it may still take effect"
     ));
+    let write = start.elapsed() - read;
+    assert!(read.as_secs() < 4 && write.as_secs() < 6, "{read:?} {write:?}");
     cluster.send("kill leader");
     cluster.expect_error("refused: no node can lead: of 3 voters, 2 must reach each other");
     cluster.send("quit");

@@ -6,7 +6,7 @@ use crate::relay::Relay;
 
 #[test]
 fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_so() {
-    let mut trio = Cluster::trio(&["-i", "4"]);
+    let mut trio = Cluster::steady(&["-i", "4"]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "A", "42"]);
     let token = token_of_add_7(&trio);
@@ -35,7 +35,7 @@ fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_s
 
 #[test]
 fn a_watch_ends_with_its_epoch_as_when_the_history_is_gone() {
-    let mut trio = Cluster::trio(&[]);
+    let mut trio = Cluster::steady(&[]);
     let set = trio.done(&["set", "--json", "--if-absent", "A", "1"]);
     let from = set.parse::<serde_json::Value>().unwrap()["index"].to_string();
     let servers = trio.servers();

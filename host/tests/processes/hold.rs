@@ -12,6 +12,7 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use coracle_udp::Stopwatch;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
@@ -168,7 +169,7 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
         to_guard.iter().for_each(|it| signal_process(guard, *it));
         to_hold.iter().for_each(|it| first.signal(*it));
     }
-    let begun = Instant::now();
+    let begun = Stopwatch::start();
     for (name, to_hold, _, first, second) in &mut pairs {
         let next: f64 = second.line().parse().unwrap();
         assert!(begun.elapsed() < Duration::from_secs(12), "{name}: {:?}", begun.elapsed());
@@ -195,7 +196,7 @@ fn a_command_ends_by_itself_when_the_cluster_is_lost() {
     hold.expect("begun");
     assert_eq!(locks.holds("db"), Some(0));
     locks.trio.kill_all();
-    let begun = Instant::now();
+    let begun = Stopwatch::start();
     hold.expect("asked");
     assert!(begun.elapsed() < Duration::from_millis(2000), "{:?}", begun.elapsed());
     assert_ne!(locks.holds("db"), Some(0));

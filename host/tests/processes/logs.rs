@@ -1,7 +1,7 @@
 //! What nodes say on standard error.
 
 use crate::kit::{
-    Cluster, Folder, Process, Scratch, eventually, free_ports, run, status, status_of,
+    CALM, Cluster, Folder, Process, Scratch, eventually, free_ports, run, status, status_of,
 };
 
 /// What stands behind time and level in a line of the log; none if it has another form.
@@ -25,7 +25,7 @@ fn expect(node: &Process, line: &str) {
 
 #[test]
 fn the_lines_have_their_form() {
-    let mut trio = Cluster::trio(&["--log", "info"]);
+    let mut trio = Cluster::trio(&[&["--log", "info"], CALM].concat());
     let ports = trio.ports.clone();
     for (node, port) in trio.processes().zip(&ports) {
         expect(node, &format!("Node {port} started on port {port}"));
@@ -119,7 +119,7 @@ fn a_log_is_quiet_unless_it_is_asked_for() {
 
 #[test]
 fn standard_output_has_no_line_of_the_log() {
-    let mut trio = Cluster::trio(&["--log", "trace"]);
+    let mut trio = Cluster::steady(&["--log", "trace"]);
     trio[0].send("add 1");
     trio[0].send("get");
     trio[0].end_input();
@@ -131,7 +131,7 @@ fn standard_output_has_no_line_of_the_log() {
 
 #[test]
 fn a_debug_log_tells_what_nodes_send_each_other() {
-    let mut trio = Cluster::trio(&["--log", "debug"]);
+    let mut trio = Cluster::trio(&[&["--log", "debug"], CALM].concat());
     trio.done(&["add", "-4"]);
     let place = trio.leader();
     let (leader, own) = (&trio[place], trio.ports[place]);
@@ -228,7 +228,7 @@ fn nodes_without_disks_wait_for_all_and_say_what_a_majority_needs() {
 
     let start = |number: usize| {
         let directory = format!("{}/node{number}", folder.path());
-        start(number, &["--data-dir", &directory, "--first-start"])
+        start(number, &[&["--data-dir", &directory, "--first-start"], CALM].concat())
     };
     let leader = |number: usize| status(ports[number])?["leader"].as_u64();
     let mut nodes = vec![start(0), start(1)];

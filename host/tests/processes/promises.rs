@@ -12,8 +12,8 @@ use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
 use crate::kit::{
-    Cluster, Folder, PATIENCE, Process, Scratch, client, eventually, free_ports, loopback, run,
-    status,
+    CALM, Cluster, Folder, PATIENCE, Process, Scratch, client, eventually, free_ports, loopback,
+    run, status,
 };
 
 /// The files of one kind, by name.
@@ -155,6 +155,9 @@ fn does_and_prints_the_same(page: &Path) {
     let (nodes, folder) = (Scratch::new(name, ""), Folder::new(&format!("promise-{name}")));
     let text = with_ports(&fs::read_to_string(page).unwrap(), &names, ports.into_iter());
     let text = text.replace("nodes.txt", nodes.path()).replace("/var/lib/coracle", folder.path());
+    // This node is expected to lead throughout.
+    let leader = format!("3=127.0.0.1:{} --data-dir {}/1", ports[2], folder.path());
+    let text = text.replace(&leader, &format!("{leader} {}", CALM.join(" ")));
     // A transfer to the leader is refused, and any node may have been elected first.
     let transfer = "$ coracle transfer --to 2;";
     let away = format!("$ {UNTIL_THE_FIRST_LEADS}\n{transfer}");

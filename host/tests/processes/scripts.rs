@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use coracle_udp::Stopwatch;
+
 use crate::examples::page;
 use crate::kit::{Ended, Folder, Process, Scratch, base_port, run};
 
@@ -133,11 +135,15 @@ fn lines_from_a_pipe_are_answered_in_time_and_in_the_background() {
     bench.send("get -n node-3 -k B");
     bench.expect("ERROR: GET id=5 failed (k=B): the key is not set");
     bench.send("fail_node -n node-3");
+    let asked = Stopwatch::start();
     bench.send("set -n node-3 -k A -v 3\nget -n node-3 -k A");
     bench.send("show_queue");
     bench.expect("No messages in message queue.");
     bench.expect(&format!("ERROR: GET id=7 failed (k=A): {NOT_SENT} 2 s"));
+    let read = asked.elapsed();
     let line = bench.line();
+    let written = asked.elapsed();
+    assert!(read.as_secs() < 3 && written.as_secs() < 6, "{read:?} {written:?}");
     let seconds = line.split(' ').skip_while(|word| *word != "within").nth(1).expect(&line);
     assert!(line.starts_with("ERROR: SET id=6 failed (A=3): "), "{line}");
     assert!(seconds.parse::<f64>().unwrap() < 5.0, "{line}");

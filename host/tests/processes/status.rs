@@ -80,7 +80,7 @@ fn tables_are_as_large_as_the_flags_say() {
 
 #[test]
 fn garbage_is_dropped_counted_and_shown() {
-    let mut trio = Cluster::trio(&[]);
+    let mut trio = Cluster::steady(&[]);
     let port = trio.ports[1];
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let before = status_of(port)["counters"]["undecodable"].clone();

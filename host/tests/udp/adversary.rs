@@ -5,18 +5,18 @@ use std::fs;
 use std::iter;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{Change, NodeId, Part, Server};
 use coracle_server::{Keyring, Session};
-use coracle_udp::{Adversary, Faults, Passed, Way};
+use coracle_udp::{Adversary, Client, Failure, Faults, Passed, Stopwatch, Way};
 use num_bigint::BigInt;
 use tempfile::TempDir;
 
 use crate::book::{Book, Until};
 use crate::cluster::{NODES, Relayed};
 use crate::flood::key_file;
-use crate::kit::{CORACLE, PATIENCE, eventually};
+use crate::kit::{CORACLE, PATIENCE, STEADY, eventually};
 
 /// Three nodes with a key that store everything, and what they store.
 struct Sealed {
@@ -27,12 +27,16 @@ struct Sealed {
 
 impl Sealed {
     fn start(seed: u64, faults: Faults) -> Self {
+        Self::start_with(seed, faults, &[])
+    }
+
+    fn start_with(seed: u64, faults: Faults, timing: &[&str]) -> Self {
         let (folder, key) = key_file();
         let directory = |place: usize| folder.path().join(place.to_string());
         let more = |place| {
             let own = directory(place).to_str().unwrap().to_owned();
             let told = ["--data-dir", &own, "--key-file", &key, "--log", "info"];
-            told.map(str::to_owned).to_vec()
+            told.iter().chain(timing).map(ToString::to_string).collect()
         };
         let mut cluster = Relayed::start_with(seed, 3, CLIENTS, faults, CORACLE, more);
         cluster.keys = Some(Keyring::open(&key).unwrap());
@@ -116,7 +120,7 @@ fn heartbeats_of_a_dead_leader_that_are_repeated_delay_no_election() {
         let last: Vec<&Passed> = heard.iter().rev().filter(is_its).take(100).collect();
         assert!(last.len() > 10, "the leader is silent");
         let port = sealed.cluster.kill_and_hold(leader);
-        let killed = Instant::now();
+        let killed = Stopwatch::start();
         thread::scope(|scope| {
             let elected =
                 scope.spawn(|| client.add(&BigInt::from(1), PATIENCE).map(|()| killed.elapsed()));
@@ -148,7 +152,7 @@ fn heartbeats_of_a_dead_leader_that_are_repeated_delay_no_election() {
 
 #[test]
 fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
-    let sealed = Sealed::start(3, Faults::default());
+    let sealed = Sealed::start_with(3, Faults::default(), STEADY);
     let Sealed { cluster, .. } = &sealed;
     NODES.iter().for_each(|place| sealed.wait_for(*place));
     let tap = cluster.relay.tap();
@@ -156,17 +160,21 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     let old = cluster.leader(&NODES);
     let next = (old + 1) % 3;
     let third = NodeId(u32::try_from((old + 2) % 3 + 1).unwrap());
+    let transfer = |operator: &mut Client, to: usize| {
+        // The answer to a retransmission cannot tell whether the first request took effect.
+        let outcome = operator.transfer(NodeId(u32::try_from(to + 1).unwrap()), PATIENCE);
+        assert!(matches!(outcome, Ok(()) | Err(Failure::Unknown)), "{outcome:?}");
+        assert!(eventually(|| cluster.leader(&NODES) == to));
+    };
     operator.change_members(Change::Demote(third), PATIENCE).unwrap();
-    operator.transfer(NodeId(u32::try_from(next + 1).unwrap()), PATIENCE).unwrap();
-    assert!(eventually(|| cluster.leader(&NODES) == next));
+    transfer(&mut operator, next);
     let wishes: Vec<Passed> = tap.heard().into_iter().filter(|it| it.way.from == 3).collect();
     assert!(wishes.len() > 3, "{}", wishes.len());
     // Both are undone, and must stay so.
     operator.change_members(Change::Promote(third), PATIENCE).unwrap();
     // It gets its vote when it has the log, and no leader hands over during that change.
     assert!(eventually(|| operator.voters(PATIENCE) == Ok(3)));
-    operator.transfer(NodeId(u32::try_from(old + 1).unwrap()), PATIENCE).unwrap();
-    assert!(eventually(|| cluster.leader(&NODES) == old));
+    transfer(&mut operator, old);
     let version = operator.members_version(PATIENCE).unwrap();
     let term = cluster.status(old).unwrap().term;
     let answers = || NODES.map(|from| cluster.relay.counts_of(Way { from, to: 3 }).forwarded);

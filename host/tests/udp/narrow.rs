@@ -1,17 +1,16 @@
 //! A path between two networks that takes smaller datagrams than the nodes send, as tunnels do, and whose
 //! router keeps that to itself.
 
-use std::time::{Duration, Instant};
-
 use coracle_udp::{Faults, Way};
 
 use crate::cluster::{NODES, Relayed};
-use crate::kit::{CORACLE, PATIENCE, Process};
+use crate::kit::{CALM, CORACLE, Process, client, eventually};
 use crate::namespace::{Namespace, run};
 
 #[test]
 fn a_follower_that_gets_no_large_datagrams_catches_up_and_the_log_says_why() {
-    let cluster = Relayed::start(12, 3, 1, Faults::default());
+    let calm = |_| CALM.iter().map(ToString::to_string).collect();
+    let cluster = Relayed::start_with(12, 3, 1, Faults::default(), CORACLE, calm);
     let leader = cluster.leader(&NODES);
     let term = cluster.status(leader).unwrap().term;
     let behind = (leader + 1) % 3;
@@ -34,17 +33,12 @@ fn miss_entries(cluster: &Relayed, leader: usize, behind: usize) {
     let server = cluster.addresses[leader].to_string();
     for key in 0..8 {
         let (key, value) = (format!("key{key}"), "v".repeat(300));
-        let command = ["client", "--servers", &server, "set", &key, &value];
-        let mut client = Process::start_program(CORACLE, &command);
-        assert!(client.status().success(), "{}", client.errors());
+        client(&server, &["set", &key, &value]).success();
     }
     set(Faults::default());
     let commit = cluster.status(leader).unwrap().commit;
-    let started = Instant::now();
-    while cluster.status(behind).is_none_or(|status| status.applied < commit) {
-        assert!(started.elapsed() < PATIENCE, "it does not catch up");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let has_caught_up = || cluster.status(behind).is_some_and(|status| status.applied >= commit);
+    assert!(eventually(has_caught_up), "it does not catch up");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! A rolling upgrade: nodes of an earlier version are replaced by today's one by one, and one of them
 //! goes back, while clients are at work and leaders are killed.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use coracle_udp::Faults;
+use coracle_udp::{Faults, Stopwatch};
 
 use crate::book::{Book, Until};
 use crate::cluster::{NODES, Relayed};
@@ -35,12 +35,13 @@ fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
     let mut team = Cluster::of(3).durable().witness().no_console();
     // A leader counts on a server again when that lacks little, and not only when it lacks nothing.
     let await_whole = |team: &Cluster| {
+        let started = Stopwatch::start();
         let has_caught_up = eventually(|| {
             let [one, other] = [0, 1].map(|place| team.status_of(place));
             let leads = one["copies"] == 2 || other["copies"] == 2;
             leads && one["durable"].is_u64() && one["durable"] == other["durable"]
         });
-        assert!(has_caught_up, "no server has caught up");
+        assert!(has_caught_up && started.elapsed() < SOON, "no server has caught up");
     };
     NODES.iter().for_each(|place| team.start_as(*place, &earlier));
     let mut programs = [earlier.as_str(); 3];
@@ -189,7 +190,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
             let leader = cluster.leader(&NODES);
             cluster.kill(&[leader]);
             let rest: Vec<usize> = NODES.into_iter().filter(|node| *node != leader).collect();
-            let killed = Instant::now();
+            let killed = Stopwatch::start();
             cluster.leader(&rest);
             assert!(killed.elapsed() < SOON, "{:?}", killed.elapsed());
             book.wait_for(10);
@@ -213,7 +214,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
 /// A node that was started again has soon all that was acknowledged before, and commands go on.
 #[track_caller]
 fn goes_on(cluster: &Relayed, book: &Book, place: usize) {
-    let (started, promised) = (Instant::now(), book.promised());
+    let (started, promised) = (Stopwatch::start(), book.promised());
     let sum = cluster.client_of(place).integer(SOON).expect("it has the value soon");
     assert_eq!(promised.holds(&sum), Ok(()), "node {place}");
     cluster.leader(&NODES);

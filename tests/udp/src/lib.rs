@@ -18,6 +18,7 @@ mod ledger;
 pub mod model;
 pub mod ports;
 mod relay;
+mod stopwatch;
 
 pub use adversary::Adversary;
 pub use changes::{CHANGED_KEYS, ChangeHistory, KeyChange, Values};
@@ -27,3 +28,4 @@ pub use growth::Growth;
 pub use history::{History, OperationId};
 pub use ledger::Ledger;
 pub use relay::{Counts, Passed, Relay, Tap, Way};
+pub use stopwatch::Stopwatch;

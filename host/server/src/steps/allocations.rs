@@ -7,6 +7,7 @@ use std::time::Duration;
 use coracle::Key;
 use coracle_bench::allocations::count;
 use coracle_machines::{LIMIT_BYTES, Machine, Number, Slot};
+use coracle_udp::ports::free_ports;
 
 use super::Steps;
 use super::calls::{Clients, cluster};
@@ -19,10 +20,6 @@ pub type Store = Machine<Box<[u8]>, Box<[Slot]>, LIMIT_BYTES, LIMIT_BYTES>;
 /// A small key-value store with an integer.
 pub fn store() -> Store {
     Machine::new(vec![0; 4096].into(), vec![Slot::EMPTY; 64].into(), Number::default())
-}
-
-pub fn ports() -> [u16; 3] {
-    coracle_udp::ports::free_ports()
 }
 
 /// One of three members on these ports, with its loop.
@@ -38,8 +35,8 @@ fn server(ports: [u16; 3], place: usize) -> Server<Store> {
 
 #[test]
 fn a_member_opens_on_half_of_the_stack_that_threads_have() {
-    let sealed = server(ports(), 0).keys(Keyring::new(&[Key::Member([7; 32])]));
-    for server in [server(ports(), 0), sealed] {
+    let sealed = server(free_ports(), 0).keys(Keyring::new(&[Key::Member([7; 32])]));
+    for server in [server(free_ports(), 0), sealed] {
         let small = thread::Builder::new().stack_size(1 << 20);
         let opened = small.spawn(|| server.open().unwrap().poll().unwrap());
         assert_eq!(opened.unwrap().join().unwrap(), None);
@@ -51,7 +48,7 @@ fn members_allocate_nothing_for_a_command() {
     let before = count();
     drop(std::hint::black_box(Vec::<u8>::with_capacity(1)));
     assert_eq!(count(), before + 1, "the allocator counts");
-    let ports = ports();
+    let ports = free_ports();
     let mut members = cluster(ports);
     let mut clients = Clients::new(1, &ports);
     // The first commands find the leader and open the session.

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use coracle::{ClientEvent, Outcome, RoleName, Ticks};
 use coracle_bench::allocations::count;
 use coracle_machines::Command;
+use coracle_udp::ports::free_ports;
 
 use super::Steps;
-use super::allocations::{Store, member, ports};
+use super::allocations::{Store, member};
 use crate::address::loopback;
 use crate::event_loop::bind;
 use crate::platform::{HostClient, client};
@@ -104,7 +105,7 @@ pub fn cluster(ports: [u16; 3]) -> [Steps<Store>; 3] {
 
 #[test]
 fn commands_that_come_together_cost_few_system_calls() {
-    let ports = ports();
+    let ports = free_ports();
     let mut members = cluster(ports);
     for (count, most) in [(1, 11), (64, 16)] {
         let mut clients = Clients::new(count, &ports);

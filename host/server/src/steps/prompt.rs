@@ -2,13 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::allocations::{member, ports};
+use coracle_udp::ports::free_ports;
+
+use super::allocations::member;
 use crate::address::loopback;
 use crate::event_loop::bind;
 
 #[test]
 fn datagrams_have_left_when_a_member_was_polled() {
-    let ports = ports();
+    let ports = free_ports();
     let other = bind(loopback(ports[1]), Duration::ZERO).unwrap();
     other.set_nonblocking(true).unwrap();
     let mut member = member(ports, 0);

@@ -5,14 +5,15 @@ use std::thread;
 use std::time::Duration;
 
 use coracle::Ticks;
+use coracle_udp::ports::free_ports;
 
-use super::allocations::{member, ports};
+use super::allocations::member;
 use crate::address::loopback;
 use crate::event_loop::bind;
 
 #[test]
 fn a_datagram_finds_a_member_that_knows_the_time() {
-    let ports = ports();
+    let ports = free_ports();
     let mut member = member(ports, 0);
     let sender = bind(loopback(0), Duration::ZERO).unwrap();
     // Loopback delivery is immediate.

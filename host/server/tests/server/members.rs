@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use coracle::{BadSnapshot, Change, Full, NodeId, Part, Sink, Source, StateMachine};
 use coracle_server::address::{encode, loopback, server};
 use coracle_server::{End, Failure, Handle, Server, Session, snapshot};
+use coracle_udp::Stopwatch;
 pub use coracle_udp::ports::free_ports as ports;
 use serde::{Deserialize, Serialize};
 
@@ -269,6 +270,7 @@ fn without_a_majority_operations_fail_in_time_and_say_what_is_known() {
     let place = leader(&members);
     let kept = members.remove(place);
     members.iter().for_each(Handle::kill);
+    let since = Stopwatch::start();
     let (command, read) = (kept.begin_command(&Command::Add(1)), kept.begin_read(|_| ()));
     let (command, read) = (command.wait().unwrap_err(), read.wait().unwrap_err());
     assert!(matches!(command, Failure::Unknown(_)), "it is in the log");
@@ -276,6 +278,7 @@ fn without_a_majority_operations_fail_in_time_and_say_what_is_known() {
     for late in [command, read, kept.command(&Command::Add(2)).unwrap_err()] {
         assert!(late.to_string().contains("no answer within 0.3 s"), "{late}");
     }
+    assert!(since.elapsed() < Duration::from_secs(2), "{:?}", since.elapsed());
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_store::lock::{Held, MAX_HOLD, Place, Stand, Why, Wish};
 use coracle_store::{Change, Life, StoreError};
+use coracle_udp::Stopwatch;
 
 use crate::cluster::Cluster;
 
@@ -46,7 +47,7 @@ fn a_lock_goes_from_one_to_the_next_at_once() {
         let bob = cluster.client().stand_in_line("lamp", &wish).unwrap();
         // It has just looked, and does so again after half a second.
         waits(&bob, 1);
-        let left = Instant::now();
+        let left = Stopwatch::start();
         ann.leave();
         let next = held(&bob).token;
         quickest = quickest.min(left.elapsed());
@@ -93,7 +94,7 @@ fn a_holder_and_the_line_outlive_a_leader() {
         assert_eq!(bob.next(Duration::from_millis(50)), None);
     }
     // Those in the middle may go, and nothing changes for the others.
-    let left = Instant::now();
+    let left = Stopwatch::start();
     bob.leave();
     assert!(left.elapsed() < Duration::from_secs(1), "{:?}", left.elapsed());
     waits(&eve, 1);
@@ -120,7 +121,8 @@ fn a_lock_is_lost_when_the_cluster_was_formed_anew() {
     assert_eq!(ann.left(), Duration::ZERO);
     let bob = stand(&cluster, "lamp", "bob");
     let next = held(&bob);
-    assert!(next.since > first.since + MAX_HOLD);
+    // `next.since` is the last renewal, which may precede the grant.
+    assert!(coracle_store::lock::now() > first.since + MAX_HOLD);
     assert!(next.token > first.token);
 }
 

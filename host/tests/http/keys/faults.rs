@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use coracle_udp::Stopwatch;
+
 use crate::kit::{Cluster, PATIENCE, Signal, eventually};
 use crate::web::{Answer, ask, get};
 
@@ -38,7 +40,7 @@ fn without_a_majority_a_change_is_refused_or_unknown_and_is_done_once() {
     assert_eq!(ask(first, "PUT /v1/kv/before", &[], b"1").status, 200);
     nodes.signal(&[1, 2], Signal::STOP);
     let timed = |request: &str| -> Answer {
-        let begun = Instant::now();
+        let begun = Stopwatch::start();
         let answer = ask(first, request, &[], b"me");
         assert!(begun.elapsed() < Duration::from_secs(12), "{request}");
         answer

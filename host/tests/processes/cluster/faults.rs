@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use coracle_udp::Stopwatch;
+
 use super::*;
 use crate::kit::{Signal, eventually, signal_process};
 
@@ -144,7 +146,7 @@ fn commands_keep_flowing_when_three_of_ten_datagrams_are_lost() {
     let (mut cluster, _) = cluster(&[]);
     let lost = "each datagram between nodes is lost with a probability of 30%";
     answer(&mut cluster, "loss 30%", lost);
-    let start = Instant::now();
+    let start = Stopwatch::start();
     for _ in 0..100 {
         cluster.send("add 1");
     }
@@ -196,12 +198,12 @@ fn a_node_that_does_not_confirm_an_order_is_named_and_catches_up_later() {
     signal_process(nodes[2], Signal::STOP);
     cluster.send("loss 5%");
     cluster.expect_error(
-        "failed in part: node 3 did not confirm the order within 1 s and may still apply it; \
+        "failed in part: node 3 did not confirm the order within 5 s and may still apply it; \
          all other nodes applied the change\n",
     );
     cluster.send("pause 3");
     cluster.expect_error(
-        "failed: node 3 did not confirm the order within 1 s and may still apply it\n",
+        "failed: node 3 did not confirm the order within 5 s and may still apply it\n",
     );
     signal_process(nodes[2], Signal::CONT);
     // It has two answers to give before this one.

@@ -1,7 +1,9 @@
 //! How a cluster comes to its ports and to its first leader.
 
 use std::net::UdpSocket;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use coracle_udp::Stopwatch;
 
 use super::*;
 use crate::kit::{Process, base_port, free_range};
@@ -77,12 +79,26 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 }
 
 #[test]
+fn the_prompt_waits_for_an_election_as_slow_as_requested() {
+    let base = base_port();
+    let mut cluster = Process::start(&["cluster", "--base-port", &base, "--election", "4s..5s"]);
+    let start = std::time::Instant::now();
+    while !cluster.line().starts_with("ready: ") {}
+    let killed = answer(&mut cluster, "kill leader", "killed node ");
+    assert_ne!(leader(&killed), subject(&killed));
+    assert!(start.elapsed() > Duration::from_secs(4), "{:?}", start.elapsed());
+
+    let wrong = run(&["cluster", "--election", "10ms..20ms"]);
+    assert!(wrong.code == Some(2) && wrong.errors.contains("than the heartbeat"), "{wrong:?}");
+}
+
+#[test]
 fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
     let base = base_port();
     let mut cluster = Process::start(&["cluster", "--base-port", &base]);
     // It is written when all of them listen.
     expect_start(&mut cluster, "starting 3 nodes ");
-    let start = Instant::now();
+    let start = Stopwatch::start();
     expect_start(&mut cluster, "from another terminal: ");
     let elapsed = start.elapsed();
     assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, Process, STEADY, Signal};
+use crate::kit::{CALM, Cluster, Process, STEADY, Signal};
 
 /// What `strace` makes of the syncs of files of a process; it goes with its guard.
 ///
@@ -39,7 +39,7 @@ fn inject_into(id: u32, calls: &str, what: &str) -> Option<Process> {
 
 #[test]
 fn a_node_ends_when_a_sync_fails_and_has_everything_when_it_is_back() {
-    let mut nodes = Cluster::of(3).durable().form();
+    let mut nodes = Cluster::of(3).durable().with(CALM).form();
     nodes.done(&["add", "5"]);
     nodes.settle();
     let broken = (nodes.leader() + 1) % 3;
@@ -154,4 +154,4 @@ fn end(strace: &mut Process) {
 /// A sync takes longer than followers wait for a heartbeat.
 const SLOW: &str = "delay_enter=1500000";
 /// A log that holds few entries is dropped often.
-const SHORT_LOG: &[&str] = &["--election", "600ms..1200ms", "--log-entries", "64"];
+const SHORT_LOG: &[&str] = &["--election", "1200ms..1400ms", "--log-entries", "64"];

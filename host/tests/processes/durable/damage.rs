@@ -3,13 +3,13 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use crate::kit::{Cluster, Process, Signal, free_ports};
+use crate::kit::{CALM, Cluster, Process, Signal, free_ports};
 
 const NAME: &str = "log-00000001";
 
 #[test]
 fn a_node_refuses_to_start_with_a_byte_of_an_acknowledged_entry_changed() {
-    let mut nodes = Cluster::of(3).durable().form();
+    let mut nodes = Cluster::of(3).durable().with(CALM).form();
     nodes.settle();
     nodes.done(&["set", "A", "a value to be found"]);
     nodes.done(&["add", "5"]);
@@ -58,7 +58,7 @@ fn a_bad_last_block_of_the_log_is_not_taken_for_a_torn_write() {
 
 #[test]
 fn a_node_starts_with_a_record_that_a_crash_cut_short() {
-    let mut nodes = Cluster::of(3).durable().form();
+    let mut nodes = Cluster::of(3).durable().with(CALM).form();
     nodes.done(&["add", "5"]);
     nodes.settle();
     nodes.kill_all();
@@ -83,7 +83,7 @@ fn a_node_starts_with_a_record_that_a_crash_cut_short() {
 
 #[test]
 fn a_directory_is_used_by_one_process_only() {
-    let mut nodes = Cluster::of(3).durable().form();
+    let mut nodes = Cluster::of(3).durable().with(CALM).form();
     let before = nodes.done(&["add", "5"]);
     assert!(before.starts_with("committed: add 5"), "{before}");
     // The same directory at another address: it is not the port that is in use.

@@ -5,11 +5,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, run};
+use crate::kit::{CALM, Cluster, run};
 
 #[test]
 fn nothing_that_the_lost_majority_handed_out_is_reused_after_a_recovery() {
-    let mut cluster = Cluster::of(3).durable().form();
+    let mut cluster = Cluster::of(3).durable().with(CALM).form();
     let (servers, claims) = (cluster.servers(), cluster.data(3));
     let client = |words: &[&str]| crate::kit::client(&servers, words);
     let token = || -> u64 {

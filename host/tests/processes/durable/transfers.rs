@@ -4,12 +4,12 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use crate::kit::{Cluster, eventually};
+use crate::kit::{CALM, Cluster, eventually};
 
 impl Cluster {
     /// Node 3 is down, and lacks more than any log holds.
     fn with_straggler(more: &[&str]) -> Self {
-        let mut cluster = Self::of(3).durable().with(more).form();
+        let mut cluster = Self::of(3).durable().with(&[CALM, more].concat()).form();
         // Long values need level 2, which the cluster reaches only while all members run.
         cluster.done(&["set", "key0", &"v".repeat(20_000)]);
         cluster.settle();

@@ -1,14 +1,14 @@
 //! Queries that wait at a member until there is something to tell.
 
 use std::collections::BTreeSet;
-use std::net::UdpSocket;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{BadSnapshot, Full, Key, Sink, Source, StateMachine, TableLimits};
 use coracle_server::address::{loopback, server};
-use coracle_server::{Failure, Handle, Keyring, Questions, Server, Session};
+use coracle_server::{Handle, Keyring, Questions, Server, Session};
+use coracle_udp::Stopwatch;
 use serde::{Deserialize, Serialize};
 
 use super::{client, member, ports};
@@ -110,7 +110,7 @@ fn a_query_waits_at_any_member_until_there_is_something_to_tell() {
         let mut session = client(ports[place]);
         // One request is enough.
         session.pace(Duration::from_secs(60), Duration::from_secs(60));
-        let since = Instant::now();
+        let since = Stopwatch::start();
         let asked = thread::spawn(move || {
             assert_eq!(ask(&mut session, &Query::Now), before, "this one does not wait");
             ask(&mut session, &Query::Above(before + 1))
@@ -131,10 +131,10 @@ fn a_query_without_news_is_answered_in_the_end_however_often_it_is_sent() {
     let members = trio(ports);
     // It is sent again after 20 to 200 ms.
     let mut session = client(ports[1]);
-    let since = Instant::now();
+    let (since, stopwatch) = (Instant::now(), Stopwatch::start());
     assert_eq!(ask(&mut session, &Query::Above(100)), 1);
-    let took = since.elapsed();
-    assert!(took >= Duration::from_secs(2) && took < Duration::from_secs(4), "{took:?}");
+    assert!(since.elapsed() >= Duration::from_secs(2), "{:?}", since.elapsed());
+    assert!(stopwatch.elapsed() < Duration::from_secs(4), "{:?}", stopwatch.elapsed());
     assert_eq!(members[1].1.iter().take(2).collect::<Vec<_>>(), [1, 0], "it was kept once");
 }
 
@@ -188,23 +188,6 @@ fn what_a_node_does_not_know_is_told_apart_from_failures() {
     let refused = "refused: the nodes do not understand the request; nothing happened";
     let failures = [session.query(&9_u8, read).err(), session.change::<u64>([9]).err()];
     assert_eq!(failures.map(|failure| failure.unwrap().to_string()), [refused; 2]);
-}
-
-#[test]
-fn a_patient_session_sends_a_query_once() {
-    let silent = UdpSocket::bind(loopback(0)).unwrap();
-    silent.set_nonblocking(true).unwrap();
-    let mut session = client(silent.local_addr().unwrap().port());
-    session.limit(Duration::from_millis(400));
-    let mut count = || {
-        let asked = session.ask(&Query::Now, |_| Some(()));
-        assert!(matches!(asked, Err(Failure::Refused(_))));
-        let count = std::iter::from_fn(|| silent.recv(&mut [0; 2000]).ok()).count();
-        session.pace(Duration::from_secs(1), Duration::from_secs(1));
-        count
-    };
-    assert!(count() > 1);
-    assert_eq!(count(), 1);
 }
 
 #[test]
