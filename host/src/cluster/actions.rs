@@ -297,8 +297,13 @@ impl Cluster {
         self.wait_for_lead().to_string()
     }
 
+    /// The time by which an election that is due now should be over.
+    pub(super) fn lead_deadline(&self) -> Instant {
+        Instant::now() + LEAD_LIMIT + self.nodes.election_delay()
+    }
+
     pub(super) fn wait_for_lead(&mut self) -> Leadership {
-        let deadline = Instant::now() + LEAD_LIMIT + self.nodes.election_delay();
+        let deadline = self.lead_deadline();
         loop {
             let answers = self.answers();
             let voters = self.voters(&answers);
@@ -350,7 +355,7 @@ impl Cluster {
         place: usize,
         is_wanted: impl Fn(&Status) -> bool,
     ) -> Option<Status> {
-        let (deadline, mut last) = (Instant::now() + LEAD_LIMIT, None);
+        let (deadline, mut last) = (self.lead_deadline(), None);
         loop {
             last = self.observer.status(place).ok().or(last);
             if last.as_ref().is_some_and(&is_wanted) || Instant::now() >= deadline {
@@ -375,4 +380,4 @@ pub(super) fn refused(why: impl std::fmt::Display) -> String {
 }
 
 /// Many times the default election timeout.
-pub(super) const LEAD_LIMIT: Duration = Duration::from_secs(3);
+const LEAD_LIMIT: Duration = Duration::from_secs(3);

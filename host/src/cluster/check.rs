@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use coracle::{NodeId, RoleName, Status, Term};
 
-use super::actions::LEAD_LIMIT;
 use super::lead::{Answer, Leadership};
 use super::network::list;
 use super::{Cluster, POLL_INTERVAL};
@@ -13,7 +12,7 @@ use super::{Cluster, POLL_INTERVAL};
 impl Cluster {
     /// Waits up to a few seconds, to allow for an election and for reachable nodes to notice it.
     pub(super) fn check(&mut self) -> Result<String, String> {
-        let deadline = Instant::now() + LEAD_LIMIT + self.nodes.election_delay();
+        let deadline = self.lead_deadline();
         loop {
             let lead = self.wait_for_lead();
             let Leadership::By { leader, term } = lead else {

@@ -147,7 +147,7 @@ impl Cluster {
     /// Waits for a node to exit, and returns whether it did in time. An inactive node is not waited
     /// for.
     pub(super) fn await_end(&mut self, place: usize, id: NodeId) -> bool {
-        let deadline = Instant::now() + END_LIMIT;
+        let deadline = Instant::now() + END_LIMIT + self.nodes.election_delay();
         while self.nodes.is_running(place) {
             if self.paused.contains(&id) || Instant::now() >= deadline {
                 return false;
@@ -191,9 +191,17 @@ impl Cluster {
             let why = "the nodes have data directories: restart those that are down";
             return Err(refused(why));
         }
+        let has_leader = matches!(
+            self.wait_for_lead(),
+            Leadership::By { leader, .. } if leader == id || self.network.are_connected(leader, id)
+        );
+        if !has_leader {
+            // The node refuses until its election timeout has passed.
+            self.await_status(place, |status| status.leader.is_none());
+        }
         let session = key::session(&[server(self.nodes.members()[place].address)]);
         let mut session = session.map_err(refused)?;
-        session.limit(ANSWER_LIMIT);
+        session.limit(ANSWER_LIMIT + self.nodes.election_delay());
         let given_up = session.status(0).map_err(message)?.epoch;
         let (_, first) = session.found_alone(given_up).map_err(message)?;
         // The old cluster's sessions have ended.

@@ -81,12 +81,18 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 #[test]
 fn the_prompt_waits_for_an_election_as_slow_as_requested() {
     let base = base_port();
-    let mut cluster = Process::start(&["cluster", "--base-port", &base, "--election", "4s..5s"]);
+    let mut cluster =
+        Process::start(&["cluster", "--base-port", &base, "--memory", "--election=4s..5s"]);
     let start = std::time::Instant::now();
     while !cluster.line().starts_with("ready: ") {}
     let killed = answer(&mut cluster, "kill leader", "killed node ");
     assert_ne!(leader(&killed), subject(&killed));
     assert!(start.elapsed() > Duration::from_secs(4), "{:?}", start.elapsed());
+
+    // The survivor takes that long to notice that it leads nobody.
+    let (survivor, follower) = (leader(&killed), 6 - leader(&killed) - subject(&killed));
+    answer(&mut cluster, &format!("kill {follower}"), "killed node ");
+    answer(&mut cluster, &format!("recover {survivor}"), "recovered: ");
 
     let wrong = run(&["cluster", "--election", "10ms..20ms"]);
     assert!(wrong.code == Some(2) && wrong.errors.contains("than the heartbeat"), "{wrong:?}");
