@@ -15,7 +15,7 @@ use coracle_store::Backup;
 use serde_json::{Value, json};
 
 use crate::keys::Watcher;
-use crate::kit::{CORACLE, Cluster, Process, eventually, free_ports};
+use crate::kit::{CALM, CORACLE, Cluster, Process, eventually, free_ports};
 use crate::web::{ask, get};
 
 #[track_caller]
@@ -135,7 +135,7 @@ impl Backend for Remote {
 
 #[test]
 fn a_gateway_follows_the_members_when_its_server_is_removed() {
-    let mut nodes = Cluster::of(3).durable().serve();
+    let mut nodes = Cluster::of(3).durable().with(CALM).serve();
     let settings = Settings::new("127.0.0.1:0".parse().unwrap());
     let backend = Arc::new(Remote(nodes.address(0)));
     let gateway = Gateway::start(&settings, backend).unwrap();

@@ -20,8 +20,13 @@ const NO_LEADER: &str = "nodes can be reached, but none of them leads";
 
 /// A cluster that is ready, and its nodes' process ids.
 fn cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
+    quick_cluster(&[CALM, arguments].concat())
+}
+
+/// Like `cluster`, but with the default election timeout, which ends well before a request's.
+fn quick_cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
     let base = base_port();
-    let all = [&["cluster", "--base-port", &base], CALM, arguments].concat();
+    let all = [&["cluster", "--base-port", &base], arguments].concat();
     let mut cluster = Process::start(&all);
     for start in ["starting ", "from another terminal: ", "ready: node "] {
         expect_start(&mut cluster, start);
@@ -290,7 +295,7 @@ fn help_names_every_command_and_explains_one() {
 
 #[test]
 fn two_of_three_serve_and_one_of_three_says_that_it_cannot() {
-    let (mut cluster, _) = cluster(&[]);
+    let (mut cluster, _) = quick_cluster(&[]);
     answer(&mut cluster, "add 5", "committed: add 5 ");
     let killed = answer(&mut cluster, "kill leader", "killed node ");
     assert_ne!(leader(&killed), subject(&killed));
@@ -322,7 +327,7 @@ fn two_of_three_serve_and_one_of_three_says_that_it_cannot() {
 
 #[test]
 fn a_command_whose_outcome_is_unknown_takes_effect_once_when_it_is_retried() {
-    let (mut cluster, _) = cluster(&[]);
+    let (mut cluster, _) = quick_cluster(&[]);
     answer(&mut cluster, "add 1", "committed: add 1 ");
     answer(&mut cluster, "pause 2", "paused node 2: ");
     answer(&mut cluster, "pause 3", "paused node 3: ");

@@ -1,10 +1,10 @@
 //! Members that store what they must not forget, and are replaced by others.
 
-use crate::kit::{Cluster, Process, eventually, free_ports, run};
+use crate::kit::{CALM, Cluster, Process, eventually, free_ports, run};
 
 /// Forms a durable cluster of nodes 1 to 3, with addresses for nodes 4 to 6.
 fn founders() -> Cluster {
-    let cluster = Cluster::of(3).spare(3).durable().with(&["--log=info"]).form();
+    let cluster = Cluster::of(3).spare(3).durable().with(&[&["--log=info"], CALM].concat()).form();
     cluster.done(&["add", "5"]);
     cluster
 }

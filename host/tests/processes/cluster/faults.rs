@@ -47,7 +47,7 @@ fn a_leader_that_is_cut_off_is_replaced_and_follows_when_all_is_healed() {
 
 #[test]
 fn a_partition_without_a_majority_serves_nobody_until_it_is_healed() {
-    let (mut cluster, _) = cluster(&[]);
+    let (mut cluster, _) = quick_cluster(&[]);
     answer(&mut cluster, "add 1", "committed: ");
     let cut = answer(&mut cluster, "partition 1 | 2", "cut: 1 | 2 | 3; ");
     assert!(cut.ends_with("2 must reach each other, and 1 can"), "{cut}");
@@ -166,7 +166,7 @@ fn commands_keep_flowing_when_three_of_ten_datagrams_are_lost() {
 
 #[test]
 fn a_network_that_loses_all_serves_nobody() {
-    let (mut cluster, _) = cluster(&[]);
+    let (mut cluster, _) = quick_cluster(&[]);
     answer(&mut cluster, "loss 100%", "each datagram between nodes is lost");
     cluster.send("get");
     cluster

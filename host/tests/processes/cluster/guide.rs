@@ -46,7 +46,7 @@ fn page(path: &str) -> String {
 }
 
 fn run(session: Vec<(&str, Vec<&str>)>) {
-    let (mut cluster, _) = cluster(&[]);
+    let (mut cluster, _) = quick_cluster(&[]);
     let mut failures = String::new();
     for (command, expected) in session {
         cluster.send(command);

@@ -204,7 +204,7 @@ fn a_survivor_is_recovered_where_the_others_have_forgotten_everything() {
 
 #[test]
 fn a_command_whose_outcome_is_unknown_takes_effect_once_after_nodes_have_joined() {
-    let (mut cluster, _) = cluster(&[]);
+    let (mut cluster, _) = quick_cluster(&[]);
     answer(&mut cluster, "add 1", "committed: ");
     answer(&mut cluster, "partition 1 | 2", "cut: ");
     cluster.send("add 7");
