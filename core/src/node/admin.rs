@@ -19,7 +19,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// # Errors
     /// [`ChangeError`]: nothing has changed.
     pub fn change(&mut self, change: Change) -> Result<EntryId, ChangeError> {
-        if !self.storage.is_durable() && !self.keeps_voters(change) {
+        // Only the leader judges: a follower without storage may be in a cluster that has some.
+        let is_leader = self.raft.role() == RoleName::Leader;
+        if is_leader && !self.storage.is_durable() && !self.keeps_voters(change) {
             return Err(ChangeError::FixedVoters);
         }
         self.raft.change(&[change])

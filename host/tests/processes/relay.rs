@@ -58,7 +58,8 @@ impl Relay {
     /// Runs a client through the relay until it times out. Tries again if that happens before the
     /// command was sent.
     pub fn client(&self, words: &[&str]) -> Ended {
-        let attempt = || client(&self.address.to_string(), &[&["--timeout", "2s"], words].concat());
+        let attempt =
+            || client(&self.address.to_string(), &[&["--timeout", "700ms"], words].concat());
         let kept = self.kept();
         let was_sent = |ended: &Ended| ended.code != Some(1) || self.kept() > kept;
         awaited(|| Some(attempt()).filter(was_sent)).expect("the command is sent")

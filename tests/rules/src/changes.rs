@@ -486,7 +486,7 @@ pub fn an_operator_is_told_when_a_change_is_done() {
     // A non-leader names the leader.
     let other = (leader + 1) % 3;
     cluster.ask(other, 1, Want::Admin(change));
-    assert!(matches!(cluster.told(), Some(Told::NotLeader(_) | Told::NotChanged(_))));
+    assert!(matches!(cluster.told(), Some(Told::NotLeader(Some(_)))));
 }
 
 fn of(id: u32, part: Part) -> Member {

@@ -60,9 +60,12 @@ impl Session {
             inquiry.due = inquiry.due.min(inquiry.due_if_refused);
         }
         if now >= inquiry.due {
-            let last_due = if now < inquiry.last_due { inquiry.last_due } else { NEVER };
+            // Rounds never overlap: a node that had no time to answer would count as gone.
+            self.settle(inquiry);
+            inquiry.settles = now + STALL;
+            let is_last = inquiry.last_due < inquiry.settles;
+            let last_due = if is_last { NEVER } else { inquiry.last_due };
             (inquiry.due, inquiry.due_if_refused) = ((now + PERIOD).min(last_due), NEVER);
-            inquiry.settles = inquiry.settles.min(now + STALL);
             inquiry.earlier = inquiry.survey.statuses();
             let servers = self.client.servers().iter().map(|server| server.address);
             inquiry.survey = Survey::new(&mut self.link, servers);

@@ -130,7 +130,7 @@ impl Session {
                     return result;
                 }
                 None if is_refused => {
-                    return Err(self.give_up(operation, self.refusal_limit));
+                    return Err(self.give_up(operation, self.refusal_limit.min(limit)));
                 }
                 None if now >= deadline => return Err(self.give_up(operation, limit)),
                 None => {

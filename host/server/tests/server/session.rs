@@ -77,6 +77,25 @@ fn a_session_stays_with_its_server_while_that_is_a_member() {
 }
 
 #[test]
+fn a_short_outage_does_not_drive_a_session_from_a_forwarded_port() {
+    for limit in (300..1500).step_by(50).map(Duration::from_millis) {
+        // An outage at the very end is indistinguishable from a server that has left.
+        for start in (0..8).map(|tenths| limit * tenths / 10) {
+            let world = World::of(&[1, 2, 3]);
+            let mut state = world.state();
+            let leader = state.nodes[&1];
+            state.nodes.insert(9, leader);
+            (state.is_stuck, state.outage) = (true, start..start + SECOND / 20);
+            drop(state);
+            let mut session = world.session(&[9]);
+            session.limit(limit);
+            read(&mut session).unwrap_err();
+            assert_eq!(ports(&session), [9], "an outage at {start:?} of {limit:?}");
+        }
+    }
+}
+
+#[test]
 fn a_patient_session_sends_a_query_once() {
     let world = World::default();
     let mut session = world.session(&[1]);

@@ -1,6 +1,6 @@
 //! A member that is started without its `--data-dir`.
 
-use crate::kit::{CALM, Cluster, Process};
+use crate::kit::{CALM, Cluster, Process, run};
 
 #[test]
 fn an_operator_may_have_it_taken_in_without() {
@@ -9,7 +9,9 @@ fn an_operator_may_have_it_taken_in_without() {
     let (leader, lost) = forget_one(&mut nodes);
     nodes[leader].expect_error("see `coracle member replace`");
     let (id, address) = ((lost + 1).to_string(), nodes.server(lost));
-    let ended = nodes.ask(&["member", "replace", &id, &address]);
+    // The node without a directory is asked first, and must leave the decision to the leader.
+    let servers = format!("{address},{}", nodes.server(leader));
+    let ended = run(&["member", "replace", &id, &address, "--servers", &servers]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
     assert!(ended.output.contains(&format!("promoted: node {id}")), "{ended:?}");
     nodes.settle();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub struct State {
     pub members: Vec<Member>,
     /// Whether the leader leaves commands and queries unanswered.
     pub is_stuck: bool,
+    /// Datagrams that are sent during this time are lost.
+    pub outage: Range<Duration>,
     /// Every datagram that was sent.
     pub sent: Vec<(Duration, u16, Vec<u8>)>,
     pub sockets: u8,
@@ -76,7 +79,7 @@ impl State {
         else {
             panic!("a session sends only requests")
         };
-        let node = *self.nodes.get(&to)?;
+        let node = *self.nodes.get(&to).filter(|_| !self.outage.contains(&self.now))?;
         let mut space = [0; 1200];
         let answer = match request.want {
             Want::Status => {
