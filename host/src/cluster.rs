@@ -233,8 +233,8 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
         let members = ids.iter().zip(ports);
         let members = members.map(|(id, port)| Member { id: *id, address: loopback(port) });
         children.keep(Folder::new(arguments)?);
-        let mut nodes = Nodes::new(members.collect(), witness, children.clone());
-        nodes.election = arguments.election;
+        let mut nodes =
+            Nodes::new(members.collect(), witness, arguments.election, children.clone());
         match nodes.start_all() {
             Ok(()) => return Ok(nodes),
             Err(StartError::InUse(address)) => last = Some(address),

@@ -153,6 +153,8 @@ impl Cluster {
                 self.rejoin(place);
             }
             status = self.await_status(place, |status| status.role != RoleName::Blank);
+        } else {
+            status = self.observer.status(place).ok().or(status);
         }
         let fresh = match status.map(|status| status.role) {
             None => "it does not answer yet",

@@ -33,7 +33,7 @@ pub struct Nodes {
     /// The witness, if there is one.
     witness: Option<NodeId>,
     /// The election timeout, unless it is the default.
-    pub election: Option<SpanRange>,
+    election: Option<SpanRange>,
     /// Nodes that have not been added yet.
     waiting: Vec<NodeId>,
     /// A link to each member's process, unless we killed it.
@@ -69,10 +69,15 @@ pub enum OrderFailure {
 
 impl Nodes {
     /// Registers these members without starting them.
-    pub fn new(members: Vec<Member>, witness: Option<NodeId>, children: Children) -> Self {
+    pub fn new(
+        members: Vec<Member>,
+        witness: Option<NodeId>,
+        election: Option<SpanRange>,
+        children: Children,
+    ) -> Self {
         let links = members.iter().map(|_| None).collect();
         let founders = members.iter().map(|member| member.id).collect();
-        Self { members, founders, witness, election: None, waiting: Vec::new(), links, children }
+        Self { members, founders, witness, election, waiting: Vec::new(), links, children }
     }
 
     /// All members, running or not.

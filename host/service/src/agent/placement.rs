@@ -94,7 +94,7 @@ impl Placement {
         // When all machines come up together, the preferred one gets a head start.
         let is_early = self.prefer.is_some() && now < self.first_view_at + HEAD_START;
         let Some(view) = &self.view else { return false };
-        // A holder that failed during maintenance would otherwise race them for the next turn.
+        // A holder that failed during maintenance must not queue ahead of the standbys.
         let awaits_standby = self.turn.is_none() && now < self.standbys_due;
         !self.is_in_maintenance() && !awaits_standby && (!is_early || !view.line.is_empty())
     }
