@@ -235,10 +235,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 CatchUp::Sending(chunks) if chunks.is_whole() => {
                     self.now.since(chunks.news_at()) < self.installing_span(peer, chunks)
                 }
-                CatchUp::Sending(chunks) => chunks.has_begun() && self.is_recent(chunks.news_at()),
+                // It accepts no chunk while it is storing the previous snapshot.
+                CatchUp::Sending(chunks) if !chunks.has_begun() => {
+                    self.now.since(chunks.news_at()) < self.snapshot_time()
+                }
+                CatchUp::Sending(chunks) => self.is_recent(chunks.news_at()),
                 // A follower with full storage replies, but accepts nothing.
                 CatchUp::Log => {
-                    self.is_recent(progress.taken_at)
+                    self.is_recent(progress.taken_at.plus(self.write_time()))
                         && progress.matched < self.base_behind_snapshot()
                 }
                 CatchUp::Wanting => false,
@@ -268,8 +272,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// The length of a wait: the longest election timeout, plus twice the expected time to send the
-    /// snapshot and then the whole log at one window per round trip.
+    /// The length of a wait: the longest election timeout, plus twice the expected time to send and
+    /// store the snapshot, and then to send the whole log at one window per round trip.
     fn sending_span(&self, peer: usize, chunks: &ChunkProgress) -> Ticks {
         let (window, capacity) = (self.options.window_bytes, self.log.capacity_bytes());
         let log = span(wide(capacity), self.round_trip(peer), wide(window));
@@ -284,7 +288,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         patience.plus(Ticks(self.chunks_span(peer, chunks)))
     }
 
-    /// The expected time to send the snapshot.
+    /// The expected time to send and store the snapshot.
     fn chunks_span(&self, peer: usize, chunks: &ChunkProgress) -> u64 {
         let Role::Leader(leader) = &self.role else { return 0 };
         let behind = |progress: &&Progress| !matches!(progress.catch_up, CatchUp::Log);
@@ -294,7 +298,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let window = chunks.window(self.options.window_bytes);
         let heartbeat = self.options.timing.heartbeat.0;
         let at_quota = span(count.saturating_mul(wide(sharing)), heartbeat, quota);
-        at_quota.max(span(count, self.round_trip(peer), u64::from(window)))
+        let sending = at_quota.max(span(count, self.round_trip(peer), u64::from(window)));
+        sending.saturating_add(self.snapshot_time().0)
     }
 
     fn round_trip(&self, peer: usize) -> u64 {

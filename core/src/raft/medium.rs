@@ -8,6 +8,7 @@
 use rand_core::Rng;
 
 use super::Raft;
+use super::role::Role;
 use crate::log::Memory;
 use crate::seal::Seal;
 use crate::types::{Index, Ticks};
@@ -61,6 +62,21 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.snapshot_retry_at > Ticks(0) && self.log.is_pressed()
     }
 
+    /// The time that a healthy member may need to store an entry, which may wait for a write in
+    /// progress and then for its own. The leader estimates it from its election.
+    #[inline(never)]
+    pub(super) fn write_time(&self) -> Ticks {
+        let Role::Leader(leader) = &self.role else { return Ticks(0) };
+        leader.election_took.times(2).min(self.options.timing.election_max.times(PATIENCE))
+    }
+
+    /// The time that a healthy member may need to replace a small snapshot. That takes about six
+    /// syncs.
+    #[inline(never)]
+    pub(super) fn snapshot_time(&self) -> Ticks {
+        self.write_time().times(6).min(self.options.timing.election_max.times(3 * PATIENCE))
+    }
+
     /// Checks the leader's storage on each heartbeat, and transfers leadership if it has been
     /// stalled or full for too long.
     pub(super) fn check_storage_health(&mut self) {
@@ -69,8 +85,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         // A large snapshot is slow, which matters only while the log is full.
         let is_full = self.log.is_pressed() || !self.log.leaves_reserve();
         let is_held_up = saving > Index::ZERO && is_full;
-        let is_stuck = durable < self.log.last().index && durable == self.medium.durable
-            || is_held_up && saving == self.medium.saving;
+        let is_unwritten = durable < self.log.last().index && durable == self.medium.durable;
+        let is_stuck = (is_unwritten || is_held_up) && saving == self.medium.saving;
         (self.medium.durable, self.medium.saving) = (durable, saving);
         if !is_stuck && !self.is_medium_full() {
             // The delay grows only while leadership circulates among members that are all full.
@@ -80,7 +96,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let patience = self.options.timing.election_max.times(PATIENCE);
         self.medium.unhealthy_since = self.medium.unhealthy_since.min(self.now);
-        let has_waited = self.now.since(self.medium.unhealthy_since) >= patience;
+        // Where all disks are slow, a successor would stall just as long.
+        let allowed = patience.plus(self.snapshot_time());
+        let has_waited = self.now.since(self.medium.unhealthy_since) >= allowed;
         let (paused, pause) = (self.now.since(self.medium.asked_at), self.medium.pause);
         if !has_waited || paused < patience.times(pause) || self.is_changing() {
             return;

@@ -76,7 +76,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 peer
             }
         };
-        self.begin_transfer(peer, Ticks(0));
+        self.begin_transfer(peer, self.write_time());
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.needs_log = needs_log;
         }

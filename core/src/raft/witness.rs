@@ -12,7 +12,6 @@ use rand_core::Rng;
 
 use super::Raft;
 use super::leader::Leader;
-use super::medium::PATIENCE;
 use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
@@ -101,11 +100,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let (now, last) = (self.now, self.log.last().index);
         let timing = &self.options.timing;
+        let write_timeout = timing.election_min.max(self.write_time());
         let servers = self.quorums.peers().without(self.witnesses);
         let Role::Leader(leader) = &mut self.role else { return };
-        // An entry may wait for a write in progress, and then for its own.
-        let two_writes = leader.election_took.times(2).min(timing.election_max.times(PATIENCE));
-        let write_timeout = timing.election_min.max(two_writes);
         leader.gone = leader.gone.both(servers);
         for (peer, progress) in leader.progress.iter_mut().enumerate() {
             if progress.matched == last {
