@@ -159,6 +159,15 @@ impl<M: Memory> Log<M> {
         self.free_slots() >= self.reserve.slots && self.free_bytes() >= self.reserve.bytes
     }
 
+    /// Whether an entry of this length would leave space for another, and for about a
+    /// thirty-second of the log in further commands.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn has_spare_room(&self, length: usize) -> bool {
+        let LogCapacity { bytes, slots } = self.reserve;
+        self.free_slots() > slots.saturating_add(slots / 8)
+            && self.free_bytes() >= (bytes / 4 * 5).saturating_add(length.saturating_mul(2))
+    }
+
     /// The free space for entries.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(super) fn room(&self) -> Room {

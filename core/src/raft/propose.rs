@@ -75,6 +75,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.propose_at_level(1, write)
     }
 
+    /// Whether a part of a long command may be appended. If not, compaction becomes due.
+    ///
+    /// Parts wait on the leader, and would take all freed space before any client could retry a
+    /// short command.
+    #[cfg(feature = "alloc")]
+    pub(crate) fn admit_part(&mut self) -> bool {
+        let has_room = self.log.has_spare_room(self.entry_limit);
+        if !has_room {
+            count(&mut self.counters.log_full);
+            self.log.press();
+        }
+        has_room
+    }
+
     /// Like `propose_with`, for a command of the given level.
     #[inline]
     pub(crate) fn propose_at_level(
