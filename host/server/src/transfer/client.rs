@@ -20,7 +20,7 @@ use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES, SHORT_BYTES};
 use crate::platform::HostClient;
 use crate::seal::FastChecksum;
 use download::Download;
-use upload::Upload;
+use upload::{LONGEST_GUESS, Upload};
 
 /// A sans-IO client for commands, queries and replies of any size.
 pub struct LongClient {
@@ -221,7 +221,7 @@ impl LongClient {
         let answer = match (Report::read(&answer), answer) {
             (Some((Report::Piece { serial, index, bytes }, piece)), _) => {
                 let place = (index as usize, bytes as usize);
-                return self.on_piece(from, serial, place, piece, is_current);
+                return self.on_piece((from, echo.number), serial, place, piece, is_current);
             }
             (Some(_), _) if !is_current => return Err(ClientDropped::Stale),
             (Some((Report::Refused { limit, by }, _)), _) => transfer.refuse(limit as usize, by),
@@ -257,7 +257,7 @@ impl LongClient {
     /// `place` is the piece's index, and the length of the whole reply.
     fn on_piece(
         &mut self,
-        from: SocketAddr,
+        (from, request): (SocketAddr, u64),
         serial: u32,
         (index, total): (usize, usize),
         piece: &[u8],
@@ -265,10 +265,12 @@ impl LongClient {
     ) -> Result<(), ClientDropped> {
         let transfer = &mut *self.transfer;
         let (now, is_wanted) = (transfer.now, is_current && transfer.payload.is_none());
-        if let (None, 0, true, Some((_, at))) =
+        if let (None, 0, true, Some((latest, at))) =
             (&transfer.download, index, is_wanted, transfer.latest)
         {
-            transfer.download = Download::new(from, serial, total, now.since(at), now);
+            // The reply to an earlier request says only that the server is slow.
+            let round_trip = if request == latest.number { now.since(at) } else { LONGEST_GUESS };
+            transfer.download = Download::new(from, serial, total, round_trip, now);
             transfer.upload.iter_mut().for_each(Upload::pause);
         }
         let Some(download) = transfer.download.as_mut().filter(|it| it.serial == serial) else {

@@ -91,6 +91,23 @@ fn a_mebibyte_crosses_the_same_link_with_a_tenth_lost() {
     });
 }
 
+/// An overloaded server answers as late as this, long after the client has repeated its request.
+#[test]
+fn a_download_waits_for_a_server_that_answers_late() {
+    Sim::test(|sim| {
+        sim.cluster(1, &Spec::default());
+        let mut client = sim.client(&[1]);
+        client.change(&Change::new().set("long", [1; 2000])).unwrap();
+        sim.set_weather(link(1000, 0));
+        for _ in 0..20 {
+            let start = sim.now();
+            assert!(client.read_at("long", 0).unwrap().unwrap().value == [1; 2000]);
+            let round_trips = (sim.now() - start).as_secs();
+            assert!(round_trips <= 3, "{round_trips}");
+        }
+    });
+}
+
 #[test]
 fn a_watcher_at_a_follower_hears_of_a_change_without_waiting_for_a_heartbeat() {
     Sim::test(|sim| {
