@@ -5,8 +5,8 @@ mod clock;
 mod memory;
 mod metered;
 mod peers;
-mod retry;
 mod stored;
+mod unsaved;
 mod unwritten;
 mod witness;
 
@@ -34,8 +34,8 @@ use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
 pub use peers::{PeerFile, Peers};
-use retry::Retry;
 pub use stored::{log_needed, members, restore, stated_log};
+use unsaved::Unsaved;
 use unwritten::Unwritten;
 use witness::Ballots;
 
@@ -81,7 +81,7 @@ pub struct Timed {
     is_missing: bool,
     /// Since when it lacks space for commands, or for a snapshot.
     full_since: Option<Ticks>,
-    retry: Retry,
+    unsaved: Unsaved,
 }
 
 impl HostStorage {
@@ -137,9 +137,9 @@ impl HostStorage {
         traffic: Traffic,
     ) -> Result<(Self, Recovered), DiskError> {
         let options = Options::new(DATAGRAM_BYTES, random.next_u64());
-        let files = Metered::new(take(path)?, traffic);
+        let files = Metered::new(take(path)?, traffic.clone());
         let (disk, recovered) = Disk::open(files, identity, options, wake)?;
-        Ok((Self::on_disk(disk, &recovered, path, true), recovered))
+        Ok((Self::on_disk(disk, traffic, &recovered, path, true), recovered))
     }
 
     /// Like [`open`](Self::open), but on any files and without threads: the [`Stepper`] writes.
@@ -152,14 +152,21 @@ impl HostStorage {
         options: Options,
     ) -> Result<(Self, Stepper, Recovered), DiskError> {
         let path = files.path("");
-        let files = Metered::new(files, Traffic::default());
+        let traffic = Traffic::default();
+        let files = Metered::new(files, traffic.clone());
         let (disk, stepper, recovered) = Disk::open_stepped(files, identity, options)?;
-        let mut storage = Self::on_disk(disk, &recovered, Path::new(&path), false);
+        let mut storage = Self::on_disk(disk, traffic, &recovered, Path::new(&path), false);
         storage.tick(Ticks(0));
         Ok((storage, stepper, recovered))
     }
 
-    fn on_disk(disk: Disk<Metered>, recovered: &Recovered, path: &Path, is_real: bool) -> Self {
+    fn on_disk(
+        disk: Disk<Metered>,
+        traffic: Traffic,
+        recovered: &Recovered,
+        path: &Path,
+        is_real: bool,
+    ) -> Self {
         if recovered.summary.is_state_repaired {
             warn_of_repair(path);
         }
@@ -181,7 +188,7 @@ impl HostStorage {
             unwritten: Unwritten::default(),
             is_missing: false,
             full_since: None,
-            retry: Retry::default(),
+            unsaved: Unsaved::new(traffic),
         };
         Self::Disk(Box::new(timed))
     }
@@ -237,7 +244,10 @@ impl HostStorage {
         match self {
             Self::Memory(_) => {}
             Self::Background(background) => background.clock = Clock::Member(now),
-            Self::Disk(timed) => timed.clock = Clock::Member(now),
+            Self::Disk(timed) => {
+                timed.clock = Clock::Member(now);
+                timed.unsaved.check_progress(timed.clock);
+            }
             Self::Witness(ballots) => ballots.clock = Clock::Member(now),
         }
     }
@@ -377,18 +387,18 @@ impl Timed {
     fn take_news(&mut self) -> Result<News, DiskError> {
         let news = self.disk.take_news()?;
         if let Some(saved) = news.saved {
-            self.retry.on_outcome(saved == SaveOutcome::NoRoom, self.clock);
+            self.unsaved.on_outcome(saved == SaveOutcome::NoRoom, self.clock);
             self.saving.stop(saved, self.clock, "on the disk");
         }
         if news.is_installed {
-            self.retry = Retry::default();
+            self.unsaved.on_outcome(false, self.clock);
         }
-        let is_full = self.retry.is_refused() || self.is_log_full();
+        let is_full = self.unsaved.is_refused() || self.is_log_full();
         self.full_since = is_full.then(|| self.full_since.unwrap_or_else(|| self.clock.now()));
         if let Some(durable) = news.durable {
             self.unwritten.on_durable(durable, self.clock);
-            self.retry.on_durable(self.clock);
         }
+        self.unsaved.check_progress(self.clock);
         if news.is_installed
             && let Some(began) = self.installing.take()
         {
@@ -408,7 +418,7 @@ impl Timed {
         let saving =
             self.saving.start(self.clock, || self.disk.save_snapshot(snapshot, contents))?;
         if matches!(saving, Saving::Submitted) {
-            self.retry.on_submitted(self.clock);
+            self.unsaved.on_submitted(self.clock);
         }
         Ok(saving)
     }
@@ -445,7 +455,7 @@ impl Storage for HostStorage {
         match self {
             Self::Memory(_) | Self::Background(_) => Ticks(0),
             Self::Disk(timed) => {
-                timed.unwritten.span(timed.clock).max(timed.retry.overdue_for(timed.clock))
+                timed.unwritten.span(timed.clock).max(timed.unsaved.overdue_for(timed.clock))
             }
             Self::Witness(ballots) => ballots.unwritten_for(),
         }
@@ -540,7 +550,7 @@ impl Storage for HostStorage {
             Self::Background(_) | Self::Witness(_) => Ok(SaveOutcome::NoRoom),
             Self::Disk(timed) => {
                 // This discards the outcome of a pending snapshot.
-                timed.retry = Retry::default();
+                timed.unsaved.on_outcome(false, timed.clock);
                 timed.disk.found(hard, snapshot, contents)
             }
         }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use coracle::NodeId;
-use coracle_product::{Load, Sim, Spec, Trace};
+use coracle_product::{Entry, Load, Sim, Spec, Trace};
+use coracle_server::Cause;
+use coracle_store::Change;
 
 use crate::{
     FOREVER, SECOND, hand_to, others, status, two_and_a_witness, until_leader, until_logged,
-    until_settled,
+    until_settled, until_voters,
 };
 
 fn slow() -> Spec {
@@ -124,4 +126,72 @@ fn a_leader_with_syncs_of_a_second_and_a_half_serves_and_does_not_call_its_disk_
         });
         assert_eq!(outcome.verdict, Ok(()), "seed {seed}");
     }
+}
+
+/// Runs `check` on three slow members, whose logs fill faster than they can store snapshots.
+fn overloaded(check: fn(&Sim)) {
+    for seed in 0..4 {
+        let outcome = Sim::run(seed, Trace::Off, move |sim| {
+            sim.cluster(3, &Spec { log: (16 << 10, 64), ..slow() });
+            for _ in 0..3 {
+                let mut client = sim.client(&[1, 2, 3]);
+                client.session().limit(FOREVER);
+                sim.spawn(move || {
+                    loop {
+                        client.change(&Change::new().set("long", vec![0; 8000])).unwrap();
+                    }
+                });
+            }
+            sim.until("the log is full", || status(sim, until_leader(sim)).counters.log_full > 0);
+            check(sim);
+        });
+        assert_eq!(outcome.verdict, Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn leadership_does_not_circulate_among_equally_slow_disks() {
+    overloaded(|sim| {
+        let term = status(sim, until_leader(sim)).term;
+        sim.sleep(60 * SECOND);
+        assert_eq!(status(sim, until_leader(sim)).term, term);
+    });
+}
+
+#[test]
+fn a_recruit_catches_up_although_snapshots_follow_each_other() {
+    overloaded(|sim| {
+        let entry = Entry::Joins { via: vec![1, 2, 3], is_voter: true };
+        sim.start(sim.install(Spec { entry, ..sim.spec(1) }));
+        until_voters(sim, &[1, 2, 3, 4]);
+    });
+}
+
+#[test]
+fn long_commands_leave_room_for_short_ones() {
+    overloaded(|sim| {
+        let mut client = sim.client(&[1, 2, 3]);
+        client.session().limit(10 * SECOND);
+        for _ in 0..20 {
+            client.change(&Change::new().set("short", [0; 900])).unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_disk_that_hangs_during_a_snapshot_is_named() {
+    Sim::test(|sim| {
+        sim.cluster(1, &Spec { log: (8 << 10, 64), ..slow() });
+        let (mut client, change) = (sim.client(&[1]), Change::new().set("key", [0; 900]));
+        let world = sim.clone();
+        sim.spawn(move || {
+            // No entry is waiting for the disk then, and no other fits the log.
+            world.until("the log is full", || status(&world, 1).counters.log_full > 0);
+            world.hang_disk(1, FOREVER);
+        });
+        while client.change(&change).is_ok() {}
+        assert_eq!(status(sim, 1).durable, status(sim, 1).last.index);
+        let hung = Cause::Disk { node: NodeId(1), is_full: false };
+        assert_eq!(client.session().cause(), Some(&hung));
+    });
 }

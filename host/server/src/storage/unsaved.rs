@@ -1,0 +1,59 @@
+//! Notices a snapshot that makes no progress. A node with a full log writes nothing else that could
+//! show a hang.
+
+use coracle::Ticks;
+
+use super::clock::Clock;
+use crate::traffic::Traffic;
+
+/// The pending snapshot, and how long the disk took to refuse the previous one.
+pub struct Unsaved {
+    submitted: Option<Ticks>,
+    refused_after: Option<Ticks>,
+    /// Counts the disk's syncs, of which a snapshot makes several per megabyte.
+    traffic: Traffic,
+    /// That count, and when it last changed.
+    syncs: u64,
+    progress: Ticks,
+}
+
+impl Unsaved {
+    pub const fn new(traffic: Traffic) -> Self {
+        Self { submitted: None, refused_after: None, traffic, syncs: 0, progress: Ticks(0) }
+    }
+
+    pub fn on_submitted(&mut self, clock: Clock) {
+        self.submitted = Some(clock.now());
+    }
+
+    pub fn on_outcome(&mut self, is_refused: bool, clock: Clock) {
+        let took = clock.since(self.submitted.take());
+        self.refused_after = is_refused.then_some(took);
+    }
+
+    pub fn check_progress(&mut self, clock: Clock) {
+        if self.submitted.is_some() {
+            let syncs = self.traffic.counted().syncs;
+            if std::mem::replace(&mut self.syncs, syncs) != syncs {
+                self.progress = clock.now();
+            }
+        }
+    }
+
+    /// Whether the last snapshot found no space.
+    pub const fn is_refused(&self) -> bool {
+        self.refused_after.is_some()
+    }
+
+    /// For how long the snapshot has been overdue.
+    pub fn overdue_for(&self, clock: Clock) -> Ticks {
+        clock.since(self.submitted.map(|submitted| match self.refused_after {
+            // A slow disk is slow to refuse, too.
+            Some(usual) => submitted.plus(usual).plus(Ticks(usual.0 / 2)).max(self.progress),
+            None => submitted.max(self.progress).plus(ENCODING_TIME),
+        }))
+    }
+}
+
+/// How long a state machine may compute between two syncs of its snapshot.
+const ENCODING_TIME: Ticks = Ticks(2_000_000);
