@@ -248,6 +248,13 @@ impl Sim {
         self.machine(id).spec = spec;
     }
 
+    /// Makes a member join at its next start, through the current addresses of these members.
+    pub(crate) fn join_through(&self, id: u32, via: Vec<u32>) {
+        let mut machine = self.machine(id);
+        machine.spec.entry = Entry::Joins { via, is_voter: machine.spec.entry.is_voter() };
+        machine.addresses.clear();
+    }
+
     fn note_addresses(&self, id: u32) {
         for other in (0..self.machines()).map(id_of) {
             let address = self.address(other);

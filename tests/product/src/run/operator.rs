@@ -158,8 +158,8 @@ pub(super) fn recover(run: &Rc<Run>) {
     for id in others {
         run.settle();
         run.wipe(id);
+        run.sim.join_through(id, vec![survivor]);
         run.sim.configure(id, |spec| {
-            spec.entry = Entry::Joins { via: vec![survivor], is_voter: spec.entry.is_voter() };
             // Alone, the survivor may have raised the level, and then older programs cannot join.
             if spec.program == Program::FirstLevel {
                 spec.program = Program::Store;
@@ -232,9 +232,7 @@ impl Run {
         let is_founder = matches!(&entry, Entry::Forms { peers, .. } if *peers == via);
         if self.plan.spec.has_disk && !is_founder {
             via.retain(|other| *other != id);
-            self.sim.configure(id, |spec| {
-                spec.entry = Entry::Joins { via, is_voter: entry.is_voter() }
-            });
+            self.sim.join_through(id, via);
         }
     }
 
@@ -297,9 +295,15 @@ impl Run {
             return;
         }
         self.expect_failover();
+        let has_stored = self.sim.status(id).is_some_and(|status| status.durable.0 > 0);
         self.dismiss(id);
         self.members.borrow_mut().retain(|other| *other != id);
         self.persist_for(3 * self.plan.bound(), "ending a removed member", || {
+            // After a crash, a node that had stored nothing is a new one, and joins again.
+            let listed = self.sim.leader().map(|it| self.sim.members_at(it)).unwrap_or_default();
+            if !has_stored && listed.iter().any(|it| it.member.id == NodeId(id)) {
+                self.dismiss(id);
+            }
             match self.sim.exit(id) {
                 Some(Exit::Removed) => Ok(()),
                 exit => Err(format!("node {id} has the exit {exit:?}")),
