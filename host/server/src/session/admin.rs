@@ -101,7 +101,8 @@ impl Session {
 
     /// Changes the members, and returns the new version of the list. Such requests are not
     /// deduplicated, so an uncertain outcome is settled by reading the list. A removal reads it
-    /// first, which can add a quarter to the time limit.
+    /// first, which can add a quarter to the time limit. If another change is in progress, this
+    /// waits for up to half the limit.
     ///
     /// # Errors
     /// If the request was refused, or its outcome is unknown.
@@ -321,16 +322,24 @@ impl Session {
     fn admin_in_term(&mut self, admin: Admin, term: Term) -> Result<Done, Failure> {
         self.check_key(admin)?;
         let unanswered = self.client.counters().timeouts;
-        self.client.for_new_operation().admin_in_term(None, admin, term).map_err(not_started)?;
-        let answer = match (self.finish(self.limits.write, settled), &self.timeout) {
-            (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
-                return Err(Failure::Refused(timeout.to_string()));
+        let (started, limit) = (self.now(), self.limits.write);
+        let mut answer = self.request_admin(admin, term, limit)?;
+        // Members change the list too, to record an address or to promote a recruit.
+        while match answer {
+            Err(Refused::Change(ChangeError::InProgress)) => true,
+            // After a retransmission, the transfer in progress is probably ours.
+            Err(Refused::Transfer(TransferError::InProgress)) => {
+                self.client.counters().timeouts == unanswered
             }
-            (Err(Failure::Unknown(_)), Some(timeout)) => {
-                return Err(Effect::MayBeDone.after(timeout));
+            _ => false,
+        } {
+            let waited = self.now().saturating_sub(started) + STATUS_LIMIT / 10;
+            if waited > limit / 2 {
+                break;
             }
-            (answer, _) => answer?,
-        };
+            self.sleep(STATUS_LIMIT / 10);
+            answer = self.request_admin(admin, term, limit - waited)?;
+        }
         let was_repeated = self.client.counters().timeouts != unanswered;
         answer.map_err(|refused| match (&refused, admin) {
             // A leader does not count itself among the members that could succeed it.
@@ -341,6 +350,26 @@ impl Session {
             }
             _ => refused.failure(was_repeated.then_some(admin)),
         })
+    }
+
+    /// Makes one request, in the time that is `left` of the operation's limit.
+    fn request_admin(
+        &mut self,
+        admin: Admin,
+        term: Term,
+        left: Duration,
+    ) -> Result<Result<Done, Refused>, Failure> {
+        self.client.for_new_operation().admin_in_term(None, admin, term).map_err(not_started)?;
+        match (self.finish(left, settled), &mut self.timeout) {
+            (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
+                Err(Failure::Refused(timeout.to_string()))
+            }
+            (Err(Failure::Unknown(_)), Some(timeout)) => {
+                timeout.limit += self.limits.write.saturating_sub(left);
+                Err(Effect::MayBeDone.after(timeout))
+            }
+            (answer, _) => answer,
+        }
     }
 }
 

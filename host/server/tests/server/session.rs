@@ -96,6 +96,19 @@ fn a_short_outage_does_not_drive_a_session_from_a_forwarded_port() {
 }
 
 #[test]
+fn a_membership_change_waits_for_another_for_half_its_limit() {
+    for (millis, is_done) in [(1800, true), (2100, false)] {
+        let world = World::of(&[1, 2, 3]);
+        world.state().changing_until = Some(Duration::from_millis(millis));
+        let mut session = world.session(&[1]);
+        session.limit(4 * SECOND);
+        let result = session.change_members(coracle::Change::Demote(NodeId(3)));
+        let refused = Failure::Refused("another change of the members is in progress".to_owned());
+        assert_eq!(result.err(), (!is_done).then_some(refused));
+    }
+}
+
+#[test]
 fn a_patient_session_sends_a_query_once() {
     let world = World::default();
     let mut session = world.session(&[1]);

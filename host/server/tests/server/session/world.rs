@@ -28,6 +28,8 @@ pub struct State {
     pub is_stuck: bool,
     /// Datagrams that are sent during this time are lost.
     pub outage: Range<Duration>,
+    /// Another membership change is in progress until this time, if the leader accepts changes.
+    pub changing_until: Option<Duration>,
     /// Every datagram that was sent.
     pub sent: Vec<(Duration, u16, Vec<u8>)>,
     pub sockets: u8,
@@ -100,6 +102,10 @@ impl State {
                 Answer::Applied { entry, response: command }
             }
             Want::Query { .. } => Answer::Answered { index: Index(self.index), answer: &[] },
+            Want::Admin(Admin::Change(_)) if self.now < self.changing_until? => {
+                Answer::Admin(AdminAnswer::NotChanged(coracle::ChangeError::InProgress))
+            }
+            Want::Admin(Admin::Change(_)) => Answer::Admin(AdminAnswer::Changed(Index(self.index))),
             Want::Peers { .. } | Want::Admin(_) => return None,
         };
         let route = Route::Client(ClientRoute { epoch: node.epoch, ..route });
