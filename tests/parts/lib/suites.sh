@@ -22,7 +22,7 @@ run_tests() {
         printf '\n     Running %s (%s)\n' "$package" "${program##*/}"
         threads=$(nproc)
         # These wait most of the time.
-        [[ $program != */processes-* ]] || threads=$((3 * threads))
+        [[ ! " $package" =~ $WAITING ]] || threads=$((3 * threads))
         (cd "$package" && RUST_TEST_THREADS=$threads "$2" "$program" </dev/null) || {
             echo "error: the tests of $package (${program##*/}) ended with status $?"
             status=1
