@@ -136,9 +136,12 @@ impl Client {
         }
         let mut session = self.another()?;
         session.pace(PACE, PACE);
+        // All watchers of a key read its new value at once, and quick retries would swamp the server.
+        let mut reader = self.another()?;
+        reader.pace(PACE / 4, PACE);
         Ok(Watch {
             session,
-            reader: self.another()?,
+            reader,
             epoch,
             key,
             is_prefix,
@@ -179,7 +182,18 @@ impl Watch {
     pub fn next_within(&mut self, longest: Duration) -> Result<Option<Event>, StoreError> {
         let started = self.session.now();
         loop {
-            self.complete_next()?;
+            let asked = self.session.now();
+            match self.complete_next() {
+                Err(StoreError::Failure(failure)) => {
+                    self.session.sleep(PAUSE);
+                    self.on_silence(failure, self.since(asked))?;
+                    if self.since(started) >= longest {
+                        return Ok(None);
+                    }
+                    continue;
+                }
+                completed => completed?,
+            }
             if let Some(event) = self.buffered.pop_front() {
                 return Ok(Some(event));
             }
@@ -190,7 +204,6 @@ impl Watch {
             if left.is_zero() {
                 return Ok(None);
             }
-            let asked = self.session.now();
             self.ask(left.min(PATIENCE))?;
             // A server with too many waiting queries answers at once.
             if self.buffered.is_empty() {
@@ -325,6 +338,7 @@ impl Watch {
                 return Err(self.end(error));
             }
         }
+        self.silence = Silence::default();
         Ok(())
     }
 }

@@ -109,6 +109,21 @@ fn a_download_waits_for_a_server_that_answers_late() {
 }
 
 #[test]
+fn a_watch_is_as_patient_with_a_long_value_as_with_a_change() {
+    for (seconds, outlasts_it) in [(10, true), (14, false)] {
+        Sim::test(move |sim| {
+            sim.cluster(1, &Spec::default());
+            let mut client = sim.client(&[1]);
+            let mut watch = client.watch("", true, None).unwrap();
+            client.change(&Change::new().set("a", "short").set("b", [1; 2000])).unwrap();
+            assert_eq!(watch.next().unwrap().unwrap().key, b"a");
+            sim.pause(1, Duration::from_secs(seconds));
+            assert_eq!(watch.next().unwrap().is_ok(), outlasts_it);
+        });
+    }
+}
+
+#[test]
 fn a_watcher_at_a_follower_hears_of_a_change_without_waiting_for_a_heartbeat() {
     Sim::test(|sim| {
         sim.cluster(3, &Spec { timing: Timing::quiet(Ticks(1_000_000)), ..Spec::default() });
