@@ -22,12 +22,13 @@ use coracle::{
 };
 use log::debug;
 use rand_chacha::ChaCha8Rng;
+use rand_core::SeedableRng;
 use serde::de::DeserializeOwned;
 
 use crate::address::{numeric, server};
 use crate::failure::{Failure, ended, is_not_understood, not_started, not_understood, unrelated};
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform::{HostClient, forked_client};
+use crate::platform::{HostClient, RETRY, seeded_client};
 use crate::probe::{Probe, Probed};
 use crate::session::{MemberList, Timeout, member_list};
 
@@ -77,6 +78,8 @@ pub struct Inquiries(Rc<RefCell<State>>);
 struct State {
     now: Ticks,
     random: ChaCha8Rng,
+    /// A factor for the retry timeouts of requests.
+    patience: u64,
     waits: Vec<Weak<RefCell<Wait>>>,
     outgoing: Vec<(SocketAddr, Vec<u8>)>,
     /// The names being resolved, each once however many wait for it, and how many were started.
@@ -113,8 +116,14 @@ enum Answer {
 impl Inquiries {
     pub fn new(random: ChaCha8Rng) -> Self {
         let (waits, outgoing, lookups) = (Vec::new(), Vec::new(), Vec::new());
-        let state = State { now: Ticks(0), random, waits, outgoing, lookups, started: 0 };
+        let state =
+            State { now: Ticks(0), random, patience: 1, waits, outgoing, lookups, started: 0 };
         Self(Rc::new(RefCell::new(state)))
+    }
+
+    /// Multiplies the retry timeouts of later requests by this factor.
+    pub fn set_patience(&self, factor: u32) {
+        self.0.borrow_mut().patience = factor.into();
     }
 
     pub fn now(&self) -> Ticks {
@@ -271,7 +280,10 @@ impl Inquiries {
         limit: Ticks,
     ) -> impl Future<Output = Answer> + use<> {
         let servers: Vec<_> = servers.iter().copied().map(server).collect();
-        let client = forked_client(&servers, &mut self.0.borrow_mut().random);
+        let random = ChaCha8Rng::from_rng(&mut self.0.borrow_mut().random);
+        let patience = self.0.borrow().patience;
+        let client =
+            seeded_client(&servers, RETRY.0.times(patience), RETRY.1.times(patience), random);
         let client = client.map_err(|error| Failure::Refused(error.to_string()));
         let started = client.and_then(|mut client| {
             start(&mut client).map_err(not_started)?;

@@ -82,8 +82,11 @@ pub fn forked_client(
     servers: &[Server<SocketAddr>],
     random: &mut ChaCha8Rng,
 ) -> io::Result<Box<HostClient>> {
-    seeded_client(servers, Ticks(20_000), Ticks(200_000), ChaCha8Rng::from_rng(random))
+    seeded_client(servers, RETRY.0, RETRY.1, ChaCha8Rng::from_rng(random))
 }
+
+/// A client's usual shortest and longest retry timeouts.
+pub const RETRY: (Ticks, Ticks) = (Ticks(20_000), Ticks(200_000));
 
 /// Creates a generator with a seed from the system.
 pub fn random() -> io::Result<ChaCha8Rng> {

@@ -5,10 +5,10 @@
 //! or cut off, and moves on once it has been removed.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use coracle::{Epoch, Index, RoleName, Server, Status};
+use coracle::{Epoch, Index, NodeId, RoleName, Server, Status};
 use log::{debug, warn};
 
 use super::{Failure, MemberList, STATUS_LIMIT, Session, not_started, status_in};
@@ -22,8 +22,10 @@ pub struct Following {
     given: Vec<SocketAddr>,
     /// Shared with related sessions, so that an idle one benefits from the others.
     known: Arc<Mutex<Option<Arc<Known>>>>,
-    /// The time and the log index of the last refresh.
-    refreshed: (Duration, Index),
+    /// The time and the log index of the last refresh. Also shared, since one change wakes all watchers.
+    refreshed: Arc<Mutex<(Duration, Index)>>,
+    /// The member that had last answered the session from which this one was made.
+    responsive: Option<NodeId>,
 }
 
 /// The latest member list.
@@ -37,7 +39,12 @@ pub struct Known {
 impl Following {
     pub fn new(servers: &[Server<SocketAddr>], now: Duration) -> Self {
         let given = servers.iter().map(|server| server.address).collect();
-        Self { given, known: Arc::default(), refreshed: (now, Index::ZERO) }
+        Self {
+            given,
+            known: Arc::default(),
+            refreshed: Arc::new(Mutex::new((now, Index::ZERO))),
+            responsive: None,
+        }
     }
 
     pub fn known(&self) -> Option<Arc<Known>> {
@@ -64,6 +71,20 @@ impl Following {
 
     pub fn learn_from(&self, from: SocketAddr, listed: &Listed) {
         self.learn(from, listed.epoch, &listed.list);
+    }
+
+    /// Whether a refresh is due. If so, related sessions leave it to the caller.
+    fn begin_refresh(&self, now: Duration, index: Index) -> bool {
+        let (at, before) = &mut *self.refreshed();
+        let is_due = index != *before && now.saturating_sub(*at) >= INTERVAL;
+        if is_due {
+            *at = now;
+        }
+        is_due
+    }
+
+    fn refreshed(&self) -> MutexGuard<'_, (Duration, Index)> {
+        self.refreshed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -100,17 +121,32 @@ impl Session {
         if new.given.iter().any(is_ours) {
             new.given.retain(|at| self.following.given.contains(at) || !is_ours(at));
             (new.known, new.refreshed) =
-                (Arc::clone(&self.following.known), self.following.refreshed);
+                (Arc::clone(&self.following.known), Arc::clone(&self.following.refreshed));
+            new.responsive = self.answered_by;
+        }
+    }
+
+    /// Starts at a responsive member instead of a witness, which passes on only repeated requests.
+    pub(super) fn skip_witness(&mut self) {
+        let Some(known) = self.following.known() else { return };
+        let is_witness = |it: &Server<_>| known.addresses.contains(&(it.address, true));
+        let is_responsive = |(id, at): &(NodeId, SocketAddr)| {
+            Some(*id) == self.following.responsive && known.addresses.contains(&(*at, false))
+        };
+        if self.servers().first().is_some_and(is_witness)
+            && let Some((_, next)) = known.list.places().into_iter().find(is_responsive)
+        {
+            self.follow(&[]);
+            let servers = self.servers().to_vec();
+            self.use_servers(&servers, Some(next));
         }
     }
 
     /// Refreshes the members after an answer as of `index`. They only change with the log, so an
     /// idle cluster is not asked.
     pub(super) fn refresh_members(&mut self, index: Index, deadline: Duration) {
-        let (now, (at, before)) = (self.now(), self.following.refreshed);
-        if index != before && now.saturating_sub(at) >= INTERVAL {
-            let is_known = self.ask_for_members(deadline);
-            self.following.refreshed = (now, if is_known { index } else { before });
+        if self.following.begin_refresh(self.now(), index) && self.ask_for_members(deadline) {
+            self.following.refreshed().1 = index;
         }
     }
 

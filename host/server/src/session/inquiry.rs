@@ -56,19 +56,22 @@ impl Inquiry {
 impl Session {
     pub(super) fn inquire(&mut self, inquiry: &mut Inquiry, now: Duration, is_redirected: bool) {
         // Then no server is holding the request.
-        if is_redirected || self.refused_since.is_some() {
+        let is_refused = is_redirected || self.refused_since.is_some();
+        if is_refused {
             inquiry.due = inquiry.due.min(inquiry.due_if_refused);
         }
         if now >= inquiry.due {
             // Rounds never overlap: a node that had no time to answer would count as gone.
             self.settle(inquiry);
-            inquiry.settles = now + STALL;
+            // An overloaded server is late for all its watchers at once, and their surveys add to its load.
+            let patience = if inquiry.is_held && !is_refused { HELD_PATIENCE } else { 1 };
+            inquiry.settles = now + patience * STALL;
             let is_last = inquiry.last_due < inquiry.settles;
             let last_due = if is_last { NEVER } else { inquiry.last_due };
             (inquiry.due, inquiry.due_if_refused) = ((now + PERIOD).min(last_due), NEVER);
             inquiry.earlier = inquiry.survey.statuses();
             let servers = self.client.servers().iter().map(|server| server.address);
-            inquiry.survey = Survey::new(&mut self.link, servers);
+            inquiry.survey = Survey::new(&mut self.link, servers, patience);
         }
         inquiry.survey.poll(&mut self.link, &self.following);
         if now >= inquiry.settles {
@@ -86,6 +89,8 @@ impl Session {
 
 /// An operation that takes longer counts as stalled. Nodes get as long to answer a round.
 const STALL: Duration = Duration::from_millis(250);
+/// How many times slower a round is while a server may be holding the request.
+const HELD_PATIENCE: u32 = 4;
 /// The time from one round to the next.
 const PERIOD: Duration = Duration::from_secs(3);
 const NEVER: Duration = Duration::MAX;

@@ -85,11 +85,14 @@ impl Session {
             }
             if let Some((done, total)) = self.client.take_progress() {
                 deadline = now.saturating_add(limit);
-                operation.inquiry = Inquiry::new(now, limit, Duration::ZERO);
+                let held = if operation.inquiry.is_held { self.held } else { Duration::ZERO };
+                operation.inquiry = Inquiry::new(now, limit, held);
                 self.progress.iter_mut().for_each(|told| told(done, total));
             }
             let refusal = self.client.refusal();
-            let is_redirected = self.client.counters().redirects != counters.redirects;
+            // A server may still hold the first request when a witness redirects its repetition.
+            let ClientCounters { redirects, timeouts, .. } = *self.client.counters();
+            let is_redirected = redirects != counters.redirects && timeouts == counters.timeouts;
             self.inquire(&mut operation.inquiry, now, is_redirected);
             let is_refused = self.is_refused(now);
             match self.client.poll(&mut self.outgoing) {

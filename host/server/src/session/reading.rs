@@ -55,6 +55,7 @@ impl Session {
                     Some(LongClient::new(reader)),
                     Duration::from_micros(longest.0).saturating_mul(2),
                 );
+                self.skip_witness();
             }
             Err(error) => warn!("queries keep their pace: {error}"),
         }

@@ -89,9 +89,15 @@ impl Link {
 }
 
 impl Survey {
-    /// Starts a round with these addresses.
-    pub fn new(link: &mut Link, addresses: impl Iterator<Item = SocketAddr>) -> Self {
-        let mut survey = Self { inquiries: Some(link.inquiries()), ..Self::default() };
+    /// Starts a round with these addresses. `patience` multiplies its retry timeouts.
+    pub fn new(
+        link: &mut Link,
+        addresses: impl Iterator<Item = SocketAddr>,
+        patience: u32,
+    ) -> Self {
+        let inquiries = link.inquiries();
+        inquiries.set_patience(patience);
+        let mut survey = Self { inquiries: Some(inquiries), ..Self::default() };
         survey.add(addresses);
         survey
     }

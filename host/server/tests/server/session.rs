@@ -123,6 +123,41 @@ fn a_patient_session_sends_a_query_once() {
 }
 
 #[test]
+fn a_held_query_starts_no_survey_when_a_witness_redirects_its_repetition() {
+    let world = World::of(&[1, 2, 3]);
+    world.state().is_stuck = true;
+    let mut session = world.session(&[1, 3]);
+    session.pace(SECOND, SECOND);
+    session.limit(2 * SECOND);
+    read(&mut session).unwrap_err();
+    let asked: Vec<_> = world.state().sent.iter().map(|(_, port, _)| *port).collect();
+    assert!(asked.starts_with(&[1, 3]) && asked.len() <= 4, "{asked:?}");
+}
+
+#[test]
+fn a_late_held_query_adds_few_datagrams_to_the_load() {
+    let world = World::default();
+    let mut session = world.session(&[1]);
+    session.pace(SECOND, SECOND);
+    session.limit(3 * SECOND);
+    read(&mut session).unwrap_err();
+    // At most four queries, and as many status requests.
+    assert!((5..=8).contains(&world.state().sent.len()));
+}
+
+#[test]
+fn related_sessions_refresh_the_members_once() {
+    let world = World::of(&[1, 2, 3]);
+    let first = world.session(&[1]);
+    let sessions = [(); 10].map(|()| first.with_servers(first.servers()).unwrap());
+    world.state().now += SECOND;
+    for mut session in sessions {
+        read(&mut session).unwrap();
+    }
+    assert_eq!(world.state().sent.len(), 10 + 1);
+}
+
+#[test]
 fn a_slowly_paced_query_at_a_witness_finds_the_servers() {
     let world = World::of(&[1, 2, 3]);
     world.state().members[2].sizes = Sizes::witness(1200);
@@ -131,6 +166,12 @@ fn a_slowly_paced_query_at_a_witness_finds_the_servers() {
     session.limit(SECOND);
     read(&mut session).unwrap();
     assert_eq!(ports(&session), [3, 1, 2]);
+
+    let mut related = session.with_servers(&session.servers()[..1]).unwrap();
+    related.pace(SECOND, SECOND);
+    world.state().sent.clear();
+    read(&mut related).unwrap();
+    assert_eq!(world.state().sent.len(), 1, "a related session needs no survey");
 }
 
 #[test]
