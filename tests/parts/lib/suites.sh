@@ -21,8 +21,8 @@ run_tests() {
     while read -r program package; do
         printf '\n     Running %s (%s)\n' "$package" "${program##*/}"
         threads=$(nproc)
-        # These wait most of the time.
-        [[ ! " $package" =~ $WAITING ]] || threads=$((3 * threads))
+        # These wait most of the time, except that HTTP's tests of load would starve each other.
+        [[ ! " $package" =~ $WAITING || $program == */http-* ]] || threads=$((3 * threads))
         (cd "$package" && RUST_TEST_THREADS=$threads "$2" "$program" </dev/null) || {
             echo "error: the tests of $package (${program##*/}) ended with status $?"
             status=1
