@@ -24,7 +24,10 @@ pub(crate) struct Medium {
     /// When we last tried to transfer leadership, and the delay before the next attempt, in
     /// multiples of the stall timeout.
     asked_at: Ticks,
-    pause: u64,
+    pause: u8,
+    /// Whether the pending write, and the last completed one, outlasted a heartbeat interval.
+    is_late: bool,
+    was_late: bool,
 }
 
 impl Medium {
@@ -34,20 +37,30 @@ impl Medium {
         unhealthy_since: Ticks::NEVER,
         asked_at: Ticks(0),
         pause: 0,
+        is_late: false,
+        was_late: false,
     };
 
     /// Gives a new leader the whole stall timeout, so that it can commit and serve reads first.
     pub(crate) const fn begin_term(&mut self) {
-        self.unhealthy_since = Ticks::NEVER;
+        (self.unhealthy_since, self.is_late, self.was_late) = (Ticks::NEVER, false, false);
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn fingerprint_words(&self, now: Ticks) -> [u64; 5] {
-        let Self { durable, saving, unhealthy_since, asked_at, pause } = *self;
+    pub(crate) fn fingerprint_words(&self, now: Ticks) -> [u64; 7] {
+        let Self { durable, saving, unhealthy_since, asked_at, pause, is_late, was_late } = *self;
         let unhealthy_for =
             if unhealthy_since == Ticks::NEVER { Ticks::NEVER } else { now.since(unhealthy_since) };
         let asked_for = if pause == 0 { 0 } else { now.since(asked_at).0 };
-        [durable.0, saving.0, unhealthy_for.0, asked_for, pause]
+        [
+            durable.0,
+            saving.0,
+            unhealthy_for.0,
+            asked_for,
+            pause.into(),
+            is_late.into(),
+            was_late.into(),
+        ]
     }
 }
 
@@ -74,6 +87,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// syncs.
     #[inline(never)]
     pub(super) fn snapshot_time(&self) -> Ticks {
+        // With quick writes, it was the network that slowed the election.
+        if !self.medium.was_late {
+            return Ticks(0);
+        }
         self.write_time().times(6).min(self.options.timing.election_max.times(3 * PATIENCE))
     }
 
@@ -87,6 +104,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let is_held_up = saving > Index::ZERO && is_full;
         let is_unwritten = durable < self.log.last().index && durable == self.medium.durable;
         let is_stuck = (is_unwritten || is_held_up) && saving == self.medium.saving;
+        if durable != self.medium.durable {
+            self.medium.was_late = self.medium.is_late;
+        }
+        self.medium.is_late = is_unwritten;
         (self.medium.durable, self.medium.saving) = (durable, saving);
         if !is_stuck && !self.is_medium_full() {
             // The delay grows only while leadership circulates among members that are all full.
@@ -100,14 +121,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let allowed = patience.plus(self.snapshot_time());
         let has_waited = self.now.since(self.medium.unhealthy_since) >= allowed;
         let (paused, pause) = (self.now.since(self.medium.asked_at), self.medium.pause);
-        if !has_waited || paused < patience.times(pause) || self.is_changing() {
+        if !has_waited || paused < patience.times(pause.into()) || self.is_changing() {
             return;
         }
         if !self.is_transferring()
             && let Some(peer) = self.best_successor().filter(|peer| self.has_written_more(*peer))
         {
             // Every member's storage may be full, so that each successor transfers in turn.
-            let is_in_turn = self.is_medium_full() && paused < patience.times(2 * pause + PAUSE);
+            let is_in_turn =
+                self.is_medium_full() && paused < patience.times((2 * pause + PAUSE).into());
             let longer = if is_in_turn { (2 * pause).clamp(PAUSE, LONGEST_PAUSE) } else { PAUSE };
             (self.medium.asked_at, self.medium.pause) = (self.now, longer);
             // Allow the successor as much time for a write as we get.
@@ -128,5 +150,5 @@ pub(super) const PATIENCE: u64 = 4;
 
 /// The delay after a failed transfer, in stall timeouts. While the storage is full, it doubles with
 /// each attempt.
-const PAUSE: u64 = 4;
-const LONGEST_PAUSE: u64 = 64;
+const PAUSE: u8 = 4;
+const LONGEST_PAUSE: u8 = 64;
