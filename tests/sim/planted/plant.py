@@ -3,7 +3,9 @@
 
 import argparse
 import functools
+import json
 import re
+import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -37,6 +39,8 @@ def main() -> int:
     for bug in arguments.bugs:
         try:
             changed = plant(root, parse(bug.read_text()))
+            if arguments.check:
+                check_finder(root, bug.read_text())
         except (BugError, OSError) as error:
             print(f"{bug}: {error}", file=sys.stderr)
             status = 1
@@ -65,9 +69,9 @@ def parse(text: str) -> list[Replacement]:
         folder, item = place.split(" ", 1)
         replacement = Replacement(folder, item)
         for line in lines:
-            mark = line[:1].strip()
+            mark = line[:2].rstrip()
             if mark not in ("", "-", "+"):
-                raise BugError(f"`{line}` starts with neither `-`, `+` nor a space")
+                raise BugError(f"`{line}` starts with neither `- `, `+ ` nor two spaces")
             if mark != "+":
                 replacement.old.append(line[2:])
             if mark != "-":
@@ -78,12 +82,33 @@ def parse(text: str) -> list[Replacement]:
     return replacements
 
 
+def check_finder(root: Path, text: str) -> None:
+    """Checks that the package and the suite that must find a bug exist."""
+    package, _, options = text.split("\nFound by: ")[1].split("\n")[0].partition(" ")
+    if package == "sim":
+        return
+    if package not in targets(root):
+        raise BugError(f"there is no package `{package}`")
+    for suite in re.findall(r"--test (\S+)", options):
+        if suite not in targets(root)[package]:
+            raise BugError(f"`{package}` has no suite `{suite}`")
+
+
+@functools.cache
+def targets(root: Path) -> dict[str, set[str]]:
+    """Returns the names of each package's targets."""
+    metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=root)
+    return {it["name"]: {target["name"] for target in it["targets"]} for it in json.loads(metadata)["packages"]}
+
+
 def plant(root: Path, replacements: list[Replacement]) -> dict[Path, list[str]]:
     """Returns the new lines of each file that the replacements change. Writes nothing."""
     changed: dict[Path, list[str]] = {}
     for replacement in replacements:
         files = {path: changed.get(path, lines) for path, lines in sources(root / replacement.folder).items()}
         found = [(path, start) for path, lines in files.items() for start in matches(lines, replacement)]
+        if not found and not any(any(items(lines, replacement.item)) for lines in files.values()):
+            raise BugError(f"there is no `{replacement.item}` in {replacement.folder}")
         if len(found) != 1:
             raise BugError(
                 f"these lines occur {len(found)} times in `{replacement.item}` of {replacement.folder}, not once:\n"
