@@ -1,4 +1,4 @@
-//! Waiting for events. Only a hang has a deadline.
+//! Waiting for events, with a deadline that only a hang reaches.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

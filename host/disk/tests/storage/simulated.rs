@@ -142,7 +142,10 @@ fn run(seed: u64, found: &Found) {
     (habits.hard_first, habits.snapshot_is_barrier) = (true, true);
     let outcome = run_witnessed(plan, || Beside::new(found));
     if let Err(violation) = outcome.verdict {
-        let again = format!("{SEEDS}={seed}..{} cargo test -p coracle-disk simulated", seed + 1);
+        let again = format!(
+            "{SEEDS}={seed}..{} cargo test -p coracle-disk --test storage simulated",
+            seed + 1
+        );
         panic!("seed {seed}: {violation}\nagain: {again}");
     }
 }
