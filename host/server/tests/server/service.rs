@@ -168,7 +168,9 @@ async fn members_and_remotes_take_any_serde_type() {
 #[test]
 fn long_and_short_commands_take_effect_in_call_order() {
     let site = Site::new::<3>();
-    let nodes = site.start::<Jobs, 3>();
+    // Each election would restart the uploads.
+    let steady = |id| site.member::<Jobs>(id).with(|it| it.election(PATIENCE..=2 * PATIENCE));
+    let nodes = [1, 2, 3].map(|id| steady(id).start().unwrap());
     // Each kind of value is a new shape.
     let job = |number: u32| match number % 50 {
         7 => json!({ "number": number, "text": "x".repeat(1 << 20) }),

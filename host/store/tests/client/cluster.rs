@@ -1,6 +1,7 @@
 //! Three members on the loopback interface.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
@@ -28,22 +29,35 @@ pub struct Cluster {
     clocks: Option<[fn() -> SystemTime; 3]>,
     /// The longest command of each member. With zero it acts like an earlier version.
     command_bytes: [usize; 3],
+    election: RangeInclusive<Duration>,
 }
+
+const QUICK: RangeInclusive<Duration> = Duration::from_millis(300)..=Duration::from_millis(500);
+const STEADY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(90);
 
 impl Cluster {
     pub fn start() -> Self {
         Self::with_clocks(None)
     }
 
+    /// A cluster that keeps its leader. Each election would restart the uploads.
+    pub fn steady() -> Self {
+        Self::with_command_bytes([COMMAND_BYTES; 3])
+    }
+
     pub fn with_clocks(clocks: Option<[fn() -> SystemTime; 3]>) -> Self {
-        Self::new(clocks, [COMMAND_BYTES; 3])
+        Self::new(clocks, [COMMAND_BYTES; 3], QUICK)
     }
 
     pub fn with_command_bytes(command_bytes: [usize; 3]) -> Self {
-        Self::new(None, command_bytes)
+        Self::new(None, command_bytes, STEADY)
     }
 
-    fn new(clocks: Option<[fn() -> SystemTime; 3]>, command_bytes: [usize; 3]) -> Self {
+    fn new(
+        clocks: Option<[fn() -> SystemTime; 3]>,
+        command_bytes: [usize; 3],
+        election: RangeInclusive<Duration>,
+    ) -> Self {
         let addresses = coracle_udp::ports::free_ports().map(loopback);
         let mut cluster = Self {
             members: Vec::new(),
@@ -52,6 +66,7 @@ impl Cluster {
             loses: Arc::default(),
             clocks,
             command_bytes,
+            election,
         };
         cluster.members = (0..3).map(|place| cluster.member(place)).collect();
         cluster
@@ -65,7 +80,7 @@ impl Cluster {
             .id(id(place))
             .listen(address(place))
             .heartbeat(Duration::from_millis(20))
-            .election(Duration::from_millis(300)..=Duration::from_millis(500))
+            .election(self.election.clone())
             .log(1 << 16, 128)
             .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())

@@ -45,7 +45,7 @@ fn commit_counting(client: &mut Client, change: &Change, total: usize) -> usize 
 
 #[test]
 fn a_value_of_1_mib_is_set_without_uploads_and_read_listed_and_watched() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::steady();
     let mut client = patient(&cluster);
     let mut watch = client.watch("", true, None).unwrap();
     let value = pattern(MAX_VALUE_BYTES);
@@ -62,7 +62,7 @@ fn a_value_of_1_mib_is_set_without_uploads_and_read_listed_and_watched() {
 
 #[test]
 fn a_transaction_is_limited_by_its_size_alone_and_a_watcher_sees_a_prefix_deleted() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::steady();
     let mut client = patient(&cluster);
     client.change(&sets(30)).unwrap();
     let conditions = (30..9000).fold(sets(9000), |change, number| change.if_absent(key(number)));
@@ -95,7 +95,7 @@ fn resume(cluster: &Cluster, token: &str) -> Result<Applied, StoreError> {
 
 #[test]
 fn the_token_of_a_long_change_tells_whether_it_took_effect() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::steady();
     let losses: [(&str, Loss); 3] = [
         ("the grant", |it| matches!(it, Message::Reply(_))),
         (
