@@ -42,7 +42,7 @@ impl Cluster {
 
     /// A cluster that keeps its leader. Each election would restart the uploads.
     pub fn steady() -> Self {
-        Self::with_command_bytes([COMMAND_BYTES; 3])
+        Self::new(None, [COMMAND_BYTES; 3], STEADY)
     }
 
     pub fn with_clocks(clocks: Option<[fn() -> SystemTime; 3]>) -> Self {
@@ -50,7 +50,7 @@ impl Cluster {
     }
 
     pub fn with_command_bytes(command_bytes: [usize; 3]) -> Self {
-        Self::new(None, command_bytes, STEADY)
+        Self::new(None, command_bytes, QUICK)
     }
 
     fn new(

@@ -81,7 +81,7 @@ fn too_few_ports_are_an_error_and_no_node_runs() {
 #[test]
 fn the_prompt_waits_for_an_election_as_slow_as_requested() {
     let start = std::time::Instant::now();
-    let (mut cluster, _) = super::quick_cluster(&["--memory", "--election=4s..5s"]);
+    let (mut cluster, _) = quick_cluster(&["--memory", "--election=4s..5s"]);
     let killed = answer(&mut cluster, "kill leader", "killed node ");
     assert_ne!(leader(&killed), subject(&killed));
     assert!(start.elapsed() > Duration::from_secs(4), "{:?}", start.elapsed());
