@@ -130,6 +130,10 @@ pub trait Scene {
     fn has_halves(&self, halves: &[Vec<MemberId>]) -> bool {
         self.halves() == halves
     }
+    /// The index of the entry that lists them, if known.
+    fn configured_at(&self) -> Index {
+        Index::ZERO
+    }
     /// An entry on this member's disk.
     fn stored(&self, _member: MemberId, _index: Index) -> Option<Known> {
         None

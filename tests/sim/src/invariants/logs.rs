@@ -116,7 +116,9 @@ impl Life {
         let term = view.hard.term;
         let unseen = self.log.len() as u64 + 1..=view.base.index.0;
         let has_led = self.view.is_leader() && self.view.hard.term == term;
-        if !unseen.is_empty() && has_led && scene.halves() == [[view.member]] {
+        // The same poll may then promote a recruit, which has no say in the earlier entries.
+        let was_alone = || self.halves == [[view.member]] && scene.configured_at() > view.commit;
+        if !unseen.is_empty() && has_led && (scene.halves() == [[view.member]] || was_alone()) {
             for index in unseen.map(Index) {
                 let id = EntryId { term, index };
                 let stored = scene.stored(view.member, index).filter(|known| known.id == id);

@@ -48,6 +48,10 @@ impl Scene for Stage<'_> {
         halves(self.peer.raft().configuration())
     }
 
+    fn configured_at(&self) -> Index {
+        self.peer.raft().configuration().index
+    }
+
     fn has_halves(&self, halves: &[Vec<MemberId>]) -> bool {
         let configuration = self.peer.raft().configuration();
         match halves {
