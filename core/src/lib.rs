@@ -266,9 +266,6 @@ mod bytes;
 mod client;
 mod configuration;
 mod destination;
-#[cfg(test)]
-#[path = "../tests/protocol/support/dice.rs"]
-mod dice;
 mod encode;
 #[cfg(feature = "envelope")]
 mod envelope;
@@ -284,6 +281,9 @@ mod raft;
 mod random;
 mod round_trip;
 mod seal;
+#[cfg(test)]
+#[path = "../tests/protocol/support/seeded.rs"]
+mod seeded;
 mod sizes;
 mod snapshot;
 mod sort;

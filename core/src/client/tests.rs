@@ -6,9 +6,9 @@ use std::vec::Vec;
 use rand_core::TryRng;
 
 use super::*;
-use crate::dice::Dice;
 use crate::message::{Admin, Answer, Message, Reply, Request, Want};
 use crate::seal::Checksum;
+use crate::seeded::Random;
 use crate::types::{ClusterId, Term};
 use crate::wire::{self, ClientRoute, Header, Route};
 
@@ -23,7 +23,7 @@ const DATAGRAM: u16 = 600;
 const RETRY_MIN: u64 = 100;
 const RETRY_MAX: u64 = 1_500;
 
-type Small = Client<u8, Checksum, Dice, 4, 200>;
+type Small = Client<u8, Checksum, Random, 4, 200>;
 
 fn options() -> ClientOptions {
     ClientOptions {
@@ -39,13 +39,13 @@ fn client(servers: u8) -> Small {
     let servers: Vec<_> = (1..=servers)
         .map(|address| Server { address, id: Some(NodeId(u32::from(address) * 10)) })
         .collect();
-    Client::new(options(), &servers, Dice(1), Checksum).unwrap()
+    Client::new(options(), &servers, Random::new(1), Checksum).unwrap()
 }
 
 /// A client of the same servers that knows only their addresses.
 fn stranger(servers: u8) -> Small {
     let servers: Vec<_> = (1..=servers).map(|address| Server { address, id: None }).collect();
-    Client::new(options(), &servers, Dice(1), Checksum).unwrap()
+    Client::new(options(), &servers, Random::new(1), Checksum).unwrap()
 }
 
 /// A request as a server sees it.
@@ -204,7 +204,7 @@ fn status() -> Status {
 
 #[test]
 fn a_microcontroller_has_room_for_a_client() {
-    type Tiny = Client<u8, Checksum, Dice, 3, 64>;
+    type Tiny = Client<u8, Checksum, Random, 3, 64>;
     std::println!("client of 3 servers and 64 bytes: {} bytes", size_of::<Tiny>());
     std::println!("of that, what a finished status takes: {} bytes", size_of::<Phase>());
     assert!(size_of::<Tiny>() <= 1_024);
@@ -236,7 +236,7 @@ fn a_client_that_makes_no_sense_is_refused() {
             .iter()
             .map(|(address, id)| Server { address: *address, id: Some(NodeId(*id)) })
             .collect();
-        Small::new(options, &servers, Dice(1), Checksum).err()
+        Small::new(options, &servers, Random::new(1), Checksum).err()
     };
     let none = ClientOptions { retry_min: Ticks(0), ..options() };
     let swapped = ClientOptions { retry_max: Ticks(RETRY_MIN - 1), ..options() };
@@ -269,7 +269,7 @@ fn an_operation_too_large_for_client_or_datagram_is_not_started() {
 
     let narrow = ClientOptions { datagram: 143, ..options() };
     let servers = [Server { address: 1, id: None }];
-    let mut narrow = Small::new(narrow, &servers, Dice(1), Checksum).unwrap();
+    let mut narrow = Small::new(narrow, &servers, Random::new(1), Checksum).unwrap();
     let Err(StartError::TooLarge { limit }) = narrow.command(&[0; 200]) else { panic!() };
     narrow.command_with(|room| Some(room.len())).unwrap();
     let open = asked(&mut narrow);

@@ -1,15 +1,15 @@
 use super::*;
-use crate::dice::Dice;
 use crate::message::{Answer, Append, Message, Request, VoteRequest, Want};
 use crate::options::Timing;
 use crate::seal::Checksum;
+use crate::seeded::Random;
 use crate::status::{Condition, Counters, Health, RoleName, Status};
 use crate::types::{ClientId, ClusterId, Index, Term};
 
 mod epochs;
 mod votes;
 
-type Third = Witness<u16, Dice, Checksum, 4>;
+type Third = Witness<u16, Random, Checksum, 4>;
 
 const CLUSTER: ClusterId = ClusterId(7);
 const LEADER: MemberId = MemberId { id: NodeId(1), incarnation: Incarnation(11) };
@@ -47,7 +47,7 @@ fn tell_in(
 /// A witness beside the servers 1 and 2. The first one leads in term 5, and has shown it entry 10.
 fn follower() -> Third {
     let others = [LEADER.id, OTHER.id];
-    let mut witness = Third::new(&options(false), &others, Dice(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(false), &others, Random::new(1), Checksum).unwrap();
     tell(&mut witness, LEADER, &heartbeat(5, SEEN));
     drain(&mut witness);
     witness
@@ -74,7 +74,8 @@ fn offered(witness: &mut Third) -> Option<[u8; WITNESS_RECORD]> {
 #[test]
 fn nothing_is_said_until_the_record_that_was_offered_is_stored() {
     let others = [NodeId(1), NodeId(2)];
-    let mut witness = Third::recover(&options(false), &others, None, Dice(1), Checksum).unwrap();
+    let mut witness =
+        Third::recover(&options(false), &others, None, Random::new(1), Checksum).unwrap();
     let request = VoteRequest { term: Term(2), last: EntryId::default(), is_handover: false };
     tell(&mut witness, LEADER, &Message::Vote(request));
     let record = offered(&mut witness).expect("its vote");
@@ -86,7 +87,8 @@ fn nothing_is_said_until_the_record_that_was_offered_is_stored() {
 #[test]
 fn what_changes_while_a_record_is_written_is_stored_before_anything_is_said() {
     let others = [NodeId(1), NodeId(2)];
-    let mut witness = Third::recover(&options(false), &others, None, Dice(1), Checksum).unwrap();
+    let mut witness =
+        Third::recover(&options(false), &others, None, Random::new(1), Checksum).unwrap();
     assert!(offered(&mut witness).is_some());
     let last = EntryId::default();
     let request = VoteRequest { term: Term(2), last, is_handover: false };
@@ -102,7 +104,7 @@ fn what_changes_while_a_record_is_written_is_stored_before_anything_is_said() {
 /// may still rely on what it has seen.
 #[test]
 fn a_witness_that_was_added_later_asks_nobody_and_stays() {
-    let mut witness = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(true), &[], Random::new(1), Checksum).unwrap();
     tell(&mut witness, LEADER, &heartbeat(2, EntryId { term: Term(2), index: Index(5) }));
     while witness.poll(&mut [0; 1200]).unwrap().is_some() {}
     for _ in 0..100 {
@@ -130,7 +132,7 @@ fn answer(witness: &mut Third, want: Want<'_>, take: impl FnOnce(Answer<'_>)) {
 
 #[test]
 fn a_client_is_told_how_a_witness_is() {
-    let mut witness = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(true), &[], Random::new(1), Checksum).unwrap();
     let status = |witness: &mut Third| {
         let mut status = None;
         answer(witness, Want::Status, |answer| {
@@ -164,7 +166,7 @@ fn a_client_is_told_how_a_witness_is() {
 #[test]
 fn no_answer_of_a_witness_is_longer_than_the_request() {
     for want in [Want::Open, Want::Status, Want::Peers { first: 0 }] {
-        let mut witness = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
+        let mut witness = Third::new(&options(true), &[], Random::new(1), Checksum).unwrap();
         let last = EntryId { term: Term(u64::MAX - 1), index: Index(u64::MAX) };
         tell(&mut witness, LEADER, &heartbeat(u64::MAX - 1, last));
         drain(&mut witness);

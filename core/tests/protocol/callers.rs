@@ -10,7 +10,7 @@ use coracle::{
 };
 
 use crate::support::board::Board;
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 use crate::support::sum::Sum;
 
 type Member = Node<Board<Sum>, 4, 4, 8>;
@@ -18,13 +18,13 @@ type Member = Node<Board<Sum>, 4, 4, 8>;
 /// Three programs, each with a node and a caller. Ids serve as addresses.
 struct Programs {
     now: u64,
-    members: Vec<(Member, Caller<Board<Sum>, Dice, 64>)>,
+    members: Vec<(Member, Caller<Board<Sum>, Random, 64>)>,
     network: VecDeque<(u32, u32, Vec<u8>)>,
     /// The node whose datagrams are all lost.
     cut: Option<u32>,
     /// The loss rate of the other datagrams, in thousandths.
     loss: u64,
-    dice: Dice,
+    dice: Random,
 }
 
 impl Programs {
@@ -34,16 +34,16 @@ impl Programs {
                 Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(50)));
             options.datagram = 512;
             let others: Vec<_> = (1..=3).filter(|other| *other != id).map(NodeId).collect();
-            let random = Dice(seed * 10 + u64::from(id));
+            let random = Random::new(seed * 10 + u64::from(id));
             let raft = Raft::new(&options, &others, Array::zeroed(), random, Checksum).unwrap();
             let node = Member::new(raft, Volatile, Sum(0));
-            let random = Dice(seed * 10 + 5 + u64::from(id));
+            let random = Random::new(seed * 10 + 5 + u64::from(id));
             let caller = Caller::new(&node, id, Checksum, random, Ticks(10)).unwrap();
             (node, caller)
         };
         let members = (1..=3).map(member).collect();
         let network = VecDeque::new();
-        Self { now: 0, members, network, cut: None, loss, dice: Dice(seed) }
+        Self { now: 0, members, network, cut: None, loss, dice: Random::new(seed) }
     }
 
     /// Advances by a millisecond.

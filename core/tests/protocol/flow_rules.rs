@@ -4,10 +4,5 @@ mod appends;
 mod members;
 mod paths;
 mod snapshots;
-#[path = "../../../tests/rules/src"]
-#[allow(dead_code, unused_imports, unreachable_pub, reason = "other tests need the rest")]
-mod rules {
-    pub mod harness;
-}
 
-use rules::harness;
+use crate::support::harness;

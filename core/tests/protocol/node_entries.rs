@@ -6,10 +6,10 @@ use coracle::{
 };
 
 use crate::support::board::Board;
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 use crate::support::sum::Sum;
 
-type Leader = Raft<Array<2048, 64>, Dice, Checksum, 3>;
+type Leader = Raft<Array<2048, 64>, Random, Checksum, 3>;
 
 fn options(id: u32) -> Options {
     Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(10)))
@@ -43,11 +43,13 @@ fn run(leader: &mut Leader, follower: &mut Node<Board<Sum, Volatile, 2048, 64>, 
 
 #[test]
 fn a_wish_for_a_session_opens_one_only_as_it_is_written() {
-    let raft = Raft::new(&options(2), &[NodeId(1)], Array::zeroed(), Dice(2), Checksum).unwrap();
+    let raft =
+        Raft::new(&options(2), &[NodeId(1)], Array::zeroed(), Random::new(2), Checksum).unwrap();
     let mut follower = Node::new(raft, Volatile, Sum(0));
     follower.never_lead();
     let others = [NodeId(2)];
-    let mut leader = Leader::new(&options(1), &others, Array::zeroed(), Dice(1), Checksum).unwrap();
+    let mut leader =
+        Leader::new(&options(1), &others, Array::zeroed(), Random::new(1), Checksum).unwrap();
     for _ in 0..100 {
         run(&mut leader, &mut follower);
     }

@@ -1,18 +1,17 @@
 //! A storage error stops the node permanently, and a failed snapshot changes nothing.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use coracle::{
-    Array, BadSnapshot, Checksum, ClusterId, Contents, Destination, Event, FoundAloneError, Full,
-    Node, NodeError, NodeId, Options, Persisted, Place, Raft, Receipt, ResumeError, RetireError,
-    RoleName, Saving, Sink, Snapshot, SnapshotName, Source, Staging, StateMachine, Storage, Ticks,
-    Timing, Volatile, VolatileSnapshots, Write,
+    Array, BadSnapshot, Checksum, Contents, FoundAloneError, Full, Node, NodeError, NodeId,
+    Persisted, Place, Raft, Receipt, ResumeError, RetireError, Saving, Sink, Snapshot,
+    SnapshotName, Source, Staging, StateMachine, Storage, Volatile, VolatileSnapshots, Write,
 };
 
 use crate::support::board::Board;
-use crate::support::dice::Dice;
+use crate::support::cluster::{HEARTBEAT, Nodes, Stopped, options};
+use crate::support::seeded::Random;
 
 /// The sum of all commands, and the number of bytes that it reads from a snapshot. It writes eight.
 #[derive(Clone, Copy)]
@@ -143,92 +142,54 @@ impl Storage for Shaky {
     }
 }
 
-type Member<S> = Node<Board<Machine, S, 1024, 32>, 3, 2, 2>;
+type Small<S> = Board<Machine, S, 1024, 32>;
+type Member<S> = Node<Small<S>, 3, 4, 4>;
+type Cluster = Nodes<Small<Shaky>, 3>;
 
-fn start<S: Storage>(id: u32, others: &[NodeId], storage: S, wants: usize) -> Member<S> {
-    let options = Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(10)));
-    let random = Dice(u64::from(id));
-    let raft = Raft::new(&options, others, Array::zeroed(), random, Checksum).unwrap();
+fn start<S: Storage>(place: usize, others: &[NodeId], storage: S, wants: usize) -> Member<S> {
+    let random = Random::new(place as u64 + 1);
+    let raft = Raft::new(&options(place).0, others, Array::zeroed(), random, Checksum).unwrap();
     Node::new(raft, storage, Machine { sum: 0, wants })
 }
 
-/// Node 1 leads. Node 2 is cut off until it needs a snapshot.
-struct Trio {
-    nodes: Vec<Member<Shaky>>,
-    network: VecDeque<(usize, Vec<u8>)>,
-    is_cut: bool,
-    ended: [Option<NodeError<Refused>>; 3],
+/// Has node 1 send a snapshot to node 2, each with its fault. Also returns a node that has stopped.
+fn transfer(faults: [Fault; 2], wants: usize) -> (Cluster, Option<Stopped<Small<Shaky>>>) {
+    let mut cluster = Cluster::new(1);
+    cluster.nodes = [(0, faults[0], 8), (1, faults[1], wants), (2, Fault::None, 8)].map(
+        |(place, fault, wants)| Some(start(place, &options(place).1, Shaky::new(fault), wants)),
+    );
+    (1..3).for_each(|place| cluster.node(place).never_lead());
+    cluster.on_receive = |node| {
+        if node.storage().has_refused() {
+            has_stopped(node);
+        }
+    };
+    cluster.until("all have begun", |it| it.running().all(|node| node.raft().commit().0 > 0));
+    let stopped = fall_behind_and_catch_up(&mut cluster).err();
+    if let Some((place, _)) = stopped {
+        let node = cluster.node(place);
+        assert_eq!(node.poll(&mut [0; 1200]), Err(NodeError::Dead));
+        assert_eq!(node.next_timeout(), None);
+        has_stopped(node);
+    }
+    (cluster, stopped)
 }
 
-impl Trio {
-    /// Runs until node 2 has caught up or a node has stopped, for at most three seconds.
-    fn run(faults: [Fault; 2], wants: usize) -> Self {
-        let [first, second] = faults;
-        let others = |id| [1, 2, 3].map(NodeId).into_iter().filter(move |it| *it != NodeId(id));
-        let node = |(id, fault, wants)| {
-            start(id, &others(id).collect::<Vec<_>>(), Shaky::new(fault), wants)
-        };
-        let nodes = [(1, first, 8), (2, second, wants), (3, Fault::None, 8)].map(node).into();
-        let (network, ended) = (VecDeque::new(), [None, None, None]);
-        let mut trio = Self { nodes, network, is_cut: false, ended };
-        trio.nodes[1..].iter_mut().for_each(Node::never_lead);
-        trio.until(|it| {
-            let has_begun = |node: &Member<Shaky>| node.raft().commit().0 > 0;
-            it.nodes[0].raft().role() == RoleName::Leader && it.nodes.iter().all(has_begun)
-        });
-        trio.is_cut = true;
-        let missed = trio.nodes[1].raft().last().index;
-        trio.until(|it| {
-            let _full = it.nodes[0].propose(&1);
-            it.nodes[0].raft().base().index > missed
-        });
-        trio.is_cut = false;
-        trio.until(|it| it.nodes[1].machine().sum == it.nodes[0].machine().sum);
-        trio
+/// Cuts node 2 off until it needs a snapshot, and gives it the rest of 300 heartbeats to catch up.
+fn fall_behind_and_catch_up(cluster: &mut Cluster) -> Result<(), Stopped<Small<Shaky>>> {
+    let end = cluster.now + 300 * HEARTBEAT;
+    let missed = cluster.node(1).raft().last().index;
+    cluster.is_cut[1] = true;
+    while cluster.node(0).raft().base().index <= missed {
+        assert!(cluster.now < end, "the leader never compacts");
+        let _full = cluster.node(0).propose(&1);
+        cluster.step(end)?;
     }
-
-    fn until(&mut self, is_so: impl Fn(&mut Self) -> bool) {
-        for _ in 0..3000 {
-            if is_so(self) || self.ended.iter().any(Option::is_some) {
-                return;
-            }
-            self.turn();
-        }
+    cluster.is_cut[1] = false;
+    while cluster.now < end && cluster.node(1).machine().sum != cluster.node(0).machine().sum {
+        cluster.step(end)?;
     }
-
-    fn turn(&mut self) {
-        for (to, datagram) in std::mem::take(&mut self.network) {
-            if !self.is_cut || to != 1 {
-                // It may be stale.
-                let _dropped = self.nodes[to].receive(0, &datagram);
-                if self.nodes[to].storage().has_refused() {
-                    has_stopped(&mut self.nodes[to]);
-                }
-            }
-        }
-        let mut buffer = [0; 1200];
-        for (place, node) in self.nodes.iter_mut().enumerate() {
-            node.tick(Ticks(1));
-            loop {
-                match node.poll(&mut buffer) {
-                    Ok(None) => break,
-                    Ok(Some(Event::Send { to: Destination::Peer(id, _), datagram })) => {
-                        if !self.is_cut || place != 1 {
-                            self.network.push_back((id.0 as usize - 1, datagram.to_vec()));
-                        }
-                    }
-                    Ok(Some(_)) => {}
-                    Err(error) => {
-                        self.ended[place] = Some(error);
-                        assert_eq!(node.poll(&mut buffer), Err(NodeError::Dead));
-                        assert_eq!(node.next_timeout(), None);
-                        has_stopped(node);
-                        break;
-                    }
-                }
-            }
-        }
-    }
+    Ok(())
 }
 
 fn has_stopped(node: &mut Member<Shaky>) {
@@ -243,11 +204,11 @@ fn a_node_stops_for_good_at_the_first_thing_that_its_storage_refuses() {
         loop {
             let mut faults = [Fault::None; 2];
             faults[place] = Fault::Refuses(refused + 1);
-            let trio = Trio::run(faults, 8);
-            if trio.nodes[place].storage().calls.get() <= refused {
+            let (mut cluster, stopped) = transfer(faults, 8);
+            if cluster.node(place).storage().calls.get() <= refused {
                 break;
             }
-            assert_eq!(trio.ended[place], Some(NodeError::Storage(Refused)), "call {refused}");
+            assert_eq!(stopped, Some((place, NodeError::Storage(Refused))), "call {refused}");
             refused += 1;
         }
         println!("node {} was refused each of {refused} calls", place + 1);
@@ -259,20 +220,20 @@ fn a_node_stops_for_good_at_the_first_thing_that_its_storage_refuses() {
 #[test]
 fn a_snapshot_that_is_of_something_else_than_it_is_said_to_be_is_not_taken() {
     for at in [1, 17] {
-        let trio = Trio::run([Fault::Writes(at), Fault::None], 8);
-        assert_eq!(trio.ended, [None, None, None]);
-        assert_eq!(trio.nodes[1].machine().sum, 0, "with another byte {at}");
+        let (mut cluster, stopped) = transfer([Fault::Writes(at), Fault::None], 8);
+        assert_eq!(stopped, None);
+        assert_eq!(cluster.node(1).machine().sum, 0, "with another byte {at}");
     }
-    let trio = Trio::run([Fault::None; 2], 8);
-    assert!(trio.nodes[1].machine().sum > 0);
+    let (mut cluster, _) = transfer([Fault::None; 2], 8);
+    assert!(cluster.node(1).machine().sum > 0);
 }
 
 #[test]
 fn a_damaged_snapshot_is_sent_again_and_never_taken() {
     for misreads in [0, 1, 3] {
-        let trio = Trio::run([Fault::None, Fault::Misreads(misreads)], 8);
-        let (leader, follower) = (&trio.nodes[0], &trio.nodes[1]);
-        assert_eq!(trio.ended, [None, None, None]);
+        let (cluster, stopped) = transfer([Fault::None, Fault::Misreads(misreads)], 8);
+        let [leader, follower, _] = cluster.nodes.map(Option::unwrap);
+        assert_eq!(stopped, None);
         assert_eq!(follower.storage().fault, Fault::Misreads(0));
         let counters = follower.raft().counters();
         assert_eq!((counters.snapshots_damaged, counters.snapshots_installed), (misreads, 1));
@@ -284,22 +245,22 @@ fn a_damaged_snapshot_is_sent_again_and_never_taken() {
 #[test]
 fn a_machine_that_takes_less_of_a_snapshot_or_more_is_not_the_one_that_has_written_it() {
     for wants in [7, 9] {
-        let trio = Trio::run([Fault::None; 2], wants);
-        assert_eq!(trio.ended[1], Some(NodeError::Snapshot), "{wants} bytes");
+        let (_, stopped) = transfer([Fault::None; 2], wants);
+        assert_eq!(stopped, Some((1, NodeError::Snapshot)), "{wants} bytes");
         let mut image = [0; 2048];
-        start(1, &[], Volatile, 8).retire(&mut image).unwrap();
-        let resumed = start(1, &[], Volatile, wants).resume(&mut image);
+        start(0, &[], Volatile, 8).retire(&mut image).unwrap();
+        let resumed = start(0, &[], Volatile, wants).resume(&mut image);
         assert_eq!(resumed, Err(ResumeError::State), "{wants} bytes");
     }
 }
 
 #[test]
 fn a_kept_snapshot_is_restored_through_the_storage() {
-    let trio = Trio::run([Fault::None; 2], 8);
-    let kept = trio.nodes[0].storage();
+    let (mut cluster, _) = transfer([Fault::None; 2], 8);
+    let kept = cluster.node(0).storage();
     let restore = |fault, wants| {
         let storage = Shaky { snapshots: kept.snapshots.clone(), ..Shaky::new(fault) };
-        let mut node = start(1, &[], storage, wants);
+        let mut node = start(0, &[], storage, wants);
         node.restore_kept(kept.length).map(|()| node.machine().sum)
     };
     let mut sum = [0; 8];
@@ -314,7 +275,7 @@ fn a_kept_snapshot_is_restored_through_the_storage() {
 #[test]
 fn a_node_whose_storage_is_full_says_so() {
     for (room, is_full) in [(0, true), (4096, false)] {
-        let mut node = start(1, &[], Shaky { room, ..Shaky::new(Fault::None) }, 8);
+        let mut node = start(0, &[], Shaky { room, ..Shaky::new(Fault::None) }, 8);
         let _refused = node.propose(&1);
         assert_eq!(node.status().health.unwrap().is_full, is_full, "{room} bytes");
     }

@@ -4,7 +4,7 @@
 mod commands;
 mod leaders;
 mod members;
-mod network;
+mod setup;
 mod witnesses;
 
 /// Datagrams, bytes and microseconds.

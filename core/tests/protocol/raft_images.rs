@@ -8,7 +8,7 @@ use coracle::{
 };
 
 use crate::support::board::Board;
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 use crate::support::sum::Sum;
 
 #[path = "../../src/hash.rs"]
@@ -125,7 +125,8 @@ fn a_node_that_has_refused_an_image_goes_on_as_without_one() {
 #[test]
 fn only_a_node_that_has_done_nothing_takes_up_an_image() {
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
-    let raft = Raft::new(&options, &[NodeId(2)], Array::zeroed(), Dice(2), Checksum).unwrap();
+    let raft =
+        Raft::new(&options, &[NodeId(2)], Array::zeroed(), Random::new(2), Checksum).unwrap();
     let mut waiting: Member = Node::new(raft, Volatile, Sum(0));
     waiting.tick(Ticks(1));
     assert_eq!(waiting.raft().role(), RoleName::Blank);
@@ -151,7 +152,7 @@ fn a_stored_state_without_an_epoch_has_nothing_else_in_it() {
         let (applied, base, configuration) = (Index(0), EntryId::default(), Index(0));
         let saved = Saved { hard, applied, base, configuration, members: None };
         let memory = Array::<1024, 16>::zeroed();
-        Raft::<_, _, _, 2>::recover(&options, &[], memory, Dice(1), Checksum, &saved).err()
+        Raft::<_, _, _, 2>::recover(&options, &[], memory, Random::new(1), Checksum, &saved).err()
     };
     assert_eq!(refusal(blank), None);
     let vote = Some(MemberId { id: NodeId(1), incarnation });
@@ -208,7 +209,7 @@ fn image_of<const SLOTS: usize>(commands: Option<u64>) -> Vec<u8> {
 
 fn start<const SLOTS: usize>(seed: u64) -> Member<SLOTS> {
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
-    let raft = Raft::new(&options, &[], Array::zeroed(), Dice(seed), Checksum).unwrap();
+    let raft = Raft::new(&options, &[], Array::zeroed(), Random::new(seed), Checksum).unwrap();
     Node::new(raft, Volatile, Sum(0))
 }
 

@@ -6,7 +6,7 @@ use coracle::{
     encode_members,
 };
 
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 
 fn member(id: u32, part: Part, is_witness: bool, is_there: bool) -> Member {
     let member = MemberId { id: NodeId(id), incarnation: Incarnation(u64::from(is_there)) };
@@ -93,7 +93,7 @@ fn a_configuration_says_who_is_in_it() {
     );
 }
 
-type Node = Raft<Array<4096, 128>, Dice, Checksum, 4>;
+type Node = Raft<Array<4096, 128>, Random, Checksum, 4>;
 
 /// Their ids are not in the order in which they are listed.
 #[test]
@@ -104,7 +104,7 @@ fn a_new_cluster_names_its_members_by_ascending_id_with_the_address_that_each_ha
         let mut options = Options::new(ClusterId(7), NodeId(id), Timing::from_heartbeat(Ticks(50)));
         options.address = address(id);
         let others: Vec<_> = ids.into_iter().filter(|other| *other != id).map(NodeId).collect();
-        Node::new(&options, &others, Array::zeroed(), Dice(id.into()), Checksum).unwrap()
+        Node::new(&options, &others, Array::zeroed(), Random::new(id.into()), Checksum).unwrap()
     });
     for _tick in 0..300 {
         let mut network = Vec::new();

@@ -2,7 +2,8 @@
 
 use coracle::{Change, Condition, Crowding};
 
-use crate::support::cluster::{ClusterOf, Disk, HEARTBEAT};
+use crate::support::cluster::{ClusterOf, HEARTBEAT};
+use crate::support::disk::Disk;
 use crate::support::sum::Sum;
 
 type Cluster = ClusterOf<Sum, 3>;

@@ -12,7 +12,7 @@ use coracle::{
 use rand_core::Rng;
 
 use crate::support::board::Board;
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 use crate::support::sum::Sum;
 
 #[test]
@@ -92,7 +92,8 @@ fn a_part_of_a_machine_reads_and_writes_what_the_whole_does() {
 fn a_node_without_a_durable_storage_says_so() {
     fn is_stored<S: Storage>(storage: S) -> (bool, bool) {
         let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
-        let raft = Raft::new(&options, &[NodeId(2)], Array::zeroed(), Dice(7), Checksum).unwrap();
+        let raft =
+            Raft::new(&options, &[NodeId(2)], Array::zeroed(), Random::new(7), Checksum).unwrap();
         let node = Node::<Board<Sum, S>, 4, 4, 4>::new(raft, storage, Sum(0));
         (node.raft().member().incarnation.is_stored(), node.status().health.unwrap().is_durable)
     }
@@ -106,9 +107,9 @@ fn a_node_built_in_place_equals_one_built_by_value() {
     let mut options = Options::new(ClusterId(7), NodeId(2), Timing::from_heartbeat(Ticks(50)));
     options.is_first_start = true;
     let others = [NodeId(3), NodeId(1)];
-    let setup = || Setup::new(&options, &others, Array::zeroed(), Dice(7), Checksum);
+    let setup = || Setup::new(&options, &others, Array::zeroed(), Random::new(7), Checksum);
 
-    let raft = Raft::new(&options, &others, Array::zeroed(), Dice(7), Checksum).unwrap();
+    let raft = Raft::new(&options, &others, Array::zeroed(), Random::new(7), Checksum).unwrap();
     let mut place = MaybeUninit::uninit();
     assert_eq!(
         Raft::<_, _, _, 4>::new_in(&mut place, setup()).unwrap().fingerprint(),
@@ -127,7 +128,7 @@ fn a_node_built_in_place_equals_one_built_by_value() {
 fn a_node_recovered_in_place_has_its_stored_state_unless_that_is_inconsistent() {
     type Thin = Node<Board<Sum>, 4, 4, 4>;
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(50)));
-    let setup = || Setup::new(&options, &[NodeId(2)], Array::zeroed(), Dice(7), Checksum);
+    let setup = || Setup::new(&options, &[NodeId(2)], Array::zeroed(), Random::new(7), Checksum);
     let hard = HardState {
         incarnation: Incarnation(5),
         epoch: Epoch(6),

@@ -11,7 +11,7 @@ use postcard::fixint::le;
 use serde::{Deserialize, Serialize};
 
 use crate::support::board::Board;
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 use crate::support::sum::Sum;
 
 /// The protocol's header, followed by the members.
@@ -126,7 +126,7 @@ struct Alone {
 
 fn alone() -> Alone {
     let options = Options::new(ClusterId(7), NodeId(1), Timing::from_heartbeat(Ticks(10)));
-    let raft = Raft::new(&options, &[], Array::zeroed(), Dice(1), Checksum);
+    let raft = Raft::new(&options, &[], Array::zeroed(), Random::new(1), Checksum);
     let mut alone = Alone { node: Node::new(raft.expect("sound"), Volatile, Sum(0)), number: 0 };
     alone.node.tick(Ticks(0));
     alone.settle();

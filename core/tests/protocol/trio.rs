@@ -8,13 +8,13 @@ use crate::support::trio::Trio;
 fn three_nodes_form_replicate_and_read() {
     let mut trio = Trio::new();
     let commands: Vec<_> = (0..1000_u32).map(|number| number.to_le_bytes().to_vec()).collect();
-    trio.sent = 0;
+    trio.network.datagrams = 0;
     for command in &commands {
         trio.members[0].raft.propose(command).unwrap();
         trio.settle();
         trio.drop_what_all_have();
     }
-    assert_eq!(trio.sent, 4000);
+    assert_eq!(trio.network.datagrams, 4000);
     let reads: Vec<_> = trio.members.iter_mut().map(|it| it.raft.read().unwrap()).collect();
     trio.settle();
     trio.beats(1);

@@ -14,7 +14,7 @@ use coracle::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 
 const WIRE_MD: &str = include_str!("../../WIRE.md");
 const VECTORS_MD: &str = include_str!("../../WIRE-VECTORS.md");
@@ -628,7 +628,7 @@ fn an_entry_is_postcard() {
     assert_eq!(kinds, [EntryKind::Noop, EntryKind::Command]);
 }
 
-type Blank = Raft<Array<1024, 16>, Dice, Checksum, 4>;
+type Blank = Raft<Array<1024, 16>, Random, Checksum, 4>;
 
 /// `decode` leaves the entries to the log, which rejects the whole run if an entry is truncated or
 /// has extra bytes.
@@ -654,7 +654,7 @@ fn last_after(run: &[u8]) -> Index {
     let cluster = ClusterId(1);
     let options = Options::new(cluster, NodeId(1), Timing::from_heartbeat(Ticks(10)));
     let others = [NodeId(2), NodeId(3)];
-    let raft = Blank::new(&options, &others, Array::zeroed(), Dice(1), Checksum);
+    let raft = Blank::new(&options, &others, Array::zeroed(), Random::new(1), Checksum);
     let mut raft = raft.expect("sound options");
     let from = MemberId { id: NodeId(2), incarnation: Incarnation(2) };
     let introduction = Introduction { cluster, epoch: Epoch(9), from, to: raft.member() };

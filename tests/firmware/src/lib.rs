@@ -4,7 +4,7 @@
 pub mod board;
 pub mod count;
 // By its path, so that an image needs none of the rules, which take minutes to optimise.
-#[path = "../../rules/src/harness/random.rs"]
+#[path = "../../../core/tests/protocol/support/seeded.rs"]
 pub mod random;
 pub mod stack;
 pub mod thin;

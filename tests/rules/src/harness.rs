@@ -10,9 +10,10 @@ mod forged;
 mod medium;
 mod message;
 mod network;
-mod random;
 mod room;
 mod run;
+#[path = "../../../core/tests/protocol/support/seeded.rs"]
+pub mod seeded;
 mod sent;
 mod snapshots;
 
@@ -25,9 +26,9 @@ pub use message::{
     pre_granted, pre_granted_in, pre_vote, refused, timeout_now, vote,
 };
 pub use network::Network;
-pub use random::Random;
 pub use room::{Large, Room, Small};
 pub use run::{Run, command, configuration, entries, terms};
+pub use seeded::Random;
 pub use sent::Sent;
 pub use snapshots::{SNAPSHOT_BYTES, Snapshots, summary, write_state};
 

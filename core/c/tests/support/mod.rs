@@ -1,5 +1,8 @@
 //! A program with one node, as one in C would have it: memory, a state machine that adds, and a clock.
 
+#[path = "../../../tests/protocol/support/seeded.rs"]
+mod seeded;
+
 use core::cell::Cell;
 use core::ffi::{c_int, c_void};
 use std::alloc::{Layout, alloc_zeroed, dealloc};
@@ -17,17 +20,20 @@ pub struct Program {
 }
 
 /// The sum of all commands.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Machine {
     pub sum: u64,
     pub restored: u32,
-    random: u64,
+    random: seeded::Random,
 }
 
 impl Program {
     pub fn new() -> Self {
         let node = unsafe { alloc_zeroed(layout()) }.cast();
-        let machine = Box::into_raw(Box::new(Machine { random: 7, ..Machine::default() }));
+        let machine = Box::into_raw(Box::new(Machine {
+            random: seeded::Random::new(7),
+            ..Machine::default()
+        }));
         Self { node, machine, now: Cell::new(0) }
     }
 
@@ -36,7 +42,7 @@ impl Program {
     }
 
     pub fn machine(&self) -> Machine {
-        unsafe { *self.machine }
+        unsafe { (*self.machine).clone() }
     }
 
     /// Those of a cluster of one.
@@ -166,8 +172,7 @@ fn result(code: c_int) -> Result<(), Error> {
 
 unsafe extern "C" fn random(context: *mut c_void) -> u64 {
     let machine = unsafe { &mut *context.cast::<Machine>() };
-    machine.random = machine.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-    machine.random ^ machine.random >> 31
+    machine.random.next()
 }
 
 unsafe extern "C" fn apply(

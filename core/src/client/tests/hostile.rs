@@ -64,7 +64,7 @@ fn a_damaged_reply_changes_nothing() {
 
 #[test]
 fn random_bytes_change_nothing() {
-    let mut random = Dice(5);
+    let mut random = Random::new(5);
     for (mut client, reply) in cases() {
         let before = state(&client);
         for round in 0..2_000 {

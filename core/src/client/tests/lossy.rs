@@ -46,11 +46,11 @@ impl Cluster {
 #[test]
 fn a_command_takes_effect_once_whatever_is_lost_doubled_or_late() {
     for seed in 0..200 {
-        let mut random = Dice(seed);
+        let mut random = Random::new(seed);
         let mut percent = |chance: u64| random.try_next_u64().unwrap() % 100 < chance;
         let mut cluster = Cluster { leader: 1, ..Cluster::default() };
         let servers = [1, 2, 3].map(|address| Server { address, id: None });
-        let mut client = Small::new(options(), &servers, Dice(!seed), Checksum).unwrap();
+        let mut client = Small::new(options(), &servers, Random::new(!seed), Checksum).unwrap();
         let (mut late, mut done) = (Vec::new(), 0);
         client.command(&[0]).unwrap();
         for _ in 0..20_000 {

@@ -160,7 +160,7 @@ fn busy_and_unknown_are_asked_again_after_a_wait_and_in_place() {
 fn waits_grow_within_their_bounds_and_start_anew_after_an_answer() {
     for seed in 0..100 {
         let servers = [Server { address: 1, id: None }];
-        let mut client = Small::new(options(), &servers, Dice(seed), Checksum).unwrap();
+        let mut client = Small::new(options(), &servers, Random::new(seed), Checksum).unwrap();
         for _ in 0..2 {
             client.query(b"q").unwrap();
             asked(&mut client);
@@ -184,7 +184,7 @@ fn waits_stay_within_bounds_that_lie_close_together() {
     for (seed, retry_max) in (0..100).flat_map(|seed| [(seed, 100), (seed, 101), (seed, 150)]) {
         let options = ClientOptions { retry_max: Ticks(retry_max), ..options() };
         let servers = [Server { address: 1, id: None }];
-        let mut client = Small::new(options, &servers, Dice(seed), Checksum).unwrap();
+        let mut client = Small::new(options, &servers, Random::new(seed), Checksum).unwrap();
         client.query(b"q").unwrap();
         for _ in 0..5 {
             asked(&mut client);

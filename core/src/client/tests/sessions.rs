@@ -298,7 +298,7 @@ fn another_client_goes_on_with_an_abandoned_command() {
     let ticket = Ticket::decode(&bytes[..length]).unwrap();
     assert_eq!((Some(ticket), ticket.command()), (first.ticket(), &b"one"[..]));
     let servers = [Server { address: 9, id: None }];
-    let mut second = Small::new(options(), &servers, Dice(2), Checksum).unwrap();
+    let mut second = Small::new(options(), &servers, Random::new(2), Checksum).unwrap();
     assert_ne!(second.id(), first.id());
     second.resume(&ticket).unwrap();
     assert_eq!(second.id(), first.id());
@@ -361,7 +361,7 @@ fn a_ticket_is_taken_up_by_a_client_whose_datagrams_have_room_for_its_command() 
     for (datagram, taken) in [(DATAGRAM, Ok(())), (143, Err(StartError::TooLarge { limit: 73 }))] {
         let options = ClientOptions { datagram, ..options() };
         let servers = [Server { address: 1, id: None }];
-        let mut other = Small::new(options, &servers, Dice(2), Checksum).unwrap();
+        let mut other = Small::new(options, &servers, Random::new(2), Checksum).unwrap();
         assert_eq!(other.resume(&ticket), taken);
         assert_eq!(other.is_idle(), taken.is_err());
     }

@@ -1,9 +1,9 @@
 //! Thousands of random operations on tiny logs, each compared with a plain list of entries.
 
 use super::*;
-use crate::dice::Dice;
+use crate::seeded::Random;
 
-impl Dice {
+impl Random {
     fn byte(&mut self) -> u8 {
         u8::try_from(self.below(256)).unwrap()
     }
@@ -60,7 +60,7 @@ impl Model {
     }
 }
 
-fn compare<M: Memory>(log: &Log<M>, model: &Model, random: &mut Dice) {
+fn compare<M: Memory>(log: &Log<M>, model: &Model, random: &mut Random) {
     assert_eq!((log.base(), log.last()), (model.base, model.last()));
     let count = model.entries.len();
     let base = model.base.index.0;
@@ -96,7 +96,7 @@ fn compare<M: Memory>(log: &Log<M>, model: &Model, random: &mut Dice) {
 }
 
 /// Appends to both. The log may refuse only for lack of space.
-fn append<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Dice) -> bool {
+fn append<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Random) -> bool {
     let term = model.last().term.0.max(1) + u64::from(random.below(6) == 0);
     let data = vec![random.byte(); random.size_below(80)];
     let encoded = encode(term, 2, &data);
@@ -120,7 +120,7 @@ fn append<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Dice) -> 
 }
 
 /// Sends both a run that starts anywhere, repeats what is there, and then goes on or conflicts.
-fn extend<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Dice) -> [bool; 3] {
+fn extend<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Random) -> [bool; 3] {
     let count = u64::try_from(model.entries.len()).unwrap();
     let (base, end) = (model.base.index.0, model.last().index.0);
     let start = random.size_below(count + 1);
@@ -179,7 +179,7 @@ fn extend<M: Memory>(log: &mut Log<M>, model: &mut Model, random: &mut Dice) -> 
 fn a_log_behaves_like_a_list_of_entries() {
     let mut happened = [0_u64; 6];
     for seed in 1..=120_u64 {
-        let mut random = Dice(seed);
+        let mut random = Random::new(seed);
         let bytes = 256 + random.size_below(345);
         let slots = [4, 8, 16][random.size_below(3)];
         let mut log = Log::new(Buffers::new(vec![0xee; bytes], vec![Slot::ZERO; slots])).unwrap();

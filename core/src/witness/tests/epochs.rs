@@ -97,7 +97,7 @@ fn what_was_answered_before_a_leader_was_heard_counts_no_more() {
 #[test]
 fn a_witness_stays_while_a_server_has_come_back_without_what_it_had_stored() {
     let others = [LEADER.id, OTHER.id];
-    let mut witness = Third::new(&options(false), &others, Dice(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(false), &others, Random::new(1), Checksum).unwrap();
     let stored = MemberId { incarnation: LEADER.incarnation.of_kind(true), ..LEADER };
     tell(&mut witness, stored, &heartbeat(5, SEEN));
     drain(&mut witness);
@@ -142,7 +142,7 @@ fn accepts(witness: &mut Third, from: MemberId, members: &[Member]) -> Option<bo
 #[test]
 fn a_blank_witness_accepts_a_cluster_of_all_nodes_from_its_first_server_alone() {
     let others = [LEADER.id, OTHER.id];
-    let start = || Third::new(&options(false), &others, Dice(1), Checksum).unwrap();
+    let start = || Third::new(&options(false), &others, Random::new(1), Checksum).unwrap();
     let (one, two) = (Member::voter(LEADER, sizes()), Member::voter(OTHER, sizes()));
     let us = Member::voter(start().member(), Sizes::witness(1200));
     let former = MemberId { incarnation: Incarnation(77), ..us.member };
@@ -164,7 +164,7 @@ fn a_blank_witness_accepts_a_cluster_of_all_nodes_from_its_first_server_alone() 
 #[test]
 fn no_cluster_begins_while_the_state_of_an_earlier_one_is_stored() {
     let others = [LEADER.id, OTHER.id];
-    let mut witness = Third::new(&options(false), &others, Dice(1), Checksum).unwrap();
+    let mut witness = Third::new(&options(false), &others, Random::new(1), Checksum).unwrap();
     let us = Member::voter(witness.member(), Sizes::witness(1200));
     let stored = MemberId { incarnation: LEADER.incarnation.of_kind(true), ..LEADER };
     ask(&mut witness, &[(stored, inside(IN))]);
@@ -182,7 +182,7 @@ fn a_witness_tells_time_and_when_something_is_due() {
     assert_eq!(witness.next_timeout(), Some(Ticks(300)));
     witness.tell_time(Ticks(1200));
     assert_eq!((witness.next_timeout(), witness.leader()), (Some(Ticks(100)), None));
-    let mut added = Third::new(&options(true), &[], Dice(1), Checksum).unwrap();
+    let mut added = Third::new(&options(true), &[], Random::new(1), Checksum).unwrap();
     added.tick(Ticks(1));
     assert_eq!(added.next_timeout(), None);
 }

@@ -150,7 +150,8 @@ fn a_witness_takes_later_entries_of_its_leaders_own_term_and_nothing_else() {
 #[test]
 fn a_witness_stores_nothing_for_an_entry_that_it_has_seen() {
     let others = [LEADER.id, OTHER.id];
-    let mut witness = Third::recover(&options(false), &others, None, Dice(1), Checksum).unwrap();
+    let mut witness =
+        Third::recover(&options(false), &others, None, Random::new(1), Checksum).unwrap();
     let stored = |witness: &mut Third| {
         let mut records = 0;
         while let Some(event) = witness.poll(&mut [0; 1200]).unwrap() {
@@ -191,7 +192,7 @@ fn a_stranger_is_heard_only_where_it_may_be_a_leader_of_the_epoch() {
     let blank = |is_joining| {
         let others = [LEADER.id, OTHER.id];
         let others = if is_joining { &[] } else { &others[..] };
-        Third::new(&options(is_joining), others, Dice(1), Checksum).unwrap()
+        Third::new(&options(is_joining), others, Random::new(1), Checksum).unwrap()
     };
     let unknown = Err(Dropped::UnknownSender);
     for (case, (mut witness, epoch, message, expected)) in [

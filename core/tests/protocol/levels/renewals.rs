@@ -139,7 +139,7 @@ fn a_node_that_has_lost_its_data_ends_nothing_of_another_epoch() {
     let place = (cluster.leader() + 1) % 3;
     let epoch = cluster.node(place).raft().hard_state().epoch;
     cluster.stop(place);
-    cluster.disks[place] = crate::support::cluster::Disk::default();
+    cluster.disks[place] = crate::support::disk::Disk::default();
     cluster.is_cut[place] = true;
     cluster.start(place, true);
     assert_eq!(renew(&mut cluster, place, lamp, epoch), Some(Told::NotLeader(None)));

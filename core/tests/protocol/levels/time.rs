@@ -7,7 +7,7 @@ use super::upgrade::propose;
 use super::{Cluster, formed};
 use crate::support::board::Board;
 use crate::support::cluster::{HEARTBEAT, LATENCY};
-use crate::support::dice::Dice;
+use crate::support::seeded::Random;
 
 const SPAN: u64 = 2000;
 
@@ -173,7 +173,7 @@ fn a_lamp_goes_out_in_time_behind_an_update_of_the_program() {
     let start = |seed| {
         let timing = Timing::from_heartbeat(Ticks(HEARTBEAT));
         let options = Options::new(ClusterId(7), NodeId(1), timing);
-        let raft = Raft::new(&options, &[], Array::zeroed(), Dice(seed), Checksum).unwrap();
+        let raft = Raft::new(&options, &[], Array::zeroed(), Random::new(seed), Checksum).unwrap();
         Alone::new(raft, Volatile, Lamps::new(2))
     };
     let pass = |node: &mut Alone, milliseconds: u64| {

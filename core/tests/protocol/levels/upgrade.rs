@@ -262,7 +262,7 @@ fn nobody_is_waited_for_where_the_latest_level_is_reached() {
     // A member returns without its data, and has not been asked yet.
     let place = (leader + 1) % 3;
     cluster.stop(place);
-    cluster.disks[place] = crate::support::cluster::Disk::default();
+    cluster.disks[place] = crate::support::disk::Disk::default();
     cluster.start(place, true);
     cluster.until("it is a member again", |it| {
         it.nodes[place].as_ref().is_some_and(|node| node.raft().commit() > Index(0))

@@ -1,7 +1,8 @@
 //! The cost of commands, until all members have applied them.
 
-use super::network::{BAD, CALM, FAR, LOSSY, NARROW, Network, SHUFFLED, Weather};
+use super::setup::Cluster;
 use super::{Costs, keep_to_budgets};
+use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED, Weather};
 
 pub struct Load {
     commands: usize,
@@ -26,7 +27,9 @@ fn members_that_keep_up() {
         ("together, shuffled", load(2000, 40, SHUFFLED), [3010, 925, 1411]),
         ("together, on a narrow path", load(2000, 40, NARROW), [3920, 1130, 1000]),
     ];
-    keep_to_budgets(&cases, |load, seed| measure(&mut Network::new(seed, CALM), load, false));
+    keep_to_budgets(&cases, |load, seed| {
+        measure(&mut Cluster::of_servers(seed, CALM), load, false)
+    });
 }
 
 /// It needs a snapshot.
@@ -39,33 +42,33 @@ fn a_member_that_was_away_for_half_of_them() {
         ("shuffled", load(1000, 10, SHUFFLED), [3324, 942, 2513]),
         ("on a narrow path", load(1000, 10, NARROW), [3080, 766, 8258]),
     ];
-    keep_to_budgets(&cases, |load, seed| measure(&mut Network::new(seed, CALM), load, true));
+    keep_to_budgets(&cases, |load, seed| measure(&mut Cluster::of_servers(seed, CALM), load, true));
 }
 
 /// The cost until all members have applied these commands, including a server that missed half.
-pub fn measure(network: &mut Network, load: &Load, has_straggler: bool) -> Costs {
-    network.until(Network::agrees);
-    let leader = network.leader().unwrap();
-    network.weather = load.weather;
-    (network.datagrams, network.bytes, network.done) = (0, 0, 0);
-    let begin = network.now;
+pub fn measure(cluster: &mut Cluster, load: &Load, has_straggler: bool) -> Costs {
+    cluster.until("all agree", Cluster::agrees);
+    let leader = cluster.latest_leader().unwrap();
+    cluster.network.weather = load.weather;
+    (cluster.network.datagrams, cluster.network.bytes, cluster.applied) = (0, 0, 0);
+    let begin = cluster.now;
     let mut proposed = 0;
     loop {
-        let is_away = has_straggler && network.done < load.commands / 2;
-        network.cut_off = is_away.then_some(usize::from(leader == 0));
-        while proposed < load.commands.min(network.done + load.together) {
+        let is_away = has_straggler && cluster.applied < load.commands / 2;
+        cluster.network.isolated = is_away.then_some(usize::from(leader == 0));
+        while proposed < load.commands.min(cluster.applied + load.together) {
             // A full log soon has space again.
-            if network.nodes[leader].propose(&[7; 20]).is_err() {
+            if cluster.node(leader).propose(&[7; 20]).is_err() {
                 break;
             }
             proposed += 1;
         }
-        network.settle();
-        if network.done == load.commands && network.agrees() {
-            return [network.datagrams, network.bytes, network.now - begin];
+        cluster.settle();
+        if cluster.applied == load.commands && cluster.agrees() {
+            return [cluster.network.datagrams, cluster.network.bytes, cluster.now - begin];
         }
-        assert!(network.now - begin < 600_000_000, "{} are done", network.done);
-        assert_eq!(network.leader(), Some(leader));
-        network.step();
+        assert!(cluster.now - begin < 600_000_000, "{} are done", cluster.applied);
+        assert_eq!(cluster.latest_leader(), Some(leader));
+        cluster.step(u64::MAX).unwrap();
     }
 }

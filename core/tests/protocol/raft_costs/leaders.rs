@@ -1,21 +1,22 @@
 //! The cost of electing the first leader, and a successor after it is cut off.
 
-use super::network::{BAD, CALM, FAR, LOSSY, Network, SHUFFLED, Weather};
+use super::setup::Cluster;
 use super::{Costs, keep_to_budgets};
+use crate::support::network::{BAD, CALM, FAR, LOSSY, SHUFFLED, Weather};
 
 #[test]
 fn the_first_leader() {
     let cases = [
-        ("calm", CALM, [140, 11, 505]),
-        ("with loss", LOSSY, [153, 12, 803]),
-        ("with much loss", BAD, [165, 13, 1229]),
-        ("far away", FAR, [180, 15, 1125]),
-        ("shuffled", SHUFFLED, [140, 11, 569]),
+        ("calm", CALM, [140, 11, 255]),
+        ("with loss", LOSSY, [153, 12, 553]),
+        ("with much loss", BAD, [165, 13, 979]),
+        ("far away", FAR, [180, 15, 875]),
+        ("shuffled", SHUFFLED, [140, 11, 319]),
     ];
     keep_to_budgets(&cases, |weather, seed| {
-        let mut network = Network::new(seed, *weather);
-        network.until(Network::agrees);
-        [network.datagrams, network.bytes, network.now]
+        let mut cluster = Cluster::of_servers(seed, *weather);
+        cluster.until("all agree", Cluster::agrees);
+        [cluster.network.datagrams, cluster.network.bytes, cluster.now]
     });
 }
 
@@ -28,23 +29,23 @@ fn the_next_leaders_until_the_one_before_is_back() {
         ("far away", FAR, [1309, 46, 18_344]),
         ("shuffled", SHUFFLED, [1115, 39, 12_654]),
     ];
-    keep_to_budgets(&cases, |weather, seed| change(Network::new(seed, CALM), *weather));
+    keep_to_budgets(&cases, |weather, seed| change(Cluster::of_servers(seed, CALM), *weather));
 }
 
 /// The cost of cutting off each leader, until another leads and the old one follows it.
-pub fn change(mut network: Network, weather: Weather) -> Costs {
-    network.until(Network::agrees);
-    network.weather = weather;
-    (network.datagrams, network.bytes) = (0, 0);
-    let begin = network.now;
+pub fn change(mut cluster: Cluster, weather: Weather) -> Costs {
+    cluster.until("all agree", Cluster::agrees);
+    cluster.network.weather = weather;
+    (cluster.network.datagrams, cluster.network.bytes) = (0, 0);
+    let begin = cluster.now;
     for _ in 0..CHANGES {
-        let before = network.leader();
-        network.cut_off = before;
-        network.until(|it| it.leader() != before);
-        network.cut_off = None;
-        network.until(Network::agrees);
+        let before = cluster.latest_leader();
+        cluster.network.isolated = before;
+        cluster.until("another leads", |it| it.latest_leader() != before);
+        cluster.network.isolated = None;
+        cluster.until("all agree", Cluster::agrees);
     }
-    [network.datagrams, network.bytes, network.now - begin]
+    [cluster.network.datagrams, cluster.network.bytes, cluster.now - begin]
 }
 
 const CHANGES: u32 = 10;

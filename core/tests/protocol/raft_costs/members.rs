@@ -4,7 +4,8 @@ use coracle::Part;
 
 use super::commands::{load, measure};
 use super::keep_to_budgets;
-use super::network::{BAD, CALM, FAR, LOSSY, NARROW, Network, SHUFFLED};
+use super::setup::Cluster;
+use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED};
 
 #[test]
 fn one_after_the_other() {
@@ -17,23 +18,23 @@ fn one_after_the_other() {
         ("on a narrow path", NARROW, [6338, 1247, 32_512]),
     ];
     keep_to_budgets(&cases, |weather, seed| {
-        let mut network = Network::new(seed, CALM);
-        network.until(Network::agrees);
-        measure(&mut network, &load(500, 10, CALM), false);
-        network.weather = *weather;
-        (network.datagrams, network.bytes) = (0, 0);
-        let begin = network.now;
+        let mut cluster = Cluster::of_servers(seed, CALM);
+        cluster.until("all agree", Cluster::agrees);
+        measure(&mut cluster, &load(500, 10, CALM), false);
+        cluster.network.weather = *weather;
+        (cluster.network.datagrams, cluster.network.bytes) = (0, 0);
+        let begin = cluster.now;
         for place in [0, 1, 2] {
-            network.restart(place);
-            network.until(|it| it.agrees() && has_vote(it, place));
+            cluster.restart(place);
+            cluster.until("it votes", |it| it.agrees() && has_vote(it, place));
         }
-        [network.datagrams, network.bytes, network.now - begin]
+        [cluster.network.datagrams, cluster.network.bytes, cluster.now - begin]
     });
 }
 
-fn has_vote(network: &Network, place: usize) -> bool {
-    let member = network.nodes[place].raft().member();
-    network.nodes.iter().all(|node| {
+fn has_vote(cluster: &Cluster, place: usize) -> bool {
+    let member = cluster.member(place);
+    cluster.running().all(|node| {
         let raft = node.raft();
         !raft.is_changing()
             && raft.configuration().find(member).is_some_and(|it| it.part == Part::Voter)

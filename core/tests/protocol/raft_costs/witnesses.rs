@@ -3,7 +3,8 @@
 use super::commands::{load, measure};
 use super::keep_to_budgets;
 use super::leaders::change;
-use super::network::{BAD, CALM, FAR, LOSSY, Network, SHUFFLED};
+use super::setup::Cluster;
+use crate::support::network::{BAD, CALM, FAR, LOSSY, SHUFFLED};
 
 #[test]
 fn commands() {
@@ -15,7 +16,7 @@ fn commands() {
         ("together, far away", load(2000, 40, FAR), [1775, 361, 12_874]),
     ];
     keep_to_budgets(&cases, |load, seed| {
-        measure(&mut Network::with_witness(seed, CALM), load, false)
+        measure(&mut Cluster::with_witness(seed, CALM), load, false)
     });
 }
 
@@ -28,7 +29,7 @@ fn a_server_that_was_away_for_half_of_them() {
         ("shuffled", load(1000, 10, SHUFFLED), [2578, 750, 3311]),
     ];
     keep_to_budgets(&cases, |load, seed| {
-        measure(&mut Network::with_witness(seed, CALM), load, true)
+        measure(&mut Cluster::with_witness(seed, CALM), load, true)
     });
 }
 
@@ -40,5 +41,5 @@ fn leaders() {
         ("with much loss", BAD, [1621, 68, 21_562]),
         ("far away", FAR, [1183, 48, 19_594]),
     ];
-    keep_to_budgets(&cases, |weather, seed| change(Network::with_witness(seed, CALM), *weather));
+    keep_to_budgets(&cases, |weather, seed| change(Cluster::with_witness(seed, CALM), *weather));
 }

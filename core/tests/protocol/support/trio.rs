@@ -1,17 +1,16 @@
 //! Three bare `Raft`s on a network without delay, for tests that handle every output themselves.
 
-use std::collections::VecDeque;
-
 use coracle::{
     Buffers, Checksum, ClusterId, Head, NarrowPath, NodeId, Options, Output, Raft, Reads, Receipt,
     Received, RoleName, Seal, Slot, Summary, Ticks, Timing,
 };
 
-use super::dice::Dice;
+use super::network::{CALM, Network};
+use super::seeded::Random;
 
 const MEMBERS: usize = 4;
 
-type Bare = Raft<Buffers<Vec<u8>, Vec<Slot>>, Dice, Checksum, MEMBERS>;
+type Bare = Raft<Buffers<Vec<u8>, Vec<Slot>>, Random, Checksum, MEMBERS>;
 
 pub struct Member {
     pub raft: Box<Bare>,
@@ -30,16 +29,10 @@ pub struct Member {
 /// Three nodes on a network without delay.
 pub struct Trio {
     pub members: Vec<Member>,
-    network: VecDeque<(usize, Vec<u8>)>,
-    /// The largest datagram that a path carries.
-    pub longest: usize,
-    /// The loss rate, in thousandths.
-    pub lost: u64,
-    dice: Dice,
+    pub network: Network,
     /// A node that receives nothing.
     pub deaf: Option<usize>,
-    /// The datagrams sent, and those that their receivers have dropped.
-    pub sent: usize,
+    /// The datagrams that their receivers have dropped.
     pub dropped: usize,
 }
 
@@ -53,9 +46,9 @@ impl Trio {
         let member = |id: NodeId| {
             let others: Vec<_> = ids.into_iter().filter(|other| *other != id).collect();
             let options = Options::new(ClusterId(7), id, Timing::from_heartbeat(HEARTBEAT));
-            let dice = Dice(u64::from(id.0));
+            let random = Random::new(u64::from(id.0));
             let memory = Buffers::new(vec![0; bytes], vec![Slot::ZERO; slots]);
-            let raft = Raft::new(&options, &others, memory, dice, Checksum).unwrap();
+            let raft = Raft::new(&options, &others, memory, random, Checksum).unwrap();
             Member {
                 raft: Box::new(raft),
                 applied: 0,
@@ -69,12 +62,8 @@ impl Trio {
         };
         let mut trio = Self {
             members: ids.into_iter().map(member).collect(),
-            network: VecDeque::new(),
-            longest: usize::MAX,
-            lost: 0,
-            dice: Dice(5),
+            network: Network::new(5, CALM),
             deaf: None,
-            sent: 0,
             dropped: 0,
         };
         trio.settle();
@@ -117,9 +106,8 @@ impl Trio {
 
     pub fn settle(&mut self) {
         (0..3).for_each(|at| self.poll(at));
-        while let Some((to, datagram)) = self.network.pop_front() {
-            let is_lost = self.dice.below(1000) < self.lost;
-            if is_lost || datagram.len() > self.longest || self.deaf == Some(to) {
+        while let Some((to, datagram)) = self.network.receive(u64::MAX) {
+            if self.deaf == Some(to) {
                 continue;
             }
             let member = &mut self.members[to];
@@ -178,8 +166,7 @@ impl Trio {
                 Output::Failed(violation) => panic!("{violation:?}"),
             };
             if length > 0 {
-                self.sent += 1;
-                self.network.push_back((to.0 as usize - 1, buffer[..length].to_vec()));
+                self.network.send(0, at, to, &buffer[..length]);
             }
         }
     }

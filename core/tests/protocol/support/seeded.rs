@@ -1,11 +1,12 @@
-//! Randomness that is the same on every machine.
+//! The seeded random generator of the core's tests, the rules and the test firmware.
+#![allow(dead_code, reason = "no suite uses all of it")]
 
 use core::convert::Infallible;
 
 use rand_core::TryRng;
 
 /// splitmix64: eight bytes of state, and good enough to draw timeouts and incarnations.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Random(u64);
 
 impl Random {
@@ -22,6 +23,11 @@ impl Random {
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         mixed ^ (mixed >> 31)
+    }
+
+    /// A number in `0..end`.
+    pub const fn below(&mut self, end: u64) -> u64 {
+        (self.next() >> 8) % end
     }
 
     /// Returns true with this probability, in percent.

@@ -1,0 +1,70 @@
+//! The datagrams in flight between three nodes.
+
+use std::collections::BTreeMap;
+
+use coracle::NodeId;
+
+use super::seeded::Random;
+
+/// The properties of a network.
+#[derive(Clone, Copy, Debug)]
+pub struct Weather {
+    /// The one-way delay, in microseconds.
+    pub latency: u64,
+    /// The extra delay of some datagrams, which reorders them.
+    pub jitter: u64,
+    /// The loss rate, in thousandths.
+    pub loss: u64,
+    /// Longer datagrams are always lost.
+    pub mtu: usize,
+}
+
+pub const CALM: Weather = Weather { latency: 200, jitter: 0, loss: 0, mtu: 1200 };
+pub const LOSSY: Weather = Weather { loss: 100, ..CALM };
+pub const BAD: Weather = Weather { loss: 300, ..CALM };
+pub const FAR: Weather = Weather { latency: 25_000, ..CALM };
+/// Later datagrams overtake earlier ones.
+pub const SHUFFLED: Weather = Weather { latency: 1000, jitter: 3000, ..CALM };
+pub const NARROW: Weather = Weather { mtu: 700, ..CALM };
+
+pub struct Network {
+    pub weather: Weather,
+    /// A node whose new datagrams are lost, in both directions. Those in flight still arrive.
+    pub isolated: Option<usize>,
+    /// The traffic so far, including what was lost.
+    pub datagrams: u64,
+    pub bytes: u64,
+    pub random: Random,
+    /// Receivers and datagrams, by arrival time and sequence number.
+    in_flight: BTreeMap<(u64, u64), (usize, Vec<u8>)>,
+    sequence: u64,
+}
+
+impl Network {
+    pub fn new(seed: u64, weather: Weather) -> Self {
+        let (random, in_flight) = (Random::new(seed), BTreeMap::new());
+        Self { weather, isolated: None, datagrams: 0, bytes: 0, random, in_flight, sequence: 0 }
+    }
+
+    pub fn send(&mut self, now: u64, from: usize, to: NodeId, datagram: &[u8]) {
+        self.sequence += 1;
+        self.datagrams += 1;
+        self.bytes += datagram.len() as u64;
+        let to = to.0 as usize - 1;
+        let Weather { latency, jitter, loss, mtu } = self.weather;
+        let is_lost = self.random.below(1000) < loss || datagram.len() > mtu;
+        if !is_lost && ![from, to].map(Some).contains(&self.isolated) {
+            let arrival = now + latency + self.random.below(jitter + 1);
+            self.in_flight.insert((arrival, self.sequence), (to, datagram.to_vec()));
+        }
+    }
+
+    pub fn next_arrival(&self) -> Option<u64> {
+        self.in_flight.keys().next().map(|(arrival, _)| *arrival)
+    }
+
+    /// Takes the next datagram that has arrived by `now`, with its receiver.
+    pub fn receive(&mut self, now: u64) -> Option<(usize, Vec<u8>)> {
+        Some(self.in_flight.first_entry().filter(|it| it.key().0 <= now)?.remove())
+    }
+}
