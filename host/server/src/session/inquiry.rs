@@ -17,8 +17,8 @@ pub struct Inquiry {
     due_if_refused: Duration,
     /// When the session acts on the current round.
     settles: Duration,
-    /// Whether servers may hold the request, which is then retried slowly.
-    pub is_held: bool,
+    /// How long servers may hold the request.
+    pub held: Duration,
     pub survey: Survey,
     /// The statuses of the previous round.
     pub earlier: Vec<(SocketAddr, Status)>,
@@ -30,7 +30,7 @@ impl Inquiry {
         let last_due = now.saturating_add(limit - (limit / 3).min(2 * STALL));
         let due_if_refused = now.saturating_add(STALL).min(last_due);
         let due = due_if_refused.saturating_add(held);
-        Self { due, last_due, due_if_refused, is_held: !held.is_zero(), ..Self::never() }
+        Self { due, last_due, due_if_refused, held, ..Self::never() }
     }
 
     /// No rounds, for a request to one particular node.
@@ -40,10 +40,15 @@ impl Inquiry {
             last_due: NEVER,
             due_if_refused: NEVER,
             settles: NEVER,
-            is_held: false,
+            held: Duration::ZERO,
             survey: Survey::default(),
             earlier: Vec::new(),
         }
+    }
+
+    /// Whether servers may hold the request, which is then retried slowly.
+    pub const fn is_held(&self) -> bool {
+        !self.held.is_zero()
     }
 
     /// The time until the next call of [`Session::inquire`].
@@ -64,7 +69,7 @@ impl Session {
             // Rounds never overlap: a node that had no time to answer would count as gone.
             self.settle(inquiry);
             // An overloaded server is late for all its watchers at once, and their surveys add to its load.
-            let patience = if inquiry.is_held && !is_refused { HELD_PATIENCE } else { 1 };
+            let patience = if inquiry.is_held() && !is_refused { HELD_PATIENCE } else { 1 };
             inquiry.settles = now + patience * STALL;
             let is_last = inquiry.last_due < inquiry.settles;
             let last_due = if is_last { NEVER } else { inquiry.last_due };

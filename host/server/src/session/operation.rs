@@ -85,8 +85,7 @@ impl Session {
             }
             if let Some((done, total)) = self.client.take_progress() {
                 deadline = now.saturating_add(limit);
-                let held = if operation.inquiry.is_held { self.held } else { Duration::ZERO };
-                operation.inquiry = Inquiry::new(now, limit, held);
+                operation.inquiry = Inquiry::new(now, limit, operation.inquiry.held);
                 self.progress.iter_mut().for_each(|told| told(done, total));
             }
             let refusal = self.client.refusal();
@@ -99,7 +98,7 @@ impl Session {
                 Some(ClientEvent::Send { to, datagram }) => {
                     self.asks = Some(to);
                     self.link.send(to, datagram);
-                    let is_at_risk = operation.inquiry.is_held && self.link.is_shaking_hands(to);
+                    let is_at_risk = operation.inquiry.is_held() && self.link.is_shaking_hands(to);
                     operation.repeat =
                         is_at_risk.then(|| Repeat { to, datagram: datagram.to_vec(), due: None });
                 }

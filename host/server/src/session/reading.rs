@@ -45,6 +45,8 @@ impl Session {
 
     /// Sets the range of delays before a query is sent again; by default 20 to 200 ms. Longer ones
     /// suit queries that a member [holds](crate::Server::waiting). Commands are unaffected.
+    ///
+    /// If the first server is a known witness, queries start at a member with data instead.
     pub fn pace(&mut self, shortest: Duration, longest: Duration) {
         let shortest = ticks(shortest).max(Ticks(1));
         let longest = ticks(longest).max(shortest);
