@@ -109,6 +109,28 @@ fn a_membership_change_waits_for_another_for_half_its_limit() {
 }
 
 #[test]
+fn a_transfer_waits_for_a_membership_change() {
+    let world = World::of(&[1, 2, 3]);
+    world.state().changing_until = Some(SECOND);
+    let mut session = world.session(&[1, 2, 3]);
+    assert_eq!(session.transfer(Some(NodeId(2))), Ok(NodeId(2)));
+    assert!(session.now() >= SECOND);
+}
+
+#[test]
+fn a_change_that_may_have_waited_for_its_own_first_copy_is_never_called_refused() {
+    for deposed_at in [None, Some(SECOND)] {
+        let world = World::of(&[1, 2, 3]);
+        let mut state = world.state();
+        state.outage.end = SECOND / 100;
+        (state.changing_until, state.deposed_at) = (Some(Duration::MAX), deposed_at);
+        drop(state);
+        let result = world.session(&[1]).change_members(coracle::Change::Demote(NodeId(3)));
+        assert!(matches!(result, Err(Failure::Unknown(_))), "{result:?}");
+    }
+}
+
+#[test]
 fn a_patient_session_sends_a_query_once() {
     let world = World::default();
     let mut session = world.session(&[1]);

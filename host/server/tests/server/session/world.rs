@@ -30,6 +30,8 @@ pub struct State {
     pub outage: Range<Duration>,
     /// Another membership change is in progress until this time, if the leader accepts changes.
     pub changing_until: Option<Duration>,
+    /// From this time on, no node knows a leader.
+    pub deposed_at: Option<Duration>,
     /// Every datagram that was sent.
     pub sent: Vec<(Duration, u16, Vec<u8>)>,
     pub sockets: u8,
@@ -94,6 +96,7 @@ impl State {
                 Answer::Admin(AdminAnswer::Members { version, is_committed: true, members })
             }
             _ if node.role != RoleName::Leader => Answer::NotLeader(node.leader),
+            _ if self.deposed_at.is_some_and(|at| at <= self.now) => Answer::NotLeader(None),
             _ if self.is_stuck => return None,
             Want::Open => Answer::Opened(SessionId(1)),
             Want::Command { command, .. } => {
@@ -106,6 +109,14 @@ impl State {
                 Answer::Admin(AdminAnswer::NotChanged(coracle::ChangeError::InProgress))
             }
             Want::Admin(Admin::Change(_)) => Answer::Admin(AdminAnswer::Changed(Index(self.index))),
+            Want::Admin(Admin::Transfer(_)) if self.now < self.changing_until? => {
+                Answer::Admin(AdminAnswer::NotTransferred(coracle::TransferError::InProgress))
+            }
+            Want::Admin(Admin::Transfer(Some(to))) => {
+                let leader = to.0.try_into().unwrap();
+                self.nodes.iter_mut().for_each(|(id, node)| *node = status(*id, leader));
+                Answer::Admin(AdminAnswer::Transferring(to))
+            }
             Want::Peers { .. } | Want::Admin(_) => return None,
         };
         let route = Route::Client(ClientRoute { epoch: node.epoch, ..route });
