@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use coracle_disk::Stepper;
+use coracle_disk::{Ballot, Recovered, Stepper};
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -45,6 +45,15 @@ impl Disk {
         let before = self.files.syncs();
         self.stepper.as_ref().map(step);
         self.files.syncs() - before
+    }
+
+    /// Whether a member that starts from these files knows of a log entry.
+    pub fn has_entries(&self) -> bool {
+        let last = match Ballot::read(&self.files).expect("a readable ballot") {
+            Some(ballot) => ballot.seen,
+            None => Recovered::read(&self.files).expect("a readable directory").last,
+        };
+        last.index.0 > 0
     }
 
     pub fn has_snapshot(&self) -> bool {

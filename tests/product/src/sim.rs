@@ -304,6 +304,12 @@ impl Sim {
         self.machine(id).process.as_ref().map(|process| process.status())
     }
 
+    /// Whether a member has stored a log entry, whether or not it is running.
+    pub(crate) fn has_stored(&self, id: u32) -> bool {
+        let on_disk = || self.machine(id).disk.borrow().has_entries();
+        self.status(id).map_or_else(on_disk, |status| status.durable.0 > 0)
+    }
+
     /// How often a machine has synced its files.
     #[must_use]
     pub fn syncs(&self, id: u32) -> u64 {

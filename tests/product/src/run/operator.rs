@@ -295,7 +295,7 @@ impl Run {
             return;
         }
         self.expect_failover();
-        let has_stored = self.sim.status(id).is_some_and(|status| status.durable.0 > 0);
+        let has_stored = self.sim.has_stored(id);
         self.dismiss(id);
         self.members.borrow_mut().retain(|other| *other != id);
         self.persist_for(3 * self.plan.bound(), "ending a removed member", || {
