@@ -5,12 +5,11 @@ mod clients;
 mod cluster;
 mod files;
 mod process;
-mod waiting;
 
 pub use clients::*;
 pub use cluster::*;
 pub use coracle_server::address::loopback;
 pub use coracle_udp::ports::*;
+pub use coracle_udp::waiting::*;
 pub use files::*;
 pub use process::*;
-pub use waiting::*;

@@ -1,4 +1,4 @@
-//! What stands between real processes in tests, and what is asked of them.
+//! The kit for tests with real sockets and clocks: [`ports`], [`members`], [`waiting`] and checkers.
 //!
 //! [`Relay`] is a network on the loopback interface that loses, doubles, delays and reorders
 //! datagrams by a seed, and needs no privileges. [`Client`] speaks to nodes within a bounded time.
@@ -15,10 +15,12 @@ mod fate;
 mod growth;
 mod history;
 mod ledger;
+pub mod members;
 pub mod model;
 pub mod ports;
 mod relay;
 mod stopwatch;
+pub mod waiting;
 
 pub use adversary::Adversary;
 pub use changes::{CHANGED_KEYS, ChangeHistory, KeyChange, Values};

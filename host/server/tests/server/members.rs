@@ -3,17 +3,18 @@
 use std::array;
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
-use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{BadSnapshot, Change, Full, NodeId, Part, Sink, Source, StateMachine};
-use coracle_server::address::{encode, loopback, server};
-use coracle_server::{End, Failure, Handle, Server, Session, snapshot};
+use coracle_server::address::{encode, loopback};
+use coracle_server::{End, Failure, Handle, Server, snapshot};
 use coracle_udp::Stopwatch;
+use coracle_udp::members::{STEADY, placed, session};
 pub use coracle_udp::ports::free_ports as ports;
+use coracle_udp::waiting::until;
 use serde::{Deserialize, Serialize};
 
 /// A set of numbers, and how many were added.
@@ -57,14 +58,7 @@ impl StateMachine for Numbers {
 }
 
 fn member(ports: &[u16], place: usize) -> Server<Numbers> {
-    let address = |port: &u16| loopback(*port).to_string();
-    let id = |place: usize| u32::try_from(place).unwrap() + 1;
-    let start = Server::new(Numbers::default())
-        .id(id(place))
-        .listen(address(&ports[place]))
-        .heartbeat(Duration::from_millis(20));
-    let others = ports.iter().enumerate().filter(|(other, _)| *other != place);
-    others.fold(start, |server, (other, port)| server.peer(id(other), address(port)))
+    placed(Server::new(Numbers::default()), ports, place).heartbeat(Duration::from_millis(20))
 }
 
 fn trio() -> [Handle<Numbers>; 3] {
@@ -74,28 +68,17 @@ fn trio() -> [Handle<Numbers>; 3] {
 
 /// The place of the leader, once there is one.
 fn leader(members: &[Handle<Numbers>]) -> usize {
-    let deadline = Instant::now() + Duration::from_secs(30);
     // Some tests give their members a short timeout.
-    while let Err(failure) = members[0].command(&Command::Add(0)) {
-        assert!(Instant::now() < deadline, "{failure}");
-    }
-    loop {
-        let place = members.iter().position(|member| member.view().is_ok_and(|view| view.leads()));
-        if let Some(place) = place {
-            return place;
-        }
-        assert!(Instant::now() < deadline, "nobody leads");
-        thread::sleep(Duration::from_millis(5));
-    }
+    until("a command succeeds", || members[0].command(&Command::Add(0)).is_ok());
+    coracle_udp::members::leader(members)
 }
 
 #[test]
 fn two_members_and_a_witness_go_on_when_the_leader_is_killed() {
     let ports = ports::<3>();
-    let address = |place: usize| loopback(ports[place]).to_string();
     let mut members = vec![member(&ports, 0).start().unwrap(), member(&ports, 1).start().unwrap()];
-    let witness = Server::witness().id(3).listen(address(2)).heartbeat(Duration::from_millis(20));
-    let witness = witness.peer(1, address(0)).peer(2, address(1)).start().unwrap();
+    let witness = placed(Server::witness(), &ports, 2).heartbeat(Duration::from_millis(20));
+    let witness = witness.start().unwrap();
     members.remove(leader(&members)).kill();
     assert_eq!(members[0].command(&Command::Add(7)).unwrap(), 2);
     assert!(members[0].query(&7).unwrap());
@@ -143,7 +126,7 @@ fn an_operation_that_was_begun_calls_a_function_when_it_is_over() {
 fn a_leader_that_is_stopped_hands_over_first() {
     let ports = ports::<3>();
     // Without a hand-over the next leader would never come.
-    let slow = |place| member(&ports, place).heartbeat(Duration::from_secs(2)).election(NEVER);
+    let slow = |place| member(&ports, place).heartbeat(Duration::from_secs(2)).election(STEADY);
     let mut members: Vec<_> = (0..3).map(|place| slow(place).start().unwrap()).collect();
     let stopped = members.remove(leader(&members));
     assert_eq!(stopped.stop().unwrap(), End::Left);
@@ -196,11 +179,7 @@ fn a_member_that_moves_is_found_and_one_whose_name_is_unknown_stops_nobody() {
     members[0].command(&Command::Add(2)).unwrap();
     assert!(members[2].query(&2).unwrap(), "the others answer it where it is now");
     let place = encode(loopback(moved));
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while members[0].view().unwrap().members[2].address != place {
-        assert!(Instant::now() < deadline, "the log never says where it is");
-        thread::sleep(Duration::from_millis(20));
-    }
+    until("the log has its address", || members[0].view().unwrap().members[2].address == place);
 }
 
 #[test]
@@ -265,7 +244,7 @@ fn a_state_machine_that_panics_ends_its_member_and_says_so() {
 fn without_a_majority_operations_fail_in_time_and_say_what_is_known() {
     let ports = ports::<3>();
     let patient =
-        |place| member(&ports, place).patience(Duration::from_millis(300)).election(NEVER);
+        |place| member(&ports, place).patience(Duration::from_millis(300)).election(STEADY);
     let mut members: Vec<_> = (0..3).map(|place| patient(place).start().unwrap()).collect();
     let place = leader(&members);
     let kept = members.remove(place);
@@ -307,7 +286,7 @@ fn a_member_joins_is_seen_and_learns_that_it_was_removed() {
     assert!(told.iter().any(|voters| voters == 4), "the others see that it gets its vote");
     joined.command(&Command::Add(2)).unwrap();
     assert!(members[2].query(&2).unwrap());
-    let mut operator = Session::new(&ports.map(|port| server(loopback(port)))).unwrap();
+    let mut operator = session(&ports);
     operator.change_members(Change::Remove(NodeId(9))).unwrap();
     assert_eq!(joined.wait().unwrap(), End::Removed);
 }
@@ -325,6 +304,3 @@ fn what_does_not_go_together_is_refused_at_the_start() {
     let unanswered = alone().join(loopback(other).to_string(), true);
     assert!(error(unanswered).contains("did not join"));
 }
-
-/// Election timeouts that no test outlasts. A new cluster elects its first leader without one.
-pub const NEVER: RangeInclusive<Duration> = Duration::from_secs(600)..=Duration::from_secs(900);

@@ -3,12 +3,12 @@
 use std::fs;
 use std::marker::PhantomData;
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{BadSnapshot, Condition, Full, Lease, Sink, Source, StateMachine};
-use coracle_server::address::{loopback, server};
-use coracle_server::{Handle, Server, Session, ThreadMachine, snapshot};
+use coracle_server::{Handle, Server, ThreadMachine, snapshot};
+use coracle_udp::members;
+use coracle_udp::waiting::{PATIENCE, until};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -64,20 +64,8 @@ fn placed<M: ThreadMachine>(
     id: u32,
     folder: &Path,
 ) -> Server<M> {
-    let server = server.id(id).data_dir(folder.join(id.to_string())).patience(PATIENCE);
-    (1..).zip(ports).fold(server, |server, (other, port)| match other == id {
-        true => server.listen(loopback(port).to_string()),
-        false => server.peer(other, loopback(port).to_string()),
-    })
-}
-
-#[track_caller]
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        thread::sleep(Duration::from_millis(5));
-    }
+    let server = server.data_dir(folder.join(id.to_string())).patience(PATIENCE);
+    members::placed(server, &ports, id as usize - 1)
 }
 
 #[test]
@@ -108,8 +96,7 @@ fn a_restored_member_without_a_constructor_ends_and_joins_at_its_next_start() {
         let third = member(3).never_lead().start().unwrap();
         third.command(&Old::Push).unwrap();
         until("it has acknowledged it", || {
-            let mut session = Session::new(&[server(loopback(ports[0]))]).unwrap();
-            session.limit(PATIENCE);
+            let mut session = members::session(&ports[..1]);
             let (ours, theirs) = (session.status(0).unwrap(), third.status().unwrap());
             let mut peers = session.peers().unwrap();
             peers.retain(|peer| peer.member == theirs.member);
@@ -165,5 +152,3 @@ fn a_lease_counts_on_a_witness_unless_its_heartbeat_is_shorter() {
 fn heartbeats(member: &Handle<Jobs<Old>>) -> u32 {
     member.status().unwrap().counters.heartbeats
 }
-
-const PATIENCE: Duration = Duration::from_secs(60);

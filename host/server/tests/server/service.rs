@@ -11,14 +11,16 @@ mod upgrades;
 use std::array;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{BadSnapshot, Full, Key, Sink, Source, StateMachine, Status};
-use coracle_server::address::{loopback, server};
+use coracle_server::address::loopback;
 use coracle_server::service::Builder;
 use coracle_server::{
     Failure, Keyring, Remote, Report, Server, Service, ServiceHandle, Session, snapshot,
 };
+use coracle_udp::members;
+use coracle_udp::waiting::until;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -122,19 +124,7 @@ impl Site {
     }
 
     fn session(&self) -> Session {
-        let servers: Vec<_> = self.ports.iter().map(|port| server(loopback(*port))).collect();
-        let mut session = Session::new(&servers).unwrap();
-        session.limit(PATIENCE);
-        session
-    }
-}
-
-#[track_caller]
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        thread::sleep(Duration::from_millis(5));
+        members::session(&self.ports)
     }
 }
 

@@ -1,20 +1,13 @@
 //! Long commands, queries and replies, and the order of a handle's commands.
 
-use std::array;
-use std::net::SocketAddr;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use coracle::{BadSnapshot, Full, Sink, Source, StateMachine, Ticks};
-use coracle_server::address::{loopback, server};
+use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use coracle_server::limits::{COMMAND_BYTES, TRANSFER_BYTES};
-use coracle_server::{Failure, Filter, Handle, Server, Session, Way, decode_token, snapshot};
-
-use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
-
-use crate::members::{NEVER, ports};
+use coracle_server::{Failure, Server, Way, decode_token, snapshot};
+use coracle_udp::members::{STEADY, Trio, losing, lossy};
 
 /// Records the number of each command, and responds with its text.
 #[derive(Default)]
@@ -44,66 +37,15 @@ impl StateMachine for Echo {
     }
 }
 
-/// Drops the datagrams for which the function returns true.
-struct Loss<F>(F);
-
-impl<F: FnMut(Way, &[u8]) -> bool> Filter for Loss<F> {
-    fn admits(&mut self, way: Way, _: SocketAddr, datagram: &[u8], _: Ticks) -> bool {
-        !self.0(way, datagram)
-    }
-
-    fn next_due(&mut self, _: Way, _: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
-        None
-    }
-
-    fn deadline(&self) -> Option<Ticks> {
-        None
-    }
+fn echo() -> Server<Echo> {
+    Server::new(Echo::default()).patience(PATIENCE).heartbeat(Duration::from_millis(100))
 }
 
-struct Trio {
-    ports: [u16; 3],
-    members: [Handle<Echo>; 3],
-}
-
-impl Trio {
-    fn new(adjust: impl Fn(usize, Server<Echo>) -> Server<Echo>) -> Self {
-        let ports = ports::<3>();
-        let members = array::from_fn(|place| {
-            let mut member = Server::new(Echo::default()).patience(PATIENCE);
-            for (id, (other, port)) in (1..).zip(ports.iter().enumerate()) {
-                let address = loopback(*port).to_string();
-                member = if other == place {
-                    member.id(id).listen(address)
-                } else {
-                    member.peer(id, address)
-                };
-            }
-            adjust(place, member.heartbeat(Duration::from_millis(100))).start().unwrap()
-        });
-        Self { ports, members }
-    }
-
-    /// One datagram in ten is lost, in either direction.
-    fn lossy() -> Self {
-        Self::new(|place, member| {
-            let mut random = SplitMix64::seed_from_u64(place as u64);
-            member.filter(Loss(move |_, _: &[u8]| random.next_u64().is_multiple_of(10)))
-        })
-    }
-
-    fn session(&self, places: &[usize]) -> Session {
-        let servers: Vec<_> = places.iter().map(|at| server(loopback(self.ports[*at]))).collect();
-        let mut session = Session::new(&servers).unwrap();
-        session.limit(PATIENCE);
-        session
-    }
-
-    fn applied(&self) -> Vec<u32> {
-        let all = self.members.each_ref().map(|it| it.read(|echo| echo.0.clone()).unwrap());
-        assert!(all[0] == all[1] && all[1] == all[2]);
-        all[0].clone()
-    }
+/// The numbers of the applied commands, on which all members must agree.
+fn applied(trio: &Trio<Echo>) -> Vec<u32> {
+    let all = trio.members.each_ref().map(|it| it.read(|echo| echo.0.clone()).unwrap());
+    assert!(all[0] == all[1] && all[1] == all[2]);
+    all[0].clone()
 }
 
 fn text(bytes: usize, seed: usize) -> String {
@@ -118,7 +60,7 @@ fn command(number: u32, text: &str) -> Vec<u8> {
 
 #[test]
 fn every_size_around_a_datagram_works_through_any_single_member() {
-    let trio = Trio::new(|_, member| member);
+    let trio = Trio::start(|_| echo().election(STEADY));
     let sizes = (1040..1070).chain(1110..1170).chain([560, 565, 570, 2236, 2237, 2238, 100_000]);
     for place in 0..3 {
         let mut session = trio.session(&[place]);
@@ -129,31 +71,32 @@ fn every_size_around_a_datagram_works_through_any_single_member() {
             assert!(trio.members[place].command(&(0, &text)).unwrap() == text);
         }
     }
-    assert_eq!(trio.applied().len(), 6 * sizes.count());
+    assert_eq!(applied(&trio).len(), 6 * sizes.count());
 }
 
 #[test]
 fn more_long_commands_than_the_memory_holds_wait_for_their_turn() {
     // Each election would restart all uploads.
-    let trio = Trio::new(|_, member| member.election(NEVER));
+    let trio = Trio::start(|_| echo().election(STEADY));
     let clients = u32::try_from(TRANSFER_BYTES >> 20).unwrap() + 8;
     thread::scope(|scope| {
         for client in 0..clients {
             let mut session = trio.session(&[0, 1, 2]);
+            session.limit(PATIENCE);
             scope.spawn(move || {
                 let text = text(1 << 20, client as usize);
                 assert!(session.change::<String>(command(client, &text)).unwrap().1 == text);
             });
         }
     });
-    let mut applied = trio.applied();
+    let mut applied = applied(&trio);
     applied.sort_unstable();
     assert_eq!(applied, Vec::from_iter(0..clients));
 }
 
 #[test]
 fn a_handles_commands_are_applied_in_call_order_through_loss_and_a_change_of_leader() {
-    let trio = Trio::lossy();
+    let trio = Trio::start(|place| echo().filter(lossy(place)));
     for (round, member) in (0..).zip(&trio.members) {
         let numbers = round * 200..(round + 1) * 200;
         let texts =
@@ -170,31 +113,31 @@ fn a_handles_commands_are_applied_in_call_order_through_loss_and_a_change_of_lea
             }
         }
     }
-    assert_eq!(trio.applied(), Vec::from_iter(0..600));
+    assert_eq!(applied(&trio), Vec::from_iter(0..600));
 }
 
 #[test]
 fn a_request_over_the_limit_is_refused_with_the_limit() {
-    let trio = Trio::new(|_, member| member);
+    let trio = Trio::start(|_| echo().election(STEADY));
     let (mut session, text) = (trio.session(&[0, 1, 2]), text(COMMAND_BYTES, 0));
     let Err(Failure::Refused(why)) = session.change::<String>(command(1, &text)) else { panic!() };
     assert!(why.contains(&format!("the limit is {COMMAND_BYTES}")), "{why}");
     assert_eq!(session.refused_length(), Some(COMMAND_BYTES));
     assert_eq!(trio.members[0].command(&(1, &text)), Err(Failure::Refused(why)));
     assert!(session.change::<String>(command(2, &text[4..])).unwrap().1 == text[4..]);
-    assert_eq!(trio.applied(), [2]);
+    assert_eq!(applied(&trio), [2]);
 }
 
 #[test]
 fn a_member_without_long_commands_is_named_and_keeps_running() {
     let trio =
-        Trio::new(|place, it| if place == 2 { it.command_bytes(0).never_lead() } else { it });
+        Trio::start(|place| if place == 2 { echo().command_bytes(0).never_lead() } else { echo() });
     let Err(Failure::Refused(why)) = trio.members[0].command(&(1, &text(5000, 0))) else {
         panic!()
     };
     assert!(why.contains("while node 3 runs an older version"), "{why}");
     assert_eq!(trio.members[2].command(&(2, "short")).unwrap(), "short");
-    assert_eq!(trio.applied(), [2]);
+    assert_eq!(applied(&trio), [2]);
 }
 
 #[test]
@@ -204,9 +147,9 @@ fn the_token_of_a_long_command_finds_its_response() {
 
     // The first piece of the response never leaves.
     let is_cut = Arc::new(AtomicBool::new(true));
-    let trio = Trio::new(|_, member| {
+    let trio = Trio::start(|_| {
         let is_cut = Arc::clone(&is_cut);
-        member.filter(Loss(move |way, datagram: &[u8]| {
+        echo().filter(losing(move |way, _, datagram| {
             let is_long_reply = coracle::wire::is_reply(datagram) && datagram.len() > 1000;
             way == Way::Out && is_long_reply && is_cut.load(Ordering::SeqCst)
         }))
@@ -223,12 +166,12 @@ fn the_token_of_a_long_command_finds_its_response() {
     let ticket = decode_token(&session.token_with(&command(9, "substitute")).unwrap()).unwrap();
     is_cut.store(false, Ordering::SeqCst);
     assert!(trio.session(&[0, 1, 2]).resume::<String>(&ticket).unwrap().1.1 == text);
-    assert_eq!(trio.applied(), [0, 1]);
+    assert_eq!(applied(&trio), [0, 1]);
 }
 
 #[test]
 fn a_follower_of_the_state_sees_each_change_until_it_stops() {
-    let trio = Trio::new(|_, member| member);
+    let trio = Trio::start(|_| echo().election(STEADY));
     let (tell, told) = channel();
     trio.members[2].follow(move |node| {
         tell.send(node.machine().0.len()).unwrap();

@@ -4,24 +4,21 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use coracle::{Index, Moment, StateMachine, Ticks, Time};
+use coracle::{Index, Moment, StateMachine, Time};
 use coracle_machines::store::{
     Answer, BackupReply, BackupStep, Capacity, Command, Query, Response,
 };
 use coracle_machines::{Machine, Number, Slot};
 use coracle_server::address::loopback;
-use coracle_server::{Filter, Handle, Restore, Server, ThreadMachine, Way};
+use coracle_server::{Handle, Restore, Server, ThreadMachine};
 use coracle_store::lock::{Stand, Wish};
 use coracle_store::{Backup, Change, Client, Key, Life, STANDARD_CAPACITY, Store};
-use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+use coracle_udp::members::{Trio, lossy};
+use coracle_udp::waiting::{PATIENCE, SetOnDrop, until};
 
-use crate::Over;
 use crate::cluster::client;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn empty() -> Store {
     Store::new(Number::default(), STANDARD_CAPACITY)
@@ -56,42 +53,18 @@ fn socket() -> (UdpSocket, SocketAddr) {
 fn alone<M: ThreadMachine>(server: Server<M>) -> (Handle<M>, Client) {
     let (socket, address) = socket();
     let member = server.id(1).listen(address.to_string()).socket(socket).start().unwrap();
-    let mut client = client(&[address]);
-    client.session().limit(PATIENCE);
-    (member, client)
-}
-
-/// Loses a tenth of all datagrams that a member sends, and of those that it receives.
-struct Lossy(SplitMix64);
-
-impl Filter for Lossy {
-    fn admits(&mut self, _: Way, _: SocketAddr, _: &[u8], _: Ticks) -> bool {
-        !self.0.next_u64().is_multiple_of(10)
-    }
-
-    fn next_due(&mut self, _: Way, _: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
-        None
-    }
-
-    fn deadline(&self) -> Option<Ticks> {
-        None
-    }
+    (member, client(&[address]))
 }
 
 const KEYS: usize = 1500;
 
 /// Three members on a lossy network, of which the last never leads.
 fn lossy_cluster() -> (Arc<Vec<Handle<Store>>>, [SocketAddr; 3]) {
-    let sockets = [socket(), socket(), socket()];
-    let addresses = sockets.each_ref().map(|(_, address)| *address);
-    let start = |(id, (socket, own)): (u32, (UdpSocket, SocketAddr))| {
-        let server = Server::new(filled(KEYS)).id(id).listen(own.to_string()).socket(socket);
-        let server = if id == 3 { server.never_lead() } else { server };
-        let peers = (1..).zip(addresses).filter(|(other, _)| *other != id);
-        let server = peers.fold(server, |server, (id, at)| server.peer(id, at.to_string()));
-        server.filter(Lossy(SplitMix64::seed_from_u64(id.into()))).start().unwrap()
-    };
-    (Arc::new((1..).zip(sockets).map(start).collect()), addresses)
+    let trio = Trio::start(|index| {
+        let server = Server::new(filled(KEYS)).filter(lossy(index + 1));
+        if index == 2 { server.never_lead() } else { server }
+    });
+    (Arc::new(trio.members.into()), trio.ports.map(loopback))
 }
 
 /// Takes a backup from the servers at `places` while a writer counts in the first and the last key,
@@ -104,21 +77,16 @@ fn backup_under_writes(
     let (acknowledged, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     let positions = Arc::new(Mutex::new(Vec::new()));
     let (backup, before) = thread::scope(|scope| {
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         scope.spawn(|| {
             let mut writer = client(&addresses);
-            writer.session().limit(PATIENCE);
             for count in (1_u64..).take_while(|_| !is_over.load(Ordering::SeqCst)) {
                 let bytes = count.to_be_bytes();
                 writer.change(&Change::new().set("a", bytes).set("z", bytes)).unwrap();
                 acknowledged.store(count, Ordering::SeqCst);
             }
         });
-        let deadline = Instant::now() + PATIENCE;
-        while acknowledged.load(Ordering::SeqCst) < 3 {
-            assert!(Instant::now() < deadline, "nothing is written");
-            thread::sleep(Duration::from_millis(5));
-        }
+        until("three writes succeed", || acknowledged.load(Ordering::SeqCst) >= 3);
         let mut reader = client(&places.iter().map(|it| addresses[*it]).collect::<Vec<_>>());
         let (mut halfway, positions) = (Some(halfway), Arc::clone(&positions));
         reader.on_progress(move |done, total| {

@@ -6,15 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use coracle::message::Message;
-use coracle::{Checksum, Ticks, wire};
+use coracle::{Checksum, wire};
 use coracle_machines::Number;
-use coracle_server::address::{loopback, server};
+use coracle_server::address::loopback;
 use coracle_server::limits::COMMAND_BYTES;
-use coracle_server::{Filter, Handle, Server, Session, Way};
+use coracle_server::{Handle, Server, Way};
 use coracle_store::{Client, STANDARD_CAPACITY, Store, Watches};
+use coracle_udp::members::{STEADY, leader, losing, placed, session};
 
 pub type Loss = fn(&Message<'_>) -> bool;
 
@@ -33,7 +34,6 @@ pub struct Cluster {
 }
 
 const QUICK: RangeInclusive<Duration> = Duration::from_millis(300)..=Duration::from_millis(500);
-const STEADY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(90);
 
 impl Cluster {
     pub fn start() -> Self {
@@ -74,23 +74,22 @@ impl Cluster {
 
     /// A member that stores nothing, and soon sends snapshots in place of its log.
     pub fn member(&self, place: usize) -> Handle<Store> {
-        let id = |place: usize| u32::try_from(place).unwrap() + 1;
-        let address = |place: usize| self.addresses[place].to_string();
-        let member = Server::new(Store::new(Number::default(), STANDARD_CAPACITY))
-            .id(id(place))
-            .listen(address(place))
+        let (addresses, is_mute, loses) =
+            (self.addresses, self.is_mute.clone(), self.loses.clone());
+        let filter = losing(move |way, other, datagram| {
+            let is_lost =
+                |loses: Loss| wire::decode(datagram, &Checksum).is_ok_and(|it| loses(&it.1));
+            loses.lock().unwrap().is_some_and(is_lost)
+                || way == Way::Out && !addresses.contains(&other) && is_mute.load(Ordering::SeqCst)
+        });
+        let member = Server::new(Store::new(Number::default(), STANDARD_CAPACITY));
+        let member = placed(member, &addresses.map(|it| it.port()), place)
             .heartbeat(Duration::from_millis(20))
             .election(self.election.clone())
             .log(1 << 16, 128)
             .command_bytes(self.command_bytes[place])
             .waiting(Watches::default())
-            .filter(Mute {
-                members: self.addresses,
-                is_mute: Arc::clone(&self.is_mute),
-                loses: Arc::clone(&self.loses),
-            });
-        let others = (0..3).filter(|other| *other != place);
-        let member = others.fold(member, |member, other| member.peer(id(other), address(other)));
+            .filter(filter);
         let Some(clocks) = self.clocks else { return member.start().unwrap() };
         let (tell, told) = channel();
         thread::spawn(move || {
@@ -107,15 +106,7 @@ impl Cluster {
     }
 
     pub fn leader(&self) -> usize {
-        let leads = |member: &Handle<Store>| member.view().is_ok_and(|view| view.leads());
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            if let Some(leader) = self.members.iter().position(leads) {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "no member leads");
-            thread::sleep(Duration::from_millis(5));
-        }
+        leader(&self.members)
     }
 
     /// All members lose everything, for they store nothing.
@@ -131,34 +122,5 @@ impl Cluster {
 }
 
 pub fn client(addresses: &[SocketAddr]) -> Client {
-    let servers: Vec<_> = addresses.iter().copied().map(server).collect();
-    let mut session = Session::new(&servers).unwrap();
-    // Tests that expect a timeout set their own.
-    session.limit(Duration::from_secs(30));
-    Client::new(session)
-}
-
-struct Mute {
-    members: [SocketAddr; 3],
-    is_mute: Arc<AtomicBool>,
-    loses: Arc<Mutex<Option<Loss>>>,
-}
-
-impl Filter for Mute {
-    fn admits(&mut self, way: Way, other: SocketAddr, datagram: &[u8], _: Ticks) -> bool {
-        if let Some(loses) = *self.loses.lock().unwrap()
-            && wire::decode(datagram, &Checksum).is_ok_and(|(_, message)| loses(&message))
-        {
-            return false;
-        }
-        way == Way::In || self.members.contains(&other) || !self.is_mute.load(Ordering::SeqCst)
-    }
-
-    fn next_due(&mut self, _: Way, _: Ticks) -> Option<(SocketAddr, Vec<u8>)> {
-        None
-    }
-
-    fn deadline(&self) -> Option<Ticks> {
-        None
-    }
+    Client::new(session(&addresses.iter().map(SocketAddr::port).collect::<Vec<_>>()))
 }

@@ -23,15 +23,7 @@ use coracle_server::{Failure, Server};
 use coracle_store::{
     Change, Content, Cursor, STANDARD_CAPACITY, Store, StoreError, Watch, What, health, lease_index,
 };
-
-/// Tells another thread that this one is over, also if it has panicked.
-struct Over<'a>(&'a AtomicBool);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-}
+use coracle_udp::waiting::SetOnDrop;
 
 fn next(watch: &mut Watch) -> (String, What) {
     let event = watch.next_within(Duration::from_secs(30)).unwrap().expect("nothing has changed");
@@ -44,7 +36,7 @@ fn whole(value: &str) -> What {
 
 #[test]
 fn a_long_value_is_read_whole_while_others_replace_it() {
-    let cluster = Cluster::start();
+    let cluster = Cluster::steady();
     let value = |byte: u8| vec![byte; 20_000 + usize::from(byte)];
     let mut writer = cluster.client();
     let set = writer.change(&Change::new().set("long", value(0))).unwrap();
@@ -52,7 +44,7 @@ fn a_long_value_is_read_whole_while_others_replace_it() {
     let mut seen = BTreeSet::new();
     thread::scope(|scope| {
         scope.spawn(|| {
-            let _over = Over(&is_over);
+            let _over = SetOnDrop(&is_over);
             for byte in 1..=30 {
                 writer.change(&Change::new().set("long", value(byte))).unwrap();
             }
@@ -99,7 +91,7 @@ fn list_while_keys_change(cluster: &Cluster) {
                 writer.change(&Change::new().delete(from).set(to, value)).unwrap();
             }
         });
-        let _over = Over(&is_over);
+        let _over = SetOnDrop(&is_over);
         let mut reader = cluster.client();
         let mut versions = BTreeSet::new();
         let deadline = Instant::now() + Duration::from_secs(120);

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{BadSnapshot, Full, Sink, Source, StateMachine};
 use coracle_server::snapshot::Later;
 use coracle_server::{Handle, Server};
+use coracle_udp::waiting::until;
 use serde::{Deserialize, Serialize};
 
 use super::{member, ports};
@@ -91,7 +91,7 @@ fn start(ports: &[u16], place: usize, gate: &Arc<Gate>, folder: Option<&Path>) -
         Some(folder) => stored(server, folder),
         None => server,
     };
-    server.start().unwrap()
+    server.election(Duration::from_millis(1500)..=Duration::from_secs(2)).start().unwrap()
 }
 
 /// Two members go on while the snapshots of both take as long as the test likes, and the third one gets
@@ -114,20 +114,18 @@ fn members_go_on(folder: Option<&Path>) {
         add(&members[0]);
     }
     let term = members[0].view().unwrap().term;
-    // Ten heartbeats are several election timeouts.
-    let until = Instant::now() + Duration::from_millis(400);
-    while Instant::now() < until {
+    let heartbeats = || [0, 1].map(|place| members[place].status().unwrap().counters.heartbeats);
+    for _ in 0..10 {
         add(&members[1]);
-        thread::sleep(Duration::from_millis(20));
+        let before = heartbeats();
+        until("the leader sends a heartbeat", || heartbeats() != before);
     }
     assert_eq!(members[0].view().unwrap().term, term, "no election was needed");
     gate.open();
     // What the third one knew last goes from both logs, now that there are snapshots.
-    let until = Instant::now() + Duration::from_secs(20);
-    while members[..2].iter().any(|member| member.status().unwrap().base.index <= known) {
-        assert!(Instant::now() < until, "the logs are not dropped");
-        thread::sleep(Duration::from_millis(5));
-    }
+    until("the logs are compacted", || {
+        members[..2].iter().all(|member| member.status().unwrap().base.index > known)
+    });
     members[2] = start(&ports, 2, &gate, folder);
     add(&members[2]);
     let installed = members[2].status().unwrap().counters.snapshots_installed;

@@ -9,10 +9,10 @@ use coracle::{BadSnapshot, Full, Key, Sink, Source, StateMachine, TableLimits};
 use coracle_server::address::{loopback, server};
 use coracle_server::{Handle, Keyring, Questions, Server, Session};
 use coracle_udp::Stopwatch;
+use coracle_udp::members::STEADY;
 use serde::{Deserialize, Serialize};
 
 use super::{client, member, ports};
-use crate::members::NEVER;
 
 /// Counts.
 #[derive(Default)]
@@ -89,7 +89,7 @@ fn waiting(ports: &[u16], place: usize) -> (Server<Counter>, Receiver<usize>) {
 fn trio(ports: [u16; 3]) -> Vec<(Handle<Counter>, Receiver<usize>)> {
     let start = |place| {
         let (server, told) = waiting(&ports, place);
-        (server.election(NEVER).start().unwrap(), told)
+        (server.election(STEADY).start().unwrap(), told)
     };
     let members: Vec<_> = (0..3).map(start).collect();
     members[0].0.command(&Command::Add(1)).unwrap();

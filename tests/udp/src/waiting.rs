@@ -21,6 +21,12 @@ pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
     holds()
 }
 
+/// Polls a condition, and panics unless it becomes true within [`PATIENCE`].
+#[track_caller]
+pub fn until(what: &str, holds: impl FnMut() -> bool) {
+    assert!(eventually(holds), "never: {what}");
+}
+
 /// Polls until `find` returns a value, for at most [`PATIENCE`].
 pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
     let mut found = None;
