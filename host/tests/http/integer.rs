@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle_udp::Stopwatch;
 
-use crate::kit::{CORACLE, Cluster, Process, Signal, eventually, free_ports};
+use crate::kit::{CORACLE, Cluster, Process, Signal, eventually, free_ports, until};
 use crate::web::{Answer, ask, get};
 
 /// Starts three nodes with these initial values.
@@ -121,9 +121,11 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
     thread::scope(|scope| {
         let waits = scope.spawn(move || timed(&|| post(at, "add", "value=1")));
         let reads = scope.spawn(move || timed(&|| get(at, "/get")));
-        thread::sleep(Duration::from_millis(200));
-        assert_eq!(get(at, "/get_status").status, 200);
-        assert!(!waits.is_finished(), "this waits for no other request");
+        until("the write ends", || {
+            let (status, elapsed) = timed(&|| get(at, "/get_status"));
+            assert!(status == 200 && elapsed < Duration::from_secs(2), "it waited for {elapsed:?}");
+            waits.is_finished()
+        });
         for (status, elapsed) in [waits.join().unwrap(), reads.join().unwrap()] {
             assert!(
                 [503, 504].contains(&status) && elapsed < Duration::from_secs(5),
@@ -140,7 +142,8 @@ fn without_a_majority_there_is_an_answer_within_five_seconds_and_a_signal_ends_a
     // A client that waits for its answer does not hold it up.
     let mut waits = TcpStream::connect(at).unwrap();
     waits.write_all(b"GET /get HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
-    thread::sleep(Duration::from_millis(100));
+    // Connections are accepted in order.
+    assert_eq!(get(at, "/get_status").status, 200);
     let elapsed = ended(&mut trio[0]);
     assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
     // The same command starts it again, at the same ports.

@@ -205,15 +205,11 @@ fn several_changes_happen_at_once_or_not_at_all() {
 #[test]
 fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() {
     // A witness uses sessions.
-    let nodes = Cluster::of(3).witness().serve();
+    let nodes = Cluster::of(3).witness().with(STEADY).serve();
     for &at in &nodes.web {
         let post = |lines: Value| ask(at, "POST /v1/txn", &[], lines.to_string().as_bytes());
-        // A follower refuses reads while it is far behind.
-        let read = |path: &str| {
-            kit::awaited(|| Some(get(at, path)).filter(|it| it.status != 503)).expect("an answer")
-        };
         let count =
-            |prefix| read(&format!("/v1/kv?prefix={prefix}")).json().as_array().unwrap().len();
+            |prefix| get(at, &format!("/v1/kv?prefix={prefix}")).json().as_array().unwrap().len();
         let each = |line: fn(String) -> Value| (0..1500).map(move |it| line(format!("a/{it:04}")));
         let set =
             post(each(|key| json!({ "op": "set", "key": key, "value": "v".repeat(40) })).collect());
@@ -231,7 +227,7 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() 
         let largest = json!({ "op": "set", "key": "a/", "value_hex": "fe".repeat(1 << 20) });
         let replaced = post(json!([{ "op": "del-prefix", "prefix": "a/" }, largest]));
         assert_eq!(replaced.json()["deleted"], 500, "{replaced:?}");
-        assert!(read("/v1/kv/a/").body == [0xfe].repeat(1 << 20));
+        assert!(get(at, "/v1/kv/a/").body == [0xfe].repeat(1 << 20));
         let long = json!({ "op": "set", "key": "b", "value": "v".repeat(600_000) });
         assert_eq!(post(json!([long, long])).status, 413);
         assert_eq!(ask(at, "DELETE /v1/kv?prefix=a", &[], b"").json()["deleted"], 1);

@@ -41,6 +41,7 @@ impl Broker {
                 tell.send([published, routed]).unwrap();
                 let (mut back, mut router) = router.split();
                 let (mut cut, mut counts, mut known) = (Vec::new(), HashMap::new(), Vec::new());
+                let mut greeted = Vec::new();
                 loop {
                     let message = tokio::select! {
                         order = ordered.recv() => match order {
@@ -67,15 +68,21 @@ impl Broker {
                                 publish(&mut publisher, &message).await;
                             }
                         }
-                        "get" | "set" | "hello" => publish(&mut publisher, &message).await,
-                        // A slow node is greeted again, and answers each greeting.
-                        "helloResponse" if known.contains(&message["source"]) => {}
-                        kind => {
-                            if kind == "helloResponse" {
-                                known.push(message["source"].clone());
-                            }
-                            answered.send(message).unwrap_or_default();
+                        "get" | "set" => publish(&mut publisher, &message).await,
+                        "hello" => {
+                            greeted.push(message["destination"][0].clone());
+                            publish(&mut publisher, &message).await;
                         }
+                        // A slow node is greeted again, and may answer each greeting once.
+                        "helloResponse" => {
+                            let greeting = greeted.iter().position(|it| *it == message["source"]);
+                            let node = greeted.remove(greeting.expect("an unanswered greeting"));
+                            if !known.contains(&node) {
+                                known.push(node);
+                                answered.send(message).unwrap_or_default();
+                            }
+                        }
+                        _ => answered.send(message).unwrap_or_default(),
                     }
                 }
             });
@@ -100,7 +107,7 @@ impl Broker {
         arguments.into_iter().map(str::to_owned).collect()
     }
 
-    /// Starts a node, and greets it as the bench does: after half a second, and then each second.
+    /// Starts a node, and greets it each second, as the bench does.
     fn start_node(&self, own: &str, all: &[&str]) -> Process {
         let node = Process::start(&self.arguments(own, all));
         self.greet(own);
@@ -110,7 +117,6 @@ impl Broker {
     /// Greets a node that was just started.
     #[track_caller]
     fn greet(&self, own: &str) {
-        thread::sleep(Duration::from_millis(500));
         for _ in 0..PATIENCE.as_secs() {
             self.order(Order::Publish(json!({ "type": "hello", "destination": [own] })));
             match self.answers.recv_timeout(Duration::from_secs(1)) {

@@ -1,9 +1,8 @@
 //! `--profile`: timeouts for a kind of links.
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use crate::kit::{Cluster, client, run, status_of};
+use crate::kit::{Cluster, client, run, status_of, until};
 
 fn heartbeats(port: u16) -> u64 {
     let status = status_of(port);
@@ -16,10 +15,10 @@ fn a_quiet_cluster_sends_little_and_answers_at_once() {
     let leader = trio.ports[trio.leader()];
     let start = Instant::now();
     let before = heartbeats(leader);
-    sleep(Duration::from_secs(4));
+    until("two heartbeats pass", || heartbeats(leader) >= before + 2);
     let sent = heartbeats(leader) - before;
     let seconds = start.elapsed().as_secs();
-    assert!((1..=seconds.div_ceil(2)).contains(&sent), "{sent} heartbeats in {seconds} s");
+    assert!(sent <= 1 + seconds / 2, "{sent} heartbeats in {seconds} s");
     // If those to the leader, or those to the followers, waited for a heartbeat, each would see one pass.
     let (to_leader, to_others): (Vec<u16>, _) =
         trio.ports.iter().partition(|port| **port == leader);

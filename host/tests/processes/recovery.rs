@@ -1,12 +1,6 @@
 //! Half of a cluster that stores nothing has lost its memory at once, and a survivor goes on.
 
-use std::thread::sleep;
-use std::time::Duration;
-
 use crate::kit::{Cluster, Ended, eventually, run, status};
-
-/// Long enough for many elections.
-const A_WHILE: Duration = Duration::from_secs(2);
 
 fn recover(trio: &Cluster, place: usize) -> Ended {
     run(&["recover", "--server", &trio.server(place), "--yes"])
@@ -35,8 +29,7 @@ fn a_live_survivor_takes_the_others_back_once_it_is_recovered() {
     for place in [0, 1] {
         trio.start(place);
     }
-    // Nothing happens by itself, however long they wait.
-    sleep(A_WHILE);
+    trio.until(2, "halted", |status| status["counters"]["epochs_lost"] != 0);
     let survivor = trio.until(2, "without a leader", |status| status["leader"].is_null());
     assert_eq!(trio.status_of(0)["role"], "blank");
     let server = trio.server(2);

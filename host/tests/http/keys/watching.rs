@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
 use super::{put, threads, transact};
-use crate::kit::{Cluster, PATIENCE, eventually};
+use crate::kit::{Cluster, PATIENCE, STEADY, eventually};
 use crate::web::{ask, get};
 
 /// A client that is told of changes.
@@ -141,7 +141,7 @@ fn a_node_serves_ten_thousand_watches_with_one_thread() {
 
 #[test]
 fn a_watch_through_a_session_ends_with_its_client() {
-    let nodes = Cluster::of(3).witness().serve();
+    let nodes = Cluster::of(3).witness().with(STEADY).serve();
     let count = || threads(&nodes[2]).iter().filter(|name| *name == "watch").count();
     let watchers = fill(nodes.web[2], 200);
     assert_eq!(count(), 200);
