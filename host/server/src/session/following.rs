@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use coracle::wire::{Route, decode};
 use coracle::{Epoch, Index, NodeId, RoleName, Server, Status};
 use log::{debug, warn};
 
@@ -15,6 +16,7 @@ use super::{Failure, MemberList, STATUS_LIMIT, Session, not_started, status_in};
 use crate::address::{place, server};
 use crate::inquiry::Listed;
 use crate::limits::MAX_NODES;
+use crate::seal::FastChecksum;
 
 #[derive(Clone)]
 pub struct Following {
@@ -71,6 +73,20 @@ impl Following {
 
     pub fn learn_from(&self, from: SocketAddr, listed: &Listed) {
         self.learn(from, listed.epoch, &listed.list);
+    }
+
+    /// Whether a node in this epoch belongs to another cluster that has taken over a member's address.
+    fn is_foreign(&self, at: SocketAddr, epoch: Epoch) -> bool {
+        let is_blank = epoch == Epoch(0);
+        !is_blank && !self.given.contains(&at) && self.known().is_some_and(|it| it.epoch != epoch)
+    }
+
+    /// Whether this reply comes from such a node. Replies of the given servers are not decoded here.
+    pub fn is_foreign_reply(&self, from: SocketAddr, datagram: &[u8]) -> bool {
+        !self.given.contains(&from)
+            && decode(datagram, &FastChecksum).is_ok_and(|(header, _)| {
+                matches!(header.route, Route::Client(route) if self.is_foreign(from, route.epoch))
+            })
     }
 
     /// Whether a refresh is due. If so, related sessions leave it to the caller.
@@ -164,7 +180,9 @@ impl Session {
     /// that has answered.
     pub(super) fn follow(&mut self, statuses: &[(SocketAddr, Status)]) {
         let Some(known) = self.following.known() else { return };
-        let is_listed = |at: SocketAddr| known.addresses.contains(&(at, false));
+        let is_foreign =
+            |at| statuses.iter().any(|it| it.0 == at && self.following.is_foreign(at, it.1.epoch));
+        let is_listed = |at: SocketAddr| known.addresses.contains(&(at, false)) && !is_foreign(at);
         // A member may be reachable at another address than the listed one.
         let alive = statuses.iter().filter(|(_, status)| {
             status.epoch == known.epoch
@@ -176,11 +194,14 @@ impl Session {
             return;
         }
         servers.retain(|it| self.following.given.contains(&it.address) || is_listed(it.address));
-        for (address, _) in known.addresses.iter().filter(|(_, is_witness)| !is_witness) {
+        for (address, _) in known.addresses.iter().filter(|(at, _)| is_listed(*at)) {
             if servers.len() < MAX_NODES && servers.iter().all(|it| it.address != *address) {
                 debug!("the member at {address} is added to the servers");
                 servers.push(server(*address));
             }
+        }
+        if servers.is_empty() {
+            return;
         }
         let best = alive.max_by_key(|(_, status)| (status.term, status.role == RoleName::Leader));
         self.use_servers(&servers, best.map(|(address, _)| *address));

@@ -223,6 +223,13 @@ impl Session {
         let next =
             self.client.next_timeout().map_or(Duration::MAX, |it| Duration::from_micros(it.0));
         let from = match self.link.receive(next.min(longest)) {
+            Received::Datagram(from, datagram)
+                if self.following.is_foreign_reply(from, datagram) =>
+            {
+                debug!("the node at {from} belongs to another cluster");
+                operation.inquiry.survey.receive(from, datagram);
+                return;
+            }
             Received::Datagram(from, datagram) => {
                 let redirects = self.client.counters().redirects;
                 match self.client.receive(from, datagram) {

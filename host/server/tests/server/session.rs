@@ -4,7 +4,7 @@ mod world;
 
 use std::time::Duration;
 
-use coracle::{Condition, EntryId, Index, NodeId, RoleName, Sizes, Term, Ticks};
+use coracle::{Condition, EntryId, Epoch, Index, NodeId, RoleName, Sizes, Term, Ticks};
 use coracle_server::{Cause, Failure, Session};
 use world::{State, World};
 
@@ -74,6 +74,29 @@ fn a_session_stays_with_its_server_while_that_is_a_member() {
     world.state().form(&[2, 3, 4]);
     read(&mut session).unwrap();
     assert_eq!(session.cause(), None);
+}
+
+#[test]
+fn a_session_neither_reads_nor_writes_another_cluster_at_a_members_address() {
+    for was_in_use in [false, true] {
+        let world = World::of(&[1, 2, 3]);
+        world.state().members[2].sizes = Sizes::witness(1200);
+        let mut session = world.session(&[3]);
+        if was_in_use {
+            read(&mut session).unwrap();
+        }
+        world.state().nodes.get_mut(&1).unwrap().epoch = Epoch(8);
+        let index = world.state().index;
+        read(&mut session).unwrap_err();
+        session.change::<u8>([5]).unwrap_err();
+        assert_eq!((world.state().index, ports(&session)), (index, vec![3, 2]));
+
+        // It is the same cluster, formed anew, once the given server has joined it.
+        world.state().nodes.values_mut().for_each(|node| node.epoch = Epoch(8));
+        let is_told = read(&mut session).is_err_and(|it| it.why().contains("formed anew"));
+        assert_eq!(is_told, was_in_use);
+        read(&mut session).unwrap();
+    }
 }
 
 #[test]
