@@ -9,20 +9,20 @@ mod lead;
 mod members;
 mod network;
 mod nodes;
+mod ports;
 mod script;
 #[cfg(feature = "http")]
 mod stage;
 mod table;
 
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::{NodeId, RoleName, Server, Status};
 use coracle_server::Session;
-use coracle_server::address::loopback;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
 use crate::key;
@@ -229,9 +229,9 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
     let witness = folder::witness(arguments, &ids)?;
     let mut last = None;
     for attempt in 0..MAX_ATTEMPTS {
-        let ports = free_ports(ids.len(), arguments.base_port, &[])?;
-        let members = ids.iter().zip(ports);
-        let members = members.map(|(id, port)| Member { id: *id, address: loopback(port) });
+        let ports = ports::free_ports(ids.len(), arguments.base_port, &[])?;
+        let members = ids.iter().zip(&ports);
+        let members = members.map(|(id, port)| Member { id: *id, address: port.address });
         children.keep(Folder::new(arguments)?);
         let mut nodes =
             Nodes::new(members.collect(), witness, arguments.election, children.clone());
@@ -240,7 +240,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
             Err(StartError::InUse(address)) => last = Some(address),
             Err(why) => return Err(io::Error::other(format!("a node failed to start: {why}"))),
         }
-        drop(nodes);
+        drop((nodes, ports));
         thread::sleep(pause_before(attempt));
     }
     let taken = last.map_or_else(String::new, |address| format!(" (most recently {address})"));
@@ -253,19 +253,6 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
 /// A backoff that differs between processes, so that two do not collide repeatedly.
 fn pause_before(attempt: u32) -> Duration {
     PAUSE_STEP * (attempt + 1) * (1 + std::process::id() % 7)
-}
-
-/// The first free ports from `base`, excluding those of stopped nodes.
-fn free_ports(count: usize, base: u16, but: &[u16]) -> io::Result<Vec<u16>> {
-    // Hold all until the last is found, so that no other program takes one.
-    let ports = (base..=u16::MAX).filter(|port| !but.contains(port));
-    let sockets = ports.filter_map(|port| UdpSocket::bind(loopback(port)).ok());
-    let held: Vec<UdpSocket> = sockets.take(count).collect();
-    if held.len() < count {
-        let why = format!("not started: fewer than {count} UDP ports are free at or above {base}");
-        return Err(io::Error::other(why));
-    }
-    held.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
 }
 
 /// On a signal, kills the nodes, restores the terminal and exits.

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use coracle::{Change, NodeId, Part};
 use coracle_server::Failure;
-use coracle_server::address::{loopback, server};
+use coracle_server::address::server;
 use coracle_server::limits::MAX_NODES;
 
 use super::actions::refused;
 use super::lead::Leadership;
 use super::nodes::{Member, StartError};
-use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL, free_ports};
+use super::ports::free_ports;
+use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL};
 use crate::key;
 use crate::member::{self, Newcomer, WHEN_IT_HAS_THE_LOG};
 
@@ -91,8 +92,7 @@ impl Cluster {
             self.nodes.members().iter().map(|node| node.address.port()).collect();
         for _ in 0..MAX_ATTEMPTS {
             let ports = free_ports(1, self.base_port, &taken).map_err(refused)?;
-            let port = *ports.first().ok_or_else(|| refused("there is no free port"))?;
-            let address = loopback(port);
+            let address = ports.first().ok_or_else(|| refused("there is no free port"))?.address;
             let place = self.nodes.add(Member { id, address });
             let Err(why) = self.nodes.start(place) else {
                 self.last = id;
@@ -101,7 +101,7 @@ impl Cluster {
             self.drop_folder(place)?;
             match why {
                 // Another program took the port first.
-                StartError::InUse(_) => taken.push(port),
+                StartError::InUse(_) => taken.push(address.port()),
                 StartError::Other(why) => {
                     return Err(refused(format_args!("node {id} failed to start: {why}")));
                 }
