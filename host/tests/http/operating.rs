@@ -98,8 +98,8 @@ fn a_gateway_keeps_its_watches_and_clients_through_a_key_rotation() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("key");
     let file = path.to_str().unwrap();
-    let [(old, old_token), (new, new_token)] = [(); 2].map(|()| {
-        let key = coracle(&["key", "new"]);
+    let [(old, old_token), (new, new_token)] = [&[][..], &["--replacing", file]].map(|options| {
+        let key = coracle(&[&["key", "new"], options].concat());
         write(&path, &key, 0o600);
         (
             key,

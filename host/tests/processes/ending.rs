@@ -28,6 +28,8 @@ fn a_node_that_nohup_has_started_outlives_a_hang_up() {
 
 #[test]
 fn however_often_a_closed_terminal_says_so_a_leader_hands_over_first() {
+    // Under `nohup` the nodes would inherit an ignored SIGHUP. A handled one resets to its default.
+    signal_hook::flag::register(signal_hook::consts::SIGHUP, std::sync::Arc::default()).unwrap();
     let mut trio = Cluster::trio(&[&SLOW[..], &["--no-console"]].concat());
     let leader = trio.leader();
     // Those who are stopped let the leader wait.

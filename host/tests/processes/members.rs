@@ -200,10 +200,10 @@ fn a_learner_behind_a_wildcard_joins_over_ipv6_with_and_without_an_address_to_ad
 
 #[test]
 fn of_two_voters_the_one_of_higher_priority_succeeds_a_leader_that_is_killed() {
-    // The one that is reluctant waits for 2 s at least, and the other for 1,010 ms at most.
-    let timing = ["--heartbeat", "100ms", "--election", "1s..1010ms"];
+    // They campaign after 4 s and 3 s. Each refuses its vote for 2 s after the last heartbeat.
+    let timing = ["--heartbeat", "100ms", "--election", "2s..2010ms"];
     let mut trio = Cluster::of(3).legacy().with(&timing);
-    for (place, priority) in ["100", "0", "100"].into_iter().enumerate() {
+    for (place, priority) in ["100", "0", "50"].into_iter().enumerate() {
         trio.start_with(place, &["--priority", priority]);
     }
     trio.hand_to(0);

@@ -128,11 +128,11 @@ fn members_go_on(folder: Option<&Path>) {
     });
     members[2] = start(&ports, 2, &gate, folder);
     add(&members[2]);
-    let installed = members[2].status().unwrap().counters.snapshots_installed;
-    assert!(installed > 0, "it did not find all in the log");
     for member in &members {
         assert_eq!(member.read(|numbers| numbers.0.clone()).unwrap(), added);
     }
+    let installed = members[2].status().unwrap().counters.snapshots_installed;
+    assert!(installed > 0, "it did not find all in the log");
 }
 
 #[test]
