@@ -9,7 +9,7 @@ use coracle::{
     NodeId, Outcome, Part, RoleName, Term, TransferError,
 };
 
-use super::{Failure, STATUS_LIMIT, Session, ended, not_started};
+use super::{Failure, Inquiry, STATUS_LIMIT, Session, ended, not_started};
 use crate::address::place;
 use crate::failure::Effect;
 use crate::keyring::Keyring;
@@ -360,7 +360,9 @@ impl Session {
         left: Duration,
     ) -> Result<Result<Done, Refused>, Failure> {
         self.client.for_new_operation().admin_in_term(None, admin, term).map_err(not_started)?;
-        match (self.finish(left, settled), &mut self.timeout) {
+        let mut inquiry = Inquiry::new(self.now(), left, Duration::ZERO);
+        inquiry.vets_servers = admin != Admin::Members;
+        match (self.drive(left, inquiry, settled), &mut self.timeout) {
             (Err(Failure::Unknown(_)), Some(timeout)) if admin == Admin::Members => {
                 Err(Failure::Refused(timeout.to_string()))
             }

@@ -188,6 +188,8 @@ pub struct Timeout {
     pub cause: Cause,
     /// A second fault that may contribute.
     pub also: Option<Cause>,
+    /// A member's address at which another cluster answers.
+    pub foreign: Option<SocketAddr>,
     pub limit: Duration,
     /// The number of requests sent, and of those that were answered as busy.
     pub sent: u32,
@@ -206,6 +208,7 @@ impl Timeout {
         Self {
             cause: if is_leaderless { Cause::NoLeader } else { Cause::Unreachable },
             also: None,
+            foreign: None,
             limit,
             sent: client.counters().sent,
             busy: 0,
@@ -220,16 +223,14 @@ impl Timeout {
     pub const fn is_turned_away(&self) -> bool {
         self.busy > 0 && self.busy >= self.sent
     }
-}
 
-impl fmt::Display for Timeout {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn describe(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cause, sent, busy, .. } = self;
         let seconds = self.limit.as_secs_f32();
         let within = format_args!("within {seconds} s");
         if *cause == Cause::Unreachable {
             let servers: Vec<_> = self.servers.iter().map(ToString::to_string).collect();
-            let hint = match (self.is_ignored, self.has_key) {
+            let hint = match (self.is_ignored && self.foreign.is_none(), self.has_key) {
                 (false, _) => "",
                 (true, false) => ": if the nodes are running, they may need a key (--key-file)",
                 (true, true) => ": if the nodes are running, they may use another key",
@@ -254,5 +255,13 @@ impl fmt::Display for Timeout {
             (cause, None) => write!(f, " ({cause})"),
             (cause, Some(also)) => write!(f, " ({cause}, and {also})"),
         }
+    }
+}
+
+impl fmt::Display for Timeout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe(f)?;
+        let Some(at) = self.foreign else { return Ok(()) };
+        write!(f, "; the node at {at} belongs to another cluster, or to one that was formed anew")
     }
 }

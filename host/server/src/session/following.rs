@@ -59,13 +59,17 @@ impl Following {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let is_newer = known.as_ref().is_none_or(|known| match known.epoch == epoch {
             true => list.version > known.list.version || !known.list.is_committed,
-            false => self.given.contains(&from),
+            false => self.is_given(from),
         });
         // Any list is better than none: a follower may not know yet that the first is committed.
         if is_newer && (list.is_committed || known.is_none()) && !list.members.is_empty() {
             let all =
                 list.members.iter().filter_map(|it| Some((place(&it.address)?, it.is_witness())));
             let addresses = all.filter(|(at, _)| from.ip().is_loopback() || !at.ip().is_loopback());
+            if known.as_ref().is_none_or(|known| known.list.members != list.members) {
+                let places = list.places().into_iter().map(|(id, at)| format!("{id}={at}"));
+                debug!("the members are {}", places.collect::<Vec<_>>().join(","));
+            }
             *known =
                 Some(Arc::new(Known { epoch, list: list.clone(), addresses: addresses.collect() }));
         }
@@ -75,15 +79,19 @@ impl Following {
         self.learn(from, listed.epoch, &listed.list);
     }
 
+    pub fn is_given(&self, at: SocketAddr) -> bool {
+        self.given.contains(&at)
+    }
+
     /// Whether a node in this epoch belongs to another cluster that has taken over a member's address.
-    fn is_foreign(&self, at: SocketAddr, epoch: Epoch) -> bool {
+    pub fn is_foreign(&self, at: SocketAddr, epoch: Epoch) -> bool {
         let is_blank = epoch == Epoch(0);
-        !is_blank && !self.given.contains(&at) && self.known().is_some_and(|it| it.epoch != epoch)
+        !is_blank && !self.is_given(at) && self.known().is_some_and(|it| it.epoch != epoch)
     }
 
     /// Whether this reply comes from such a node. Replies of the given servers are not decoded here.
     pub fn is_foreign_reply(&self, from: SocketAddr, datagram: &[u8]) -> bool {
-        !self.given.contains(&from)
+        !self.is_given(from)
             && decode(datagram, &FastChecksum).is_ok_and(|(header, _)| {
                 matches!(header.route, Route::Client(route) if self.is_foreign(from, route.epoch))
             })
@@ -135,7 +143,7 @@ impl Session {
     pub(super) fn pass_members_to(&self, new: &mut Following) {
         let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);
         if new.given.iter().any(is_ours) {
-            new.given.retain(|at| self.following.given.contains(at) || !is_ours(at));
+            new.given.retain(|at| self.following.is_given(*at) || !is_ours(at));
             (new.known, new.refreshed) =
                 (Arc::clone(&self.following.known), Arc::clone(&self.following.refreshed));
             new.responsive = self.answered_by;
@@ -193,7 +201,7 @@ impl Session {
         if servers.iter().all(|server| is_member(server.address)) {
             return;
         }
-        servers.retain(|it| self.following.given.contains(&it.address) || is_listed(it.address));
+        servers.retain(|it| self.following.is_given(it.address) || is_listed(it.address));
         for (address, _) in known.addresses.iter().filter(|(at, _)| is_listed(*at)) {
             if servers.len() < MAX_NODES && servers.iter().all(|it| it.address != *address) {
                 debug!("the member at {address} is added to the servers");

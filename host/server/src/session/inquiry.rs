@@ -19,6 +19,9 @@ pub struct Inquiry {
     settles: Duration,
     /// How long servers may hold the request.
     pub held: Duration,
+    /// Whether the request goes to a learned address only once a round has found our cluster there.
+    /// Nodes check the epoch of a command, but not of an operator's request.
+    pub vets_servers: bool,
     pub survey: Survey,
     /// The statuses of the previous round.
     pub earlier: Vec<(SocketAddr, Status)>,
@@ -41,8 +44,16 @@ impl Inquiry {
             due_if_refused: NEVER,
             settles: NEVER,
             held: Duration::ZERO,
+            vets_servers: false,
             survey: Survey::default(),
             earlier: Vec::new(),
+        }
+    }
+
+    /// Makes a round due at once, unless one is in progress.
+    pub fn expedite(&mut self) {
+        if self.settles == NEVER && self.survey.next_timeout().is_none() {
+            self.due = Duration::ZERO;
         }
     }
 

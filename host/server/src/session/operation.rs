@@ -9,6 +9,7 @@ use log::debug;
 
 use super::Session;
 use super::cause::{Cause, Timeout};
+use super::following::Following;
 use super::inquiry::Inquiry;
 use super::link::Received;
 use crate::failure::{Effect, Failure, by_fate};
@@ -26,6 +27,8 @@ struct Operation {
     /// The addresses at which nothing listened.
     refused: Vec<SocketAddr>,
     repeat: Option<Repeat>,
+    /// A request whose destination has not been vetted yet.
+    withheld: Option<(SocketAddr, Vec<u8>)>,
 }
 
 impl Operation {
@@ -38,6 +41,12 @@ impl Operation {
             }
         }
         all
+    }
+
+    fn may_send_to(&self, to: SocketAddr, following: &Following) -> bool {
+        !self.inquiry.vets_servers
+            || following.is_given(to)
+            || self.statuses().iter().any(|it| it.0 == to && !following.is_foreign(to, it.1.epoch))
     }
 }
 
@@ -77,6 +86,7 @@ impl Session {
             is_leaderless: false,
             refused: Vec::new(),
             repeat: None,
+            withheld: None,
         };
         loop {
             let now = self.pass_time();
@@ -95,8 +105,14 @@ impl Session {
             self.inquire(&mut operation.inquiry, now, is_redirected);
             let is_refused = self.is_refused(now);
             match self.client.poll(&mut self.outgoing) {
+                Some(ClientEvent::Send { to, datagram })
+                    if !operation.may_send_to(to, &self.following) =>
+                {
+                    (self.asks, operation.withheld) = (Some(to), Some((to, datagram.to_vec())));
+                    operation.inquiry.expedite();
+                }
                 Some(ClientEvent::Send { to, datagram }) => {
-                    self.asks = Some(to);
+                    (self.asks, operation.withheld) = (Some(to), None);
                     self.link.send(to, datagram);
                     let is_at_risk = operation.inquiry.is_held() && self.link.is_shaking_hands(to);
                     operation.repeat =
@@ -136,11 +152,21 @@ impl Session {
                 }
                 None if now >= deadline => return Err(self.give_up(operation, limit)),
                 None => {
+                    self.send_withheld(&mut operation);
                     let longest = (deadline - now).min(operation.inquiry.next_timeout(now));
                     let longest = longest.min(self.repeat(&mut operation.repeat, now));
                     self.receive(&mut operation, longest);
                 }
             }
+        }
+    }
+
+    fn send_withheld(&mut self, operation: &mut Operation) {
+        if let Some((to, datagram)) = &operation.withheld
+            && operation.may_send_to(*to, &self.following)
+        {
+            self.link.send(*to, datagram);
+            operation.withheld = None;
         }
     }
 
@@ -175,7 +201,9 @@ impl Session {
         let now = self.client.counters();
         let sent = now.sent.saturating_sub(operation.counters.sent);
         let busy = now.busy.saturating_sub(operation.counters.busy);
-        let all = operation.statuses();
+        let is_foreign = |it: &(_, Status)| self.following.is_foreign(it.0, it.1.epoch);
+        let (foreign, all): (Vec<_>, Vec<_>) =
+            operation.statuses().into_iter().partition(is_foreign);
         let statuses: Vec<_> = all.iter().map(|(_, status)| *status).collect();
         let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);
         let cause = match operation.has_heard || all.iter().any(|(at, _)| is_ours(at)) {
@@ -187,6 +215,7 @@ impl Session {
             is_ignored: self.asks.is_some_and(|last| !operation.refused.contains(&last)),
             has_key: self.link.keys().is_some(),
             servers: self.servers().iter().map(|server| server.address).collect(),
+            foreign: foreign.first().map(|(at, _)| *at),
             also: cause.other_disk(&statuses),
             cause,
             limit,

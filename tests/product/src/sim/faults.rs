@@ -1,6 +1,6 @@
 //! The faults that a script can cause.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use coracle_sim::network::{Address, Partition, Weather};
@@ -108,12 +108,23 @@ impl Sim {
 
     /// Gives the machine of a stopped member another address. Its name follows.
     pub fn relocate(&self, id: u32) {
+        let subnet = u32::try_from(self.machine(id).life).expect("few restarts");
+        self.move_to(id, Ipv4Addr::from_bits(0x0a80_0000 + (subnet << 8) + id).into());
+    }
+
+    /// Gives the address of a stopped member to another stopped one, as DHCP may.
+    pub fn reassign_address(&self, from: u32, to: u32) {
+        let ip = self.machine(from).ip;
+        self.relocate(from);
+        self.move_to(to, ip);
+    }
+
+    fn move_to(&self, id: u32, ip: IpAddr) {
         let (mut machine, mut net) = (self.machine(id), self.0.net.lock());
         let Some(host) = net.hosts.remove(&machine.ip) else { return };
-        let subnet = u32::try_from(machine.life).expect("few restarts");
-        machine.ip = Ipv4Addr::from_bits(0x0a80_0000 + (subnet << 8) + id).into();
-        net.hosts.insert(machine.ip, host);
-        self.say(format_args!("node {id} moves to {}", machine.ip));
+        machine.ip = ip;
+        net.hosts.insert(ip, host);
+        self.say(format_args!("node {id} moves to {ip}"));
     }
 
     /// Disconnects a machine from members and clients.

@@ -8,6 +8,7 @@ mod full_disks;
 mod joining;
 mod leaving;
 mod network;
+mod other_cluster;
 mod recovery;
 mod removal;
 mod replacing;

@@ -1,0 +1,67 @@
+//! A node of another cluster takes over the address of a member.
+
+use coracle::{Change, NodeId, Part};
+use coracle_product::{Entry, Sim, Spec};
+use coracle_store::Client;
+
+use crate::{SECOND, get, hand_to, join, set, trio, until_logged, until_voters};
+
+/// Returns a client that was given node 3, now removed, and has followed the list to leader 1.
+/// Then leader 5 of another cluster, with learner 6, takes that address. Nodes 2 and 4 remain.
+fn takeover(sim: &Sim) -> Client {
+    trio(sim);
+    join(sim, 1, true);
+    until_voters(sim, &[1, 2, 3, 4]);
+    hand_to(sim, 1);
+    let mut client = sim.client(&[3]);
+    client.session().members().unwrap();
+    sim.client(&[1]).session().change_members(Change::Remove(NodeId(3))).unwrap();
+    sim.until("node 3 has left", || !sim.runs(3));
+    set(sim, "key", "ours");
+    client.value("key").unwrap();
+
+    sim.kill(1);
+    let entry = Entry::Forms { peers: vec![5], is_first_start: false };
+    sim.reassign_address(1, sim.install(Spec { entry, ..Spec::default() }));
+    sim.start(5);
+    until_logged(sim, join(sim, 5, false), "Node 6 has caught up");
+    sim.sleep(5 * SECOND);
+    client
+}
+
+#[test]
+fn a_client_stays_with_its_own_cluster() {
+    Sim::test(|sim| {
+        let mut client = takeover(sim);
+        client.change(&coracle_store::Change::new().set("new", "ours")).unwrap();
+        assert_eq!(client.value("key").unwrap().unwrap(), b"ours");
+        assert_eq!([2, 5].map(|id| get(sim, id, "new")), [Some("ours".to_owned()), None]);
+    });
+}
+
+#[test]
+fn an_operator_changes_only_its_own_cluster() {
+    Sim::test(|sim| {
+        let mut client = takeover(sim);
+        client.session().change_members(Change::Promote(NodeId(6))).unwrap_err();
+        sim.sleep(5 * SECOND);
+        let parts: Vec<_> = sim.members_at(5).iter().map(|member| member.part).collect();
+        assert_eq!(parts, [Part::Voter, Part::Learner]);
+        client.session().change_members(Change::Remove(NodeId(1))).unwrap();
+    });
+}
+
+#[test]
+fn a_timeout_names_the_other_cluster() {
+    for (down, cause) in [(&[2][..], "2 of 3 voters missing"), (&[2, 4], "no server answered")] {
+        Sim::test(move |sim| {
+            let mut client = takeover(sim);
+            down.iter().for_each(|id| sim.kill(*id));
+            let other = format!("the node at {} belongs to another cluster", sim.address(5));
+            for _ in 0..2 {
+                let error = client.value("key").unwrap_err().to_string();
+                assert!(error.contains(cause) && error.contains(&other), "{error}");
+            }
+        });
+    }
+}
