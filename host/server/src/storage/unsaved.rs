@@ -57,3 +57,39 @@ impl Unsaved {
 
 /// How long a state machine may compute between two syncs of its snapshot.
 const ENCODING_TIME: Ticks = Ticks(2_000_000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(millis: u64) -> Clock {
+        Clock::Member(Ticks(millis * 1000))
+    }
+
+    fn overdue(unsaved: &Unsaved, times: [u64; 2]) -> [u64; 2] {
+        times.map(|millis| unsaved.overdue_for(at(millis)).0 / 1000)
+    }
+
+    #[test]
+    fn a_snapshot_is_overdue_two_seconds_after_its_last_sync() {
+        let traffic = Traffic::default();
+        let mut unsaved = Unsaved::new(traffic.clone());
+        unsaved.on_submitted(at(1000));
+        unsaved.check_progress(at(2000));
+        assert_eq!(overdue(&unsaved, [3000, 3001]), [0, 1]);
+        traffic.synced();
+        unsaved.check_progress(at(4000));
+        assert_eq!(overdue(&unsaved, [6000, 6001]), [0, 1]);
+        unsaved.on_outcome(false, at(7000));
+        assert_eq!(overdue(&unsaved, [7000, 60_000]), [0, 0]);
+    }
+
+    #[test]
+    fn a_retry_may_take_half_as_long_again_as_the_refusal() {
+        let mut unsaved = Unsaved::new(Traffic::default());
+        unsaved.on_submitted(at(0));
+        unsaved.on_outcome(true, at(400));
+        unsaved.on_submitted(at(1000));
+        assert_eq!(overdue(&unsaved, [1600, 1601]), [0, 1]);
+    }
+}
