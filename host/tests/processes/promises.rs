@@ -2,12 +2,14 @@
 //! lines of their scripts. `tests/promises/README.md` has the rules.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
 use coracle_server::{Session, address};
 use coracle_store::Client;
+use coracle_udp::ports::is_archived;
 use serde_json::{Map, Value};
 
 use crate::examples::{run as run_steps, steps, with_ports};
@@ -58,6 +60,10 @@ fn goes_on_from(table: &Path) {
     let sound: Value = serde_json::from_str(&ended.output).unwrap();
     let is_torn = sound["log"]["torn_bytes"] != 0 || sound["state_repaired"] != false;
     assert!(!is_torn, "{name}: {sound}");
+    for member in sound["configuration"]["members"].as_array().unwrap() {
+        let listed: SocketAddr = member["address"].as_str().unwrap().parse().unwrap();
+        assert!(is_archived(listed.port()), "{name}: add {listed} to tests/udp/src/ports.rs");
+    }
 
     let text = fs::read_to_string(table).unwrap();
     let (options, answers) = text.split_once('\n').unwrap();

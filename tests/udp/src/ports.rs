@@ -23,7 +23,8 @@ pub fn free_range(count: u16) -> u16 {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     // A port is reserved before it is probed: the probe could make its owner's bind fail.
     let take = |port| {
-        GIVEN.lock().unwrap().insert(port)
+        !is_archived(port)
+            && GIVEN.lock().unwrap().insert(port)
             && reserve(port)
             && UdpSocket::bind(("127.0.0.1", port)).is_ok()
             && TcpListener::bind(("127.0.0.1", port)).is_ok()
@@ -33,6 +34,12 @@ pub fn free_range(count: u16) -> u16 {
         FIRST_PORT + u16::try_from(random).unwrap()
     });
     candidates.find(|first| (*first..first + count).all(take)).expect("free ports")
+}
+
+/// Whether a directory in `tests/promises` may list this port. Nodes that start from it send
+/// datagrams there, so no test gets it.
+pub fn is_archived(port: u16) -> bool {
+    ARCHIVED.iter().any(|first| (*first..first + 3).contains(&port))
 }
 
 /// Reserves a port against other test processes until this one ends, by locking one byte of a shared file.
@@ -65,5 +72,9 @@ fn reserve(_: u16) -> bool {
     true
 }
 
+/// The first of each recorded version's three ports.
+const ARCHIVED: &[u16] = &[
+    20_301, 20_591, 20_796, 21_148, 22_505, 23_048, 23_200, 24_210, 24_679, 25_243, 26_112, 26_484,
+];
 const FIRST_PORT: u16 = 11_000;
 const MOST_PORTS: u16 = 21_000;
