@@ -119,7 +119,7 @@ fn clients_keep_working_when_the_key_is_replaced() {
 fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
     // Only a cluster with disks can change its voters.
     let mut trio = Cluster::of(3).legacy().durable().form();
-    let mut clients = Clients::start(&["--servers", &trio.servers()]);
+    let mut clients = Clients::start(&["--servers", &trio.servers(), "--log", "debug"]);
     for (place, port) in free_ports::<3>().into_iter().enumerate() {
         let (id, address) = (port.to_string(), format!("127.0.0.1:{port}"));
         let node = ["node", "--id", &id, "--listen", &address, "--wait-to-be-added"];
@@ -131,8 +131,9 @@ fn clients_keep_working_when_all_members_are_replaced_one_by_one() {
         assert_eq!(trio[place].status().code(), Some(0));
         trio.adopt(place, new);
         trio.ports[place] = port;
-        // Clients learn of new members when they next renew, which they do not report.
-        thread::sleep(Duration::from_secs(4));
+        for client in [&clients.holder, &clients.standby, &clients.watch, &clients.keeper] {
+            client.expect_error(&format!("{id}={address}"));
+        }
     }
     clients.expect_unharmed(&["--servers", &trio.servers()]);
 }
