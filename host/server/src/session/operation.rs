@@ -32,6 +32,18 @@ struct Operation {
 }
 
 impl Operation {
+    const fn new(inquiry: Inquiry, counters: ClientCounters) -> Self {
+        Self {
+            inquiry,
+            counters,
+            has_heard: false,
+            is_leaderless: false,
+            refused: Vec::new(),
+            repeat: None,
+            withheld: None,
+        }
+    }
+
     /// The latest status of each node. One lost answer must not make a node count as missing.
     fn statuses(&self) -> Vec<(SocketAddr, Status)> {
         let mut all = self.inquiry.survey.statuses();
@@ -79,15 +91,7 @@ impl Session {
         let mut deadline = self.now().saturating_add(limit);
         (self.refused_since, self.timeout, self.refused_length) = (None, None, None);
         let counters = *self.client.counters();
-        let mut operation = Operation {
-            inquiry,
-            counters,
-            has_heard: false,
-            is_leaderless: false,
-            refused: Vec::new(),
-            repeat: None,
-            withheld: None,
-        };
+        let mut operation = Operation::new(inquiry, counters);
         loop {
             let now = self.pass_time();
             if self.is_in_another_epoch() {
