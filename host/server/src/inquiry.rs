@@ -198,13 +198,24 @@ impl Inquiries {
             other => return Err(other.into_reason()),
         };
         if first.list.members.is_empty() {
-            for request in servers.iter().map(|it| self.list_at(*it, BRIEFLY)).collect::<Vec<_>>() {
-                if let Some(listed) = request.await {
-                    return Ok(listed);
-                }
-            }
+            return Ok(self.find_list(servers, BRIEFLY, |_| true).await.unwrap_or(first));
         }
         Ok(first)
+    }
+
+    /// Asks these nodes for their member lists concurrently, and returns the first that is wanted.
+    pub async fn find_list(
+        &self,
+        nodes: &[SocketAddr],
+        limit: Ticks,
+        is_wanted: impl Fn(&Listed) -> bool,
+    ) -> Option<Listed> {
+        for request in nodes.iter().map(|it| self.list_at(*it, limit)).collect::<Vec<_>>() {
+            if let Some(listed) = request.await.filter(&is_wanted) {
+                return Some(listed);
+            }
+        }
+        None
     }
 
     /// Asks one node for its member list, and returns it unless it is empty. A witness knows no

@@ -7,7 +7,6 @@ pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::Duration;
 
 use coracle::{
     Condition, Counters, Epoch, Gauge, Limits, NodeId, PeerStatus, ProgressStatus, Status,
@@ -15,7 +14,6 @@ use coracle::{
 use serde::{Serialize, Serializer};
 
 use crate::failure::Failure;
-use crate::inquiry::Statuses;
 use crate::session::Session;
 use copies::Copies;
 pub use members::Listing;
@@ -58,21 +56,6 @@ impl Report {
 }
 
 impl Session {
-    /// Asks all members and all servers of this session for their status, in parallel. Nodes that do not answer
-    /// within `limit` are left out.
-    ///
-    /// # Errors
-    /// When no node lists the members.
-    pub fn statuses(&mut self, limit: Duration) -> Result<Vec<Status>, Failure> {
-        let list = self.members()?;
-        // The addresses that members use among themselves may be unreachable from here.
-        let members = list.places().into_iter().map(|(_, address)| address);
-        let servers = self.servers().iter().map(|server| server.address);
-        let told = self.statuses_at(members.chain(servers), limit).into_iter();
-        let told: Statuses = told.map(|(_, status)| (status.member.id, status)).collect();
-        Ok(told.into_values().collect())
-    }
-
     /// Fetches the status and the peers of the first server that answers.
     ///
     /// # Errors

@@ -81,7 +81,7 @@ pub struct Session {
     refused_length: Option<usize>,
     progress: Option<Progress>,
     /// The epoch of the last outcome, and of the last answered query.
-    heard_in: Epoch,
+    pub(crate) heard_in: Epoch,
     world: Option<Epoch>,
     /// The epoch of the last applied command or answered query.
     epoch: Option<Epoch>,

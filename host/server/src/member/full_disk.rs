@@ -63,7 +63,8 @@ impl FullDisk {
             self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
         }
         let Some(told) = self.statuses.poll() else { return };
-        let mut others: Vec<&Status> = told.values().collect();
+        let epoch = raft.hard_state().epoch;
+        let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
         others.sort_by_key(|it| Some(it.member.id) <= self.tried);
         let id = raft.member().id;
         if is_blocked && let Some(to) = median(node, &others) {

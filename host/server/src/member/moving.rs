@@ -217,7 +217,8 @@ impl Moving {
         self.report = Task::new(async move {
             // A witness with several addresses may answer at the listed one too.
             if let Some(listed) = place(&named.address).filter(|_| named.is_witness())
-                && !inquiries.statuses_of(&[(whose, listed)], ANSWER_LIMIT).await.is_empty()
+                && let Some(status) = inquiries.status_at(listed, ANSWER_LIMIT).await
+                && status.member == named.member
             {
                 return;
             }

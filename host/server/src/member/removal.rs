@@ -8,7 +8,7 @@ use log::{info, warn};
 
 use super::contacts::Contacts;
 use super::joining::resolve_servers;
-use crate::inquiry::{Inquiries, Listed, Task};
+use crate::inquiry::{Inquiries, Task};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 use crate::report::Listing;
@@ -95,9 +95,12 @@ impl Removal {
                     }
                 }
             }
-            let Listed { source, list, .. } =
-                inquiries.members(&others, ANSWER_LIMIT).await.ok()?;
-            let listing = Listing::new(list).follow(Some(source), &inquiries, ANSWER_LIMIT).await;
+            let mut listed = inquiries.members(&others, ANSWER_LIMIT).await.ok()?;
+            if listed.epoch != epoch {
+                // Another cluster has a member's address, and may always answer first.
+                listed = inquiries.find_list(&others, ANSWER_LIMIT, |it| it.epoch == epoch).await?;
+            }
+            let listing = Listing::follow(listed, &[], &inquiries, ANSWER_LIMIT).await;
             if !known.is_removed_by(&listing) {
                 return Some(Finding::NotRemoved(listing));
             }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::{Health, Member, NodeId, Term, Ticks};
+use coracle::{Epoch, Health, Member, NodeId, Term, Ticks};
 use serde::{Serialize, Serializer};
 
 use super::text::Beside;
 use crate::address::place;
 use crate::failure::Failure;
-use crate::inquiry::{Inquiries, Statuses};
+use crate::inquiry::{Inquiries, Listed, Statuses};
 use crate::session::{MemberList, Session};
 
 /// The output of `coracle member list`: [`Display`](fmt::Display) gives the text, and serde the
@@ -44,32 +45,44 @@ impl Listing {
         }
     }
 
-    /// Follows the list of node `from` to the leader's own, and asks its members for their status.
+    /// Follows a node's list to the leader's own, and asks its members for their status.
+    ///
+    /// Nodes of another epoch count only at the `given` addresses, and only if the list's epoch has
+    /// no leader, as after a recovery.
     pub(crate) async fn follow(
-        mut self,
-        mut from: Option<NodeId>,
+        listed: Listed,
+        given: &[SocketAddr],
         inquiries: &Inquiries,
         limit: Ticks,
     ) -> Self {
+        let Listed { mut source, mut epoch, list } = listed;
+        let mut listing = Self::new(list);
         for _ in 0..MOST_LISTS {
-            let places = self.list.places();
-            (self.told, self.is_asked) = (inquiries.statuses_of(&places, limit).await, true);
-            let Some((_, leader, follower)) = self.leader() else { break };
+            let places = listing.list.places();
+            let mut told = inquiries.statuses_of(&places, limit).await;
+            let is_led = told.values().any(|it| it.epoch == epoch && it.leader.is_some());
+            let is_given = |id| given.iter().any(|at| places.contains(&(id, *at)));
+            told.retain(|id, it| [epoch, Epoch(0)].contains(&it.epoch) || !is_led && is_given(*id));
+            (listing.told, listing.is_asked) = (told, true);
+            let Some((_, leader, follower)) = listing.leader() else { break };
             // A leader that is not on the list is on that of its follower.
-            let knows = if self.names(leader) { leader } else { follower };
-            if from != Some(knows) {
+            let knows = if listing.names(leader) { leader } else { follower };
+            if source != knows {
                 let Some((_, at)) = places.iter().find(|(id, _)| *id == knows) else { break };
+                let expected = (knows, listing.told[&follower].epoch);
                 let listed = inquiries.list_at(*at, limit).await;
-                let Some(listed) = listed.filter(|it| it.source == knows) else { break };
-                from = Some(knows);
-                if std::mem::replace(&mut self.list, listed.list) != self.list {
+                let Some(listed) = listed.filter(|it| (it.source, it.epoch) == expected) else {
+                    break;
+                };
+                (source, epoch) = expected;
+                if std::mem::replace(&mut listing.list, listed.list) != listing.list {
                     continue;
                 }
             }
-            self.is_current = knows == leader;
+            listing.is_current = knows == leader;
             break;
         }
-        self
+        listing
     }
 }
 
@@ -85,9 +98,14 @@ impl Session {
 
     /// Like [`listing`](Self::listing), but waits for all of `limit`.
     pub(crate) fn latest_listing(&mut self, limit: Duration) -> Result<Listing, Failure> {
-        let (first, from) = (Listing::new(self.members()?), self.answered_by());
-        let latest = self
-            .inquire_aside(limit, async |it, limit| first.clone().follow(from, it, limit).await);
+        let list = self.members()?;
+        let (first, given) = (Listing::new(list.clone()), self.given_servers());
+        let latest = self.answered_by().and_then(|source| {
+            let listed = Listed { source, epoch: self.heard_in, list };
+            self.inquire_aside(limit, async |it, limit| {
+                Listing::follow(listed, given, it, limit).await
+            })
+        });
         Ok(latest.unwrap_or(first))
     }
 }

@@ -139,6 +139,11 @@ impl Session {
         }
     }
 
+    /// The servers that the user named.
+    pub(crate) fn given_servers(&self) -> &[SocketAddr] {
+        &self.following.given
+    }
+
     /// Hands what this session knows to one that shares a server with it.
     pub(super) fn pass_members_to(&self, new: &mut Following) {
         let is_ours = |at: &SocketAddr| self.servers().iter().any(|server| server.address == *at);

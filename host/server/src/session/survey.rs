@@ -11,10 +11,10 @@ use log::warn;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
-use super::Session;
 use super::following::Following;
 use super::link::{Link, Received, ticks};
-use crate::inquiry::{Inquiries, Task};
+use super::{Failure, Session};
+use crate::inquiry::{Inquiries, Statuses, Task};
 use crate::seal::FastChecksum;
 
 /// A round in which each node is asked for its status, and then for its member list.
@@ -26,6 +26,22 @@ pub struct Survey {
 }
 
 impl Session {
+    /// Asks all members and all servers of this session for their status, in parallel. Nodes that do not answer
+    /// within `limit` are left out, and so is another cluster at a member's address.
+    ///
+    /// # Errors
+    /// When no node lists the members.
+    pub fn statuses(&mut self, limit: Duration) -> Result<Vec<Status>, Failure> {
+        let list = self.members()?;
+        // The addresses that members use among themselves may be unreachable from here.
+        let members = list.places().into_iter().map(|(_, address)| address);
+        let servers = self.servers().iter().map(|server| server.address);
+        let told = self.statuses_at(members.chain(servers), limit).into_iter();
+        let told = told.filter(|(at, status)| !self.following.is_foreign(*at, status.epoch));
+        let told: Statuses = told.map(|(_, status)| (status.member.id, status)).collect();
+        Ok(told.into_values().collect())
+    }
+
     /// Asks the nodes at these addresses for their status, all at once. Nodes that do not answer
     /// within `limit` are left out. A command that can be retried stays so.
     pub fn statuses_at(

@@ -1,10 +1,10 @@
 //! A node of another cluster takes over the address of a member.
 
-use coracle::{Change, NodeId, Part};
-use coracle_product::{Entry, Sim, Spec};
+use coracle::{Change, NodeId, Part, RoleName};
+use coracle_product::{Entry, Exit, Sim, Spec};
 use coracle_store::Client;
 
-use crate::{SECOND, get, hand_to, join, set, trio, until_logged, until_voters};
+use crate::{SECOND, get, hand_to, join, role, set, trio, until_logged, until_voters};
 
 /// Returns a client that was given node 3, now removed, and has followed the list to leader 1.
 /// Then leader 5 of another cluster, with learner 6, takes that address. Nodes 2 and 4 remain.
@@ -64,4 +64,51 @@ fn a_timeout_names_the_other_cluster() {
             }
         });
     }
+}
+
+/// Restarts node 1 with an empty directory as a cluster of its own, in a higher term than ours.
+fn stray(sim: &Sim) {
+    sim.kill(1);
+    sim.wipe(1);
+    sim.configure(1, |spec| spec.entry = Entry::Forms { peers: vec![1], is_first_start: false });
+    // It would not form a cluster while it hears the old one.
+    sim.cut(1);
+    for _ in 0..10 {
+        sim.start(1);
+        sim.until("it leads", || role(sim, 1) == RoleName::Leader);
+        sim.sleep(SECOND);
+    }
+    sim.heal();
+}
+
+#[test]
+fn the_member_list_is_not_taken_from_a_stray_node_with_a_members_id() {
+    Sim::test(|sim| {
+        trio(sim);
+        stray(sim);
+        let list = |ids: &[u32]| {
+            let listing = sim.client(ids).session().listing(SECOND).unwrap();
+            (listing.list.members.len(), listing.is_current)
+        };
+        assert_eq!([list(&[2]), list(&[2, 1])], [(3, true); 2]);
+        assert_eq!(sim.client(&[2]).session().statuses(SECOND).unwrap().len(), 2);
+        sim.kill(3);
+        sim.sleep(5 * SECOND);
+        assert_eq!(list(&[2]), (3, false));
+        assert_eq!(list(&[2, 1]), (1, true), "as after a recovery of a given server");
+    });
+}
+
+#[test]
+fn a_removed_node_ends_although_a_stray_node_answers_first() {
+    Sim::test(|sim| {
+        trio(sim);
+        until_logged(sim, join(sim, 2, false), "Node 4 has caught up");
+        sim.kill(4);
+        sim.client(&[2]).session().change_members(Change::Remove(NodeId(4))).unwrap();
+        stray(sim);
+        sim.sleep(120 * SECOND);
+        sim.start(4);
+        sim.until("node 4 ends", || sim.exit(4) == Some(Exit::Removed));
+    });
 }
