@@ -24,7 +24,19 @@ use crate::machine::{Full, Sink};
 use crate::raft::link::Link;
 use crate::seal::Seal;
 use crate::snapshot::{Head, Summary};
-use crate::types::{EntryId, Epoch, HardState, Incarnation, Index};
+use crate::types::{ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId};
+
+impl Epoch {
+    /// The epoch that a recovery starts, given the survivor's new incarnation. An operator who has
+    /// missed the reply can compare it with the survivor's status.
+    #[must_use]
+    pub fn founded_by(cluster: ClusterId, survivor: MemberId) -> Self {
+        let mut hash = Hash::new(cluster.0);
+        hash.add(u64::from(survivor.id.0));
+        hash.add(survivor.incarnation.0);
+        Self(hash.nonzero())
+    }
+}
 
 /// The plan for a new single-member cluster.
 #[derive(Clone, Copy, Debug)]
@@ -127,11 +139,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     pub(crate) fn plan_founding(&mut self) -> Founding {
         let is_stored = self.hard.incarnation.is_stored();
         let incarnation = Incarnation(nonzero(&mut self.random)).of_kind(is_stored);
-        let us = crate::types::MemberId { id: self.options.id, incarnation };
-        let mut hash = Hash::new(self.options.cluster.0);
-        hash.add(u64::from(us.id.0));
-        hash.add(incarnation.0);
-        let (epoch, term) = (Epoch(hash.nonzero()), self.hard.term.next());
+        let us = MemberId { id: self.options.id, incarnation };
+        let (epoch, term) = (Epoch::founded_by(self.options.cluster, us), self.hard.term.next());
         // Keep the announced sizes: the recovery tool's log may differ from that of the node that
         // will run.
         let told = self.listing();

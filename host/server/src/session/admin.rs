@@ -6,13 +6,14 @@ use std::time::Duration;
 use coracle::message::{Admin, AdminAnswer};
 use coracle::{
     Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member, MemberId, Members,
-    NodeId, Outcome, Part, RoleName, Term, TransferError,
+    NodeId, Outcome, Part, Term, TransferError,
 };
 
 use super::{Failure, Inquiry, STATUS_LIMIT, Session, ended, not_started};
 use crate::address::place;
 use crate::failure::Effect;
 use crate::keyring::Keyring;
+use crate::platform::CLUSTER;
 
 /// The members as one node knows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -242,54 +243,42 @@ impl Session {
     pub fn found_alone(&mut self, given_up: Epoch) -> Result<(Epoch, EntryId), Failure> {
         let wish = Admin::FoundAlone(given_up);
         self.check_key(wish)?;
-        let limits = self.limits;
-        let started = self.now();
-        let deadline = started.saturating_add(limits.write);
-        let unanswered = self.client.counters().timeouts;
+        let (started, limit) = (self.now(), self.limits.write);
+        let mut status = self.status(0)?;
+        let was_current = status.epoch == given_up;
         loop {
             // Binding it to the term keeps a delayed copy from acting under a later leader.
-            let term = self.status(0)?.term;
-            self.client
-                .for_new_operation()
-                .admin_in_term(Some(0), wish, term)
-                .map_err(not_started)?;
-            self.limits.write = deadline.saturating_sub(self.now());
-            let answer = self.finish_directly(self.limits.write, settled);
-            self.limits = limits;
+            let client = self.client.for_new_operation();
+            client.admin_in_term(Some(0), wish, status.term).map_err(not_started)?;
+            let left = started.saturating_add(limit).saturating_sub(self.now());
+            let answer = self.finish_directly(left, settled);
             if let (Err(Failure::Unknown(_)), Some(timeout)) = (&answer, &mut self.timeout) {
-                timeout.limit = limits.write;
+                timeout.limit = limit;
                 return Err(Effect::MayBeFounded.after(timeout));
             }
-            match answer? {
+            let error = match answer? {
                 Ok(Done::Founded(epoch, last)) => return Ok((epoch, last)),
-                Ok(Done::Changed(_) | Done::Transferring(_) | Done::Members(_)) => {
-                    return Err(beside_the_point());
-                }
+                Err(Refused::Founding(error)) => error,
+                Ok(_) | Err(_) => return Err(beside_the_point()),
+            };
+            let patience = match error {
                 // A leader may not have noticed yet that its followers are gone.
-                Err(Refused::Founding(FoundAloneError::HasLeader(_)))
-                    if self.now().saturating_sub(started) < LEADER_LIMIT
-                        && self.now() < deadline =>
-                {
-                    self.sleep(STATUS_LIMIT / 10);
-                }
-                Err(Refused::Founding(
-                    FoundAloneError::TooEarly | FoundAloneError::OtherTerm(_),
-                )) if self.now() < deadline => {
-                    self.sleep(STATUS_LIMIT / 10);
-                }
-                // An earlier copy of the request may have been the one that did it.
-                Err(Refused::Founding(FoundAloneError::OtherEpoch(_)))
-                    if self.client.counters().timeouts != unanswered =>
-                {
-                    let status = self.status(0)?;
-                    let is_alone = status.role == RoleName::Leader && status.members == 1;
-                    if is_alone {
-                        return Ok((status.epoch, status.base));
-                    }
-                    let why = "the node is in another epoch by now".to_owned();
-                    return Err(Failure::Unknown(why));
-                }
-                Err(refused) => return Err(refused.failure(None)),
+                FoundAloneError::HasLeader(_) => LEADER_LIMIT.min(limit),
+                FoundAloneError::TooEarly | FoundAloneError::OtherTerm(_) => limit,
+                FoundAloneError::OtherEpoch(_) if was_current => Duration::ZERO,
+                _ => return Err(Failure::Refused(found_error(error))),
+            };
+            self.sleep(STATUS_LIMIT / 10);
+            // Another copy of the request may have succeeded, and others may have joined since.
+            status = self.status(0).map_err(|it| Effect::MayBeFounded.after(it.why()))?;
+            if was_current && status.epoch != given_up {
+                return match status.epoch == Epoch::founded_by(CLUSTER, status.member) {
+                    true => Ok((status.epoch, status.base)),
+                    false => Err(Failure::Unknown("the node is in another epoch by now".into())),
+                };
+            }
+            if self.now().saturating_sub(started) >= patience {
+                return Err(Failure::Refused(found_error(error)));
             }
         }
     }

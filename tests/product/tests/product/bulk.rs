@@ -15,7 +15,7 @@ use crate::{all, set, until_leader};
 const MIB: usize = 1 << 20;
 
 /// `lost` is in thousandths, and holds for clients and members alike.
-const fn link(round_trip_ms: u64, lost: u64) -> Weather {
+pub const fn link(round_trip_ms: u64, lost: u64) -> Weather {
     Weather {
         latency: Micros(round_trip_ms * 500),
         jitter: Micros(0),
