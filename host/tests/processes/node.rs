@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use crate::kit::{Process, Signal, free_port, free_ports, loopback};
+use crate::kit::{Process, Signal, eventually, free_port, free_ports, loopback};
 use num_bigint::BigInt;
 
 const PROMPT: &str = "* Enter a command: ";
@@ -215,10 +215,11 @@ fn a_port_that_becomes_free_is_taken() {
 
 #[test]
 fn a_closed_output_ends_a_node() {
-    let ports: [u16; 3] = free_ports();
+    // A lone node answers commands, so it writes again even if its prompt preceded the close.
+    let ports: [u16; 1] = free_ports();
     let mut mute = Process::start_mute(&arguments(&ports, 0, []));
     mute.close_output();
-    while mute.is_running() && mute.try_send("add 1") {}
+    assert!(eventually(|| !mute.is_running() || !mute.try_send("add 1")));
     let status = mute.status();
     assert!(status.success(), "{status}: {}", mute.errors());
     assert_eq!(mute.errors(), "");
