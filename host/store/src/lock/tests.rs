@@ -8,7 +8,7 @@ use std::time::Duration;
 use coracle_machines::Refusal;
 use coracle_machines::store::Capacity;
 
-use super::{Ask, Contender, LONGEST_HOLD, Next, Stand, Trouble, Why};
+use super::{Ask, Contender, LONGEST_HOLD, MAX_HOLD, MIN_HOLD, Next, Stand, Trouble, Why};
 use crate::STANDARD_CAPACITY;
 use cluster::{Cluster, Fate, carry};
 
@@ -168,6 +168,18 @@ fn a_cluster_that_was_formed_anew_grants_nothing_while_a_holder_may_count_on_it(
             }
             assert!(cluster.now - formed < span * 2, "{asked} {:?}", cluster.now - formed);
         }
+    }
+}
+
+#[test]
+fn a_short_span_waits_for_the_longer_span_of_an_earlier_epoch() {
+    for keeps_keys in [false, true] {
+        let mut cluster = Cluster::new(STANDARD_CAPACITY);
+        let mut old = [Contender::new("a lock", "", 1, MAX_HOLD).unwrap()];
+        until(&mut cluster, &mut old, holds);
+        cluster.form_anew(keeps_keys);
+        until(&mut cluster, &mut [Contender::new("a lock", "", 2, MIN_HOLD).unwrap()], holds);
+        assert_eq!(old[0].stand(cluster.now), Stand::Lost(Why::Silence));
     }
 }
 

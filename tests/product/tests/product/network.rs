@@ -1,5 +1,7 @@
 //! Lossy networks, cut links, and members that pause, die and restart while clients are at work.
 
+use std::sync::mpsc::channel;
+
 use coracle::Key;
 use coracle_product::{FAIR, Load, Sim, Spec};
 use coracle_server::{Failure, Keyring};
@@ -7,7 +9,7 @@ use coracle_sim::network::{Partition, Weather};
 use coracle_sim::queue::Micros;
 use coracle_store::{Change, Client, StoreError};
 
-use crate::{FOREVER, SECOND, all, get, others, set, status, until_leader, until_voters};
+use crate::{FOREVER, SECOND, all, get, others, set, status, trio, until_leader, until_voters};
 
 /// Forms a cluster without disks in this weather, and starts its clients.
 fn loaded(sim: &Sim, count: u32, weather: Weather) -> Load {
@@ -208,4 +210,21 @@ fn a_sealed_watch_starts_at_once_even_if_its_query_overtakes_the_handshake() {
             assert!(watch.next_within(SECOND / 2).unwrap().is_some(), "round {round}");
         }
     });
+}
+
+#[test]
+fn a_read_through_a_handle_fails_on_a_member_that_is_cut_off() {
+    for id in 1..=3 {
+        Sim::test(move |sim| {
+            trio(sim);
+            sim.cut(id);
+            let (sender, results) = channel();
+            // It outlasts the election timeout, at which the node fails its pending reads.
+            let read = sim.handle(id).unwrap().begin_read_node_within(5 * SECOND, |_| ());
+            read.then(move |result| sender.send(result).unwrap());
+            sim.serve_handles(id);
+            sim.sleep(6 * SECOND);
+            assert!(matches!(results.try_recv(), Ok(Err(Failure::Refused(_)))));
+        });
+    }
 }
