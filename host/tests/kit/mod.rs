@@ -4,6 +4,7 @@
 mod clients;
 mod cluster;
 mod files;
+mod notify;
 mod process;
 
 pub use clients::*;
@@ -12,4 +13,5 @@ pub use coracle_server::address::loopback;
 pub use coracle_udp::ports::*;
 pub use coracle_udp::waiting::*;
 pub use files::*;
+pub use notify::*;
 pub use process::*;

@@ -1,9 +1,7 @@
 //! Addresses that a node finds out, and names that are unknown for now.
 
-use std::os::unix::net::UnixDatagram;
-
 use crate::kit::{
-    Cluster, Folder, PATIENCE, Process, Scratch, eventually, free_ports, run, run_in,
+    Cluster, Folder, NotifySocket, Process, Scratch, eventually, free_ports, run, run_in,
 };
 
 /// No name has a part of more than 63 letters, so nobody is asked for it.
@@ -40,18 +38,14 @@ fn one_unknown_name_stops_no_client_and_no_joining_node() {
 #[test]
 fn a_service_manager_does_not_wait_for_the_address_of_a_node() {
     let folder = Folder::new("node-notify");
-    let socket = folder.join("notify");
-    let manager = UnixDatagram::bind(&socket).unwrap();
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    let manager = NotifySocket::bind(&folder);
     let [port] = free_ports();
     for (listen, status) in
         [(nowhere(), &nowhere()[..9]), (format!("127.0.0.1:{port}"), "the node runs")]
     {
         let words = ["node", "--no-console", "--id", "1", "--listen", &listen];
-        let _node = Process::start_in(&words, &[("NOTIFY_SOCKET", &socket[..])]);
-        let mut told = [0; 1000];
-        let length = manager.recv(&mut told).unwrap();
-        let told = str::from_utf8(&told[..length]).unwrap();
+        let _node = Process::start_in(&words, &[("NOTIFY_SOCKET", &manager.path[..])]);
+        let told = manager.receive();
         assert!(told.starts_with("READY=1\nSTATUS=") && told.contains(status), "{told}");
     }
 }

@@ -8,7 +8,6 @@ mod twice;
 
 use std::fs;
 use std::io::{Read, Write};
-use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -19,7 +18,8 @@ use serde_json::{Value, json};
 
 use crate::examples::{page, run as run_steps, steps, with_ports};
 use crate::kit::{
-    CORACLE, Cluster, Ended, Folder, PATIENCE, Process, Signal, free_ports, run, signal_process,
+    CORACLE, Cluster, Ended, Folder, NotifySocket, PATIENCE, Process, Signal, free_ports, run,
+    signal_process,
 };
 
 /// Three nodes, and a directory for what `hold` tells `holds`.
@@ -266,27 +266,20 @@ fn a_service_manager_does_not_wait_for_the_lock() {
     let mut first =
         locks.start_hold(&["a", "--linger", "700ms", "--", "sh", "-c", "echo up; read line"]);
     first.expect("up");
-    let socket = locks.folder.join("notify");
-    let manager = UnixDatagram::bind(&socket).unwrap();
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
-    let told = || {
-        let mut told = [0; 1000];
-        let length = manager.recv(&mut told).unwrap();
-        String::from_utf8(told[..length].to_vec()).unwrap()
-    };
+    let manager = NotifySocket::bind(&locks.folder);
     let script = "echo \"$NOTIFY_SOCKET.\"";
-    let environment = [("NOTIFY_SOCKET", &socket[..]), ("WATCHDOG_USEC", "300000")];
+    let environment = [("NOTIFY_SOCKET", &manager.path[..]), ("WATCHDOG_USEC", "300000")];
     let words = locks.words(&["a", "--", "sh", "-c", script]);
     let mut second = Process::start_in(&words, &environment);
-    assert_eq!(told(), "READY=1");
-    while !told().starts_with("STATUS=waiting behind 1: held by ") {}
-    while told() != "WATCHDOG=1" {}
+    assert_eq!(manager.receive(), "READY=1");
+    manager.skip_to("STATUS=waiting behind 1: held by ");
+    manager.skip_to("WATCHDOG=1");
     let begun = Instant::now();
     first.send("");
-    while !told().starts_with("STATUS=held, with token ") {}
+    manager.skip_to("STATUS=held, with token ");
     assert!(begun.elapsed() > Duration::from_millis(700), "it lingers: {:?}", begun.elapsed());
     second.expect(".");
-    while told() != "STOPPING=1" {}
+    manager.skip_to("STOPPING=1");
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 # These have real processes, threads and clocks.
 readonly WAITING=' (host|host/(http|server|store))$'
+# Ends a suite that hangs. The tests that were still running have been named by then.
+readonly DEADLINE=(timeout --foreground --verbose 30m)
 
 # Lists the test programs in `$work`: `quick` for `cargo test`, and `suites`, split into `waiting` and `computing`.
 build_suites() {
@@ -23,7 +25,7 @@ run_tests() {
         threads=$(nproc)
         # These wait most of the time, except that HTTP's tests of load would starve each other.
         [[ ! " $package" =~ $WAITING || $program == */http-* ]] || threads=$((3 * threads))
-        (cd "$package" && RUST_TEST_THREADS=$threads "$2" "$program" </dev/null) || {
+        (cd "$package" && RUST_TEST_THREADS=$threads "$2" "${DEADLINE[@]}" "$program" </dev/null) || {
             echo "error: the tests of $package (${program##*/}) ended with status $?"
             status=1
         }

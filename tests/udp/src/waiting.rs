@@ -1,6 +1,7 @@
 //! Waiting for events, with a deadline that only a hang reaches.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,12 @@ pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
         found.is_some()
     });
     found
+}
+
+/// Iterates over the messages that arrive within [`PATIENCE`].
+pub fn arrivals<T>(channel: &Receiver<T>) -> impl Iterator<Item = T> {
+    let start = Instant::now();
+    std::iter::from_fn(move || channel.recv_timeout(PATIENCE.checked_sub(start.elapsed())?).ok())
 }
 
 /// Sets a flag when dropped, so that worker threads stop even if the test panics.

@@ -14,7 +14,7 @@ use coracle_server::{End, Failure, Handle, Server, snapshot};
 use coracle_udp::Stopwatch;
 use coracle_udp::members::{STEADY, placed, session};
 pub use coracle_udp::ports::free_ports as ports;
-use coracle_udp::waiting::until;
+use coracle_udp::waiting::{arrivals, until};
 use serde::{Deserialize, Serialize};
 
 /// A set of numbers, and how many were added.
@@ -283,7 +283,7 @@ fn a_member_joins_is_seen_and_learns_that_it_was_removed() {
         .start()
         .unwrap();
     assert!(joined.query(&1).unwrap(), "it has what was there");
-    assert!(told.iter().any(|voters| voters == 4), "the others see that it gets its vote");
+    assert!(arrivals(&told).any(|voters| voters == 4), "the others see that it gets its vote");
     joined.command(&Command::Add(2)).unwrap();
     assert!(members[2].query(&2).unwrap());
     let mut operator = session(&ports);

@@ -16,6 +16,7 @@ use coracle_server::limits::COMMAND_BYTES;
 use coracle_server::{Handle, Server, Way};
 use coracle_store::{Client, STANDARD_CAPACITY, Store, Watches};
 use coracle_udp::members::{STEADY, leader, losing, placed, session};
+use coracle_udp::waiting::PATIENCE;
 
 pub type Loss = fn(&Message<'_>) -> bool;
 
@@ -98,7 +99,7 @@ impl Cluster {
             tell.send(steps.handle()).unwrap();
             steps.run().unwrap();
         });
-        told.recv().unwrap()
+        told.recv_timeout(PATIENCE).unwrap()
     }
 
     pub fn client(&self) -> Client {

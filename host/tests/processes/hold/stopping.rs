@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
 use super::Locks;
-use crate::kit::{CORACLE, PATIENCE, Process, Signal, run_in};
+use crate::kit::{CORACLE, NotifySocket, Process, Signal, run_in};
 
 /// With and without a namespace.
 const REACHES: [&[&str]; 2] = [&[], &["--no-namespace"]];
@@ -219,9 +218,8 @@ fn the_proc_of_a_namespace_respects_a_hardened_unit() {
 #[test]
 fn on_request_the_command_gets_the_watchdog_and_sockets_of_a_service_manager() {
     let locks = Locks::start("hold-systemd");
-    let socket = locks.folder.join("notify");
-    let manager = UnixDatagram::bind(&socket).unwrap();
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    let manager = NotifySocket::bind(&locks.folder);
+    let socket = &manager.path;
     let unit = format!(
         "LISTEN_PID=$$ WATCHDOG_PID=$$ WATCHDOG_USEC=3000 NOTIFY_SOCKET={socket} exec \"$@\" 3<&0"
     );
@@ -230,13 +228,12 @@ fn on_request_the_command_gets_the_watchdog_and_sockets_of_a_service_manager() {
     let words = locks.words(&["--pass-systemd", "a", "--", "sh", "-c", script]);
     let words = [&["-c", &unit, "sh", CORACLE].map(str::to_owned)[..], &words].concat();
     let mut hold = Process::start_program("sh", &words);
-    let told = || {
-        let mut told = [0; 1000];
-        let length = manager.recv(&mut told).unwrap();
-        String::from_utf8(told[..length].to_vec()).unwrap()
-    };
-    while !told().starts_with("STATUS=held, with token ") {}
-    assert_eq!(told(), "STOPPING=1", "hold must not answer the watchdog for the command");
+    manager.skip_to("STATUS=held, with token ");
+    assert_eq!(
+        manager.receive(),
+        "STOPPING=1",
+        "hold must not answer the watchdog for the command"
+    );
     hold.expect(&format!("{socket} 3000"));
 }
 

@@ -10,6 +10,7 @@ use coracle_server::address::{loopback, server};
 use coracle_server::{Handle, Keyring, Questions, Server, Session};
 use coracle_udp::Stopwatch;
 use coracle_udp::members::STEADY;
+use coracle_udp::waiting::{PATIENCE, arrivals};
 use serde::{Deserialize, Serialize};
 
 use super::{client, member, ports};
@@ -115,13 +116,13 @@ fn a_query_waits_at_any_member_until_there_is_something_to_tell() {
             assert_eq!(ask(&mut session, &Query::Now), before, "this one does not wait");
             ask(&mut session, &Query::Above(before + 1))
         });
-        assert_eq!(told.recv(), Ok(1));
+        assert_eq!(told.recv_timeout(PATIENCE), Ok(1));
         member.command(&Command::Add(1)).unwrap();
         assert_eq!(told.try_recv().ok(), None, "that is not enough");
         member.command(&Command::Add(1)).unwrap();
         assert_eq!(asked.join().unwrap(), before + 2);
         assert!(since.elapsed() < Duration::from_millis(1900), "it was not its time that ended it");
-        assert_eq!(told.recv(), Ok(0));
+        assert_eq!(told.recv_timeout(PATIENCE), Ok(0));
     }
 }
 
@@ -135,7 +136,7 @@ fn a_query_without_news_is_answered_in_the_end_however_often_it_is_sent() {
     assert_eq!(ask(&mut session, &Query::Above(100)), 1);
     assert!(since.elapsed() >= Duration::from_secs(2), "{:?}", since.elapsed());
     assert!(stopwatch.elapsed() < Duration::from_secs(4), "{:?}", stopwatch.elapsed());
-    assert_eq!(members[1].1.iter().take(2).collect::<Vec<_>>(), [1, 0], "it was kept once");
+    assert_eq!(arrivals(&members[1].1).take(2).collect::<Vec<_>>(), [1, 0], "it was kept once");
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn many_that_wait_for_the_same_are_all_answered_although_the_node_has_few_places
                 assert_eq!(ask(&mut session, &Query::Above(1)), 2);
             });
         }
-        assert!(told.iter().any(|count| count == clients));
+        assert!(arrivals(&told).any(|count| count == clients));
         member.command(&Command::Add(1)).unwrap();
     });
 }
@@ -166,7 +167,7 @@ fn queries_wait_at_sealed_members_too() {
     member.command(&Command::Add(1)).unwrap();
     let mut session = Session::sealed(&[server(loopback(ports[0]))], &keys).unwrap();
     let asked = thread::spawn(move || ask(&mut session, &Query::Above(1)));
-    assert_eq!(told.recv(), Ok(1));
+    assert_eq!(told.recv_timeout(PATIENCE), Ok(1));
     member.command(&Command::Add(1)).unwrap();
     assert_eq!(asked.join().unwrap(), 2);
 }
