@@ -1,5 +1,6 @@
 //! One run from its seed: a cluster forms, and goes through a few episodes under load.
 
+mod addresses;
 mod load;
 mod operator;
 mod outages;
@@ -69,7 +70,7 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Rotations, operator::rotate_keys),
     (Dimension::Restores, operator::restore),
     (Dimension::Recoveries, operator::recover),
-    (Dimension::Moves, operator::relocate),
+    (Dimension::Moves, addresses::relocate),
 ];
 
 /// Plays the run of a seed.
