@@ -46,6 +46,13 @@ pub fn is_reply(datagram: &[u8]) -> bool {
     Header::read(datagram).is_ok_and(|(_, kind, _)| kind == Kind::Reply)
 }
 
+/// Whether the header has the short form, whose tag stands for an epoch and two of its members.
+#[must_use]
+#[inline]
+pub fn is_tagged(datagram: &[u8]) -> bool {
+    matches!(datagram, [_, code, ..] if code >> header::FORM_SHIFT == header::FORM_TAGGED)
+}
+
 /// Whether the header is that of a client's request.
 #[must_use]
 pub fn is_request(datagram: &[u8]) -> bool {

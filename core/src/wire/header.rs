@@ -102,9 +102,9 @@ impl ClientRoute {
 /// The size of a client route, which follows the shortest header.
 const CLIENT_BYTES: usize = 24;
 
-const FORM_SHIFT: u32 = 6;
+pub(super) const FORM_SHIFT: u32 = 6;
 const KIND_MASK: u8 = 0x3f;
-const FORM_TAGGED: u8 = 0;
+pub(super) const FORM_TAGGED: u8 = 0;
 const FORM_FULL: u8 = 1;
 const FORM_CLIENT: u8 = 2;
 

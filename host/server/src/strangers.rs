@@ -22,8 +22,8 @@ impl Strangers {
                 "datagrams from {from} are not sealed, and are dropped: it needs the key file of this cluster"
             ),
             Refused::Forged if self.is_new(from, now) => warn!(
-                "datagrams from {from} cannot be opened, and are dropped: it may have another key, of which \
-                 the number {own} is the same by chance"
+                "datagrams from {from} cannot be opened, and are dropped: they are meant for a member that \
+                 had this address before, or sealed with a different key that also has the number {own}"
             ),
             _ => {}
         }

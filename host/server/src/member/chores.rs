@@ -84,6 +84,14 @@ impl<M: ThreadMachine> Member<M> {
             Some(Finding::Removed) => self.end = Some(End::Removed),
             Some(Finding::NotRemoved(listing)) => {
                 greeted = chores.moving.on_listing(node, &listing, network);
+                for (id, address) in &mut greeted {
+                    if listing.told.contains_key(id) {
+                        contacts.confirm(*id, *address, now);
+                    } else if let Some(told) = contacts.told(*id) {
+                        // Without a leader, the list cannot follow a member that has moved too.
+                        *address = told;
+                    }
+                }
             }
             None => {}
         }

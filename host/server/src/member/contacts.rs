@@ -11,13 +11,16 @@ mod twin;
 
 use std::net::{IpAddr, SocketAddr};
 
-use coracle::message::Message;
-use coracle::wire::{Route, decode};
-use coracle::{Address, Configuration, Member, MemberId, NodeId, RoleName, StateMachine, Ticks};
+use coracle::message::{HelloReply, Message, Standing};
+use coracle::wire::{Route, decode, is_tagged};
+use coracle::{
+    Address, Configuration, Epoch, Member, MemberId, NodeId, RoleName, StateMachine, Ticks,
+};
 use log::{debug, info, warn};
 
+use super::other_cluster::is_foreign;
 use crate::address::place;
-use crate::inquiry::Inquiries;
+use crate::inquiry::{Inquiries, Task};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
 use crate::roster::{Peer, Roster};
@@ -34,6 +37,8 @@ pub struct Contacts {
     id: NodeId,
     all: Vec<Contact>,
     names: Names,
+    /// Yields the addresses at which members answer.
+    probe: Task<Vec<(NodeId, SocketAddr)>>,
     /// The servers to join, whose ids are unknown.
     joined: Option<String>,
     /// How long a member must be silent before its other addresses are tried.
@@ -54,6 +59,8 @@ struct Contact {
     stated: Option<SocketAddr>,
     /// The last address at which a witness has found it, even before a restart.
     learned: Option<SocketAddr>,
+    /// The address at which it has answered an inquiry.
+    confirmed: Option<SocketAddr>,
     /// The destination of its datagrams. If `None`, the address in the log is used.
     address: Option<SocketAddr>,
     /// The local address at which it was heard.
@@ -69,10 +76,28 @@ struct Contact {
 
 impl Contact {
     fn new(id: NodeId, told: Option<SocketAddr>) -> Self {
-        let (name, stated, learned, own) = (None, None, None, None);
+        let (name, stated, learned, confirmed, own) = (None, None, None, None, None);
         let (heard, newcomer, twin) = (Ticks(0), None, Twin::default());
         let (address, is_lost) = (told, false);
-        Self { id, name, told, stated, learned, address, own, heard, is_lost, newcomer, twin }
+        Self {
+            id,
+            name,
+            told,
+            stated,
+            learned,
+            confirmed,
+            address,
+            own,
+            heard,
+            is_lost,
+            newcomer,
+            twin,
+        }
+    }
+
+    /// Whether the member itself was last heard at this address.
+    fn is_at(&self, address: SocketAddr) -> bool {
+        self.address == Some(address) && self.newcomer.is_none() && !self.is_lost
     }
 
     fn is_silent(&self, now: Ticks, silence: Ticks) -> bool {
@@ -92,6 +117,7 @@ impl Contacts {
             id: roster.id,
             all: roster.others.iter().map(contact).collect(),
             names: Names::new(roster.listen, inquiries.clone()),
+            probe: Task::NONE,
             joined: settings.joined(),
             silence: SILENCE.max(settings.timing.heartbeat.times(3)),
             look_at: Ticks(0),
@@ -138,6 +164,18 @@ impl Contacts {
         }
     }
 
+    /// Uses the address at which a member has answered an inquiry, unless it is heard elsewhere.
+    pub fn confirm(&mut self, id: NodeId, address: SocketAddr, now: Ticks) {
+        self.meet(id, address);
+        self.try_at(id, address, now);
+        self.all.iter_mut().filter(|it| it.id == id).for_each(|it| it.confirmed = Some(address));
+    }
+
+    /// The address that a member's name, or another node, gives for it.
+    pub fn told(&self, id: NodeId) -> Option<SocketAddr> {
+        self.all.iter().find(|contact| contact.id == id)?.told
+    }
+
     /// The known addresses of the others.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> + Clone {
         self.all.iter().filter_map(|contact| contact.address)
@@ -167,14 +205,14 @@ impl Contacts {
         now: Ticks,
     ) -> bool {
         // By id, not by address: another member may have had the address before.
-        let raft = node.raft();
-        let is_replication = raft.role() == RoleName::Leader || raft.leader() == Some(id);
+        // Only a tag proves that the sender is the member, and not another node with its id.
         let known = self.all.iter_mut().find(|known| known.id == id);
-        if let Some(known) = known.filter(|it| is_replication && it.address == Some(from.remote)) {
+        if let Some(known) = known.filter(|it| is_tagged(datagram) && it.is_at(from.remote)) {
             (known.heard, known.own) = (now, from.local);
             return false;
         }
-        self.update_address(id, from, datagram, raft.configuration(), now)
+        let raft = node.raft();
+        self.update_address(id, from, datagram, raft.hard_state().epoch, raft.configuration(), now)
     }
 
     /// Handles a datagram from a new address, or one that may be from a new incarnation. Returns
@@ -185,10 +223,14 @@ impl Contacts {
         id: NodeId,
         from: Endpoint,
         datagram: &[u8],
+        epoch: Epoch,
         members: &Configuration<MAX_NODES>,
         now: Ticks,
     ) -> bool {
         let Ok((header, message)) = decode(datagram, &FastChecksum) else { return false };
+        if is_foreign(epoch, sender_epoch(&header.route, &message)) {
+            return false;
+        }
         let is_unnamed = |member: &MemberId| members.find(*member).is_none();
         let newcomer = match header.route {
             Route::Full(introduction) => Some(introduction.from).filter(is_unnamed),
@@ -241,6 +283,9 @@ impl Contacts {
         for found in self.names.poll() {
             self.on_found(found, node.raft().configuration(), now);
         }
+        for (id, address) in self.probe.poll().into_iter().flatten() {
+            self.confirm(id, address, now);
+        }
     }
 
     fn search<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) {
@@ -257,15 +302,19 @@ impl Contacts {
                 }
             }
         }
-        // A follower hears its leader only, and needs no other member.
+        let epoch = raft.hard_state().epoch;
+        // A follower hears its leader only, so the silence of the others means nothing.
         if raft.role() == RoleName::Follower && raft.leader().is_some() {
-            return;
+            return self.start_probe(epoch, now);
         }
         for contact in self.all.iter_mut().filter(|it| it.is_silent(now, self.silence)) {
             // An IP address is never looked up.
             if let Some(name) = contact.name.as_ref().filter(|it| it.parse::<SocketAddr>().is_err())
             {
                 self.names.ask(contact.id, name, contact.told);
+            }
+            if contact.confirmed.take().is_some_and(|it| Some(it) == contact.address) {
+                continue;
             }
             // Either address may be stale, so they are tried in turn.
             let listed = contact.stated.or(contact.learned);
@@ -282,10 +331,26 @@ impl Contacts {
         let is_here =
             |id| self.all.iter().any(|it| it.id == id && !it.is_silent(now, self.silence));
         let mut others = raft.configuration().members.iter().map(|member| member.member.id);
+        // A witness has no configuration.
+        let is_lost_witness = raft.is_witness() && raft.role() != RoleName::Blank;
         if let Some(joined) = &self.joined
-            && others.any(|id| id != self.id && !is_here(id))
+            && (is_lost_witness || others.any(|id| id != self.id && !is_here(id)))
         {
-            self.names.ask_all(self.id, joined);
+            self.names.ask_all(self.id, joined, epoch);
+        }
+    }
+
+    /// Finds out which address works where the log contradicts the one in use. Otherwise a stale
+    /// option would cost this follower the next election.
+    fn start_probe(&mut self, epoch: Epoch, now: Ticks) {
+        let doubtful = self.all.iter().filter(|it| {
+            it.is_silent(now, self.silence) && ![it.stated, it.confirmed].contains(&it.address)
+        });
+        // The last answer for a member counts.
+        let both = |it: &Contact| Some([(it.id, it.stated?), (it.id, it.address?)]);
+        let candidates: Vec<_> = doubtful.filter_map(both).flatten().collect();
+        if !candidates.is_empty() && !self.probe.is_running() {
+            self.probe = self.names.probe(candidates, epoch);
         }
     }
 
@@ -322,6 +387,15 @@ impl Contacts {
     /// When the next update is due.
     pub const fn deadline(&self) -> Ticks {
         self.look_at
+    }
+}
+
+/// The epoch that a datagram with a full header gives for its sender, or zero.
+const fn sender_epoch(route: &Route, message: &Message<'_>) -> Epoch {
+    match (route, message) {
+        (_, Message::HelloReply(HelloReply { standing: Standing::In { epoch, .. }, .. })) => *epoch,
+        (Route::Full(introduction), _) => introduction.epoch,
+        (Route::Tagged(_) | Route::Client(_), _) => Epoch(0),
     }
 }
 

@@ -114,10 +114,11 @@ impl Moving {
         self.report.poll();
     }
 
-    /// Reports the new address of a witness that hears no leader. One that has joined sends nothing
-    /// unasked, so nobody would hear where it is.
+    /// Announces the new address of a member that hears no leader. Returns the members to send a
+    /// [`hello`], at their listed addresses, which may be newer than those in this member's log.
     ///
-    /// Without a leader, returns the servers to send a [`hello`]: they may need its vote to elect one.
+    /// A witness that has joined sends nothing unasked, so it reports to a leader. Without one, the
+    /// servers may need its vote to elect one.
     pub fn on_listing<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -126,10 +127,14 @@ impl Moving {
     ) -> Vec<(NodeId, SocketAddr)> {
         let mut others = listing.list.places();
         others.retain(|(id, _)| *id != self.id);
-        let named = listing.list.find(node.raft().member());
-        let Some(named) = named.filter(|it| it.is_witness() && !self.is_placed) else {
+        let Some(named) = listing.list.find(node.raft().member()) else { return Vec::new() };
+        if !named.is_witness() {
+            let has_moved = self.address.is_some_and(|own| encode(own) != named.address);
+            return if has_moved { others } else { Vec::new() };
+        }
+        if self.is_placed {
             return Vec::new();
-        };
+        }
         let own = self.toward(others.iter().map(|(_, at)| *at), network);
         let Some(own) = own.filter(|own| encode(*own) != named.address) else { return Vec::new() };
         let Some((_, leader, _)) = listing.leader() else { return others };

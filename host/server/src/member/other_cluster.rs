@@ -146,6 +146,11 @@ impl OtherCluster {
     }
 }
 
+/// Whether two nodes belong to different clusters. A blank node belongs to none.
+pub fn is_foreign(ours: Epoch, theirs: Epoch) -> bool {
+    ours != theirs && ours != Epoch(0) && theirs != Epoch(0)
+}
+
 /// Asks for this incarnation to take the place of its predecessor, with the same part.
 async fn ask_back(
     inquiries: Inquiries,

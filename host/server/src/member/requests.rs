@@ -6,6 +6,7 @@ use coracle::message::{Answer, Message, Want};
 use coracle::wire::{Header, Route, client_of, decode};
 use coracle::{ClientId, ClientRequest, RoleName};
 
+use super::other_cluster::is_foreign;
 use super::uploads::Sender;
 use super::{Member, log_dropped, waiting};
 use crate::environment::Outbox;
@@ -31,6 +32,10 @@ impl<M: ThreadMachine> Member<M> {
             return self.is_starting();
         };
         match message {
+            // Another cluster has the leader's address. A session there would take our commands.
+            Message::Reply(_) if is_foreign(self.node.raft().hard_state().epoch, route.epoch) => {
+                self.on_inquiry_reply(route.client, from.remote, datagram)
+            }
             Message::Reply(reply) => {
                 self.on_reply(route.client, reply.echo, from.remote, datagram, out)
             }
@@ -65,9 +70,11 @@ impl<M: ThreadMachine> Member<M> {
     }
 
     fn on_own_reply(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
-        if self.commands.receive(client, from, datagram) {
-            return true;
-        }
+        self.commands.receive(client, from, datagram)
+            || self.on_inquiry_reply(client, from, datagram)
+    }
+
+    fn on_inquiry_reply(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
         let is_inquiry = self.inquiries.receive(client, from, datagram);
         if is_inquiry {
             self.run_chores_now();

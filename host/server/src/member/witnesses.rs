@@ -46,7 +46,8 @@ impl Witnesses {
         let told = self.statuses.poll().into_iter().flat_map(Statuses::into_values);
         for witness in told.filter(|status| status.epoch == epoch && status.last > last) {
             node.report_witness(witness.member, witness.last);
-            if witness.last > self.reported {
+            // A leader that only this node cannot hear need not be started.
+            if witness.leader.is_none() && witness.last > self.reported {
                 self.reported = witness.last;
                 warn!(
                     "Node {id} is out of date and cannot lead: its log ends at index {}, and witness {} has \

@@ -65,16 +65,23 @@ impl Listing {
             told.retain(|id, it| [epoch, Epoch(0)].contains(&it.epoch) || !is_led && is_given(*id));
             (listing.told, listing.is_asked) = (told, true);
             let Some((_, leader, follower)) = listing.leader() else { break };
-            // A leader that is not on the list is on that of its follower.
-            let knows = if listing.names(leader) { leader } else { follower };
+            // A leader that is not on the list, or has moved, is on that of its follower.
+            let is_named = listing.names(leader);
+            let is_reached = is_named && (source == leader || listing.told.contains_key(&leader));
+            let knows = if is_reached { leader } else { follower };
             if source != knows {
                 let Some((_, at)) = places.iter().find(|(id, _)| *id == knows) else { break };
-                let expected = (knows, listing.told[&follower].epoch);
+                let expected = listing.told[&follower].epoch;
                 let listed = inquiries.list_at(*at, limit).await;
-                let Some(listed) = listed.filter(|it| (it.source, it.epoch) == expected) else {
+                // A witness passes the request on to the leader.
+                let listed = listed.filter(|it| [knows, leader].contains(&it.source));
+                let Some(listed) = listed.filter(|it| it.epoch == expected) else {
                     break;
                 };
-                (source, epoch) = expected;
+                if is_named && !is_reached && listed.list.version <= listing.list.version {
+                    break;
+                }
+                (source, epoch) = (listed.source, expected);
                 if std::mem::replace(&mut listing.list, listed.list) != listing.list {
                     continue;
                 }

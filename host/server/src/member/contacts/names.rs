@@ -3,11 +3,12 @@
 use std::io;
 use std::net::SocketAddr;
 
-use coracle::{NodeId, Ticks};
+use coracle::{Epoch, NodeId, Ticks};
 
 use crate::address::address_among;
 use crate::inquiry::{Inquiries, Task};
 use crate::member::joining::resolve_servers;
+use crate::member::other_cluster::is_foreign;
 
 /// A member's address, or why it was not found.
 pub type Found = (NodeId, io::Result<SocketAddr>);
@@ -37,8 +38,23 @@ impl Names {
     }
 
     /// Asks the servers of this list for their ids and their members. `id` is this member's.
-    pub fn ask_all(&mut self, id: NodeId, list: &str) {
-        self.start(id, identify(self.inquiries.clone(), list.to_owned(), self.listen));
+    pub fn ask_all(&mut self, id: NodeId, list: &str, epoch: Epoch) {
+        self.start(id, identify(self.inquiries.clone(), list.to_owned(), self.listen, epoch));
+    }
+
+    /// Returns those of the candidates at which that member of this epoch answers.
+    pub fn probe(
+        &self,
+        mut candidates: Vec<(NodeId, SocketAddr)>,
+        epoch: Epoch,
+    ) -> Task<Vec<(NodeId, SocketAddr)>> {
+        let inquiries = self.inquiries.clone();
+        Task::new(async move {
+            let addresses: Vec<_> = candidates.iter().map(|(_, address)| *address).collect();
+            let answers = who_answers(&inquiries, &addresses, epoch).await;
+            candidates.retain(|candidate| answers.contains(candidate));
+            candidates
+        })
     }
 
     fn start(&mut self, id: NodeId, search: impl Future<Output = Vec<Found>> + 'static) {
@@ -56,11 +72,15 @@ impl Names {
     }
 }
 
-async fn identify(inquiries: Inquiries, list: String, listen: SocketAddr) -> Vec<Found> {
+async fn identify(
+    inquiries: Inquiries,
+    list: String,
+    listen: SocketAddr,
+    epoch: Epoch,
+) -> Vec<Found> {
     // The search is repeated for as long as a member is silent.
     let Ok(servers) = resolve_servers(&inquiries, &list, listen).await else { return Vec::new() };
-    let statuses = inquiries.statuses(&servers, ANSWER_LIMIT).await;
-    let mut found: Vec<_> = statuses.iter().map(|(at, status)| (status.member.id, *at)).collect();
+    let mut found = who_answers(&inquiries, &servers, epoch).await;
     let answering: Vec<SocketAddr> = found.iter().map(|(_, address)| *address).collect();
     // A leader that has moved too knows only this member's old address, and sends it nothing.
     if let Ok(listed) = inquiries.members(&answering, ANSWER_LIMIT).await {
@@ -71,6 +91,17 @@ async fn identify(inquiries: Inquiries, list: String, listen: SocketAddr) -> Vec
         }
     }
     found.into_iter().map(|(id, address)| (id, Ok(address))).collect()
+}
+
+/// The ids of the nodes at these addresses, except for those of other clusters.
+async fn who_answers(
+    inquiries: &Inquiries,
+    addresses: &[SocketAddr],
+    epoch: Epoch,
+) -> Vec<(NodeId, SocketAddr)> {
+    let statuses = inquiries.statuses(addresses, ANSWER_LIMIT).await.into_iter();
+    let ours = statuses.filter(|(_, status)| !is_foreign(epoch, status.epoch));
+    ours.map(|(address, status)| (status.member.id, address)).collect()
 }
 
 const LOOKUP_LIMIT: Ticks = Ticks(60_000_000);
