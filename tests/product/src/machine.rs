@@ -61,9 +61,19 @@ pub enum Program {
 /// How a blank member gets into its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    Forms { peers: Vec<u32>, is_first_start: bool },
-    Joins { via: Vec<u32>, is_voter: bool },
+    Forms {
+        peers: Vec<u32>,
+        is_first_start: bool,
+    },
+    Joins {
+        via: Vec<u32>,
+        is_voter: bool,
+    },
     Waits,
+    /// It is the only member of another cluster, with this id instead of its machine's.
+    Foreign {
+        id: u32,
+    },
 }
 
 /// How a member's options name machines.

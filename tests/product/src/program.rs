@@ -212,6 +212,7 @@ fn place<M: ThreadMachine>(
             server.join(names.join(","), *is_voter)
         }
         Entry::Waits => server.wait_to_be_added(),
+        Entry::Foreign { id } => server.id(*id),
     };
     if spec.has_disk {
         server = server.data_dir(DIRECTORY);

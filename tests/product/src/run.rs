@@ -71,6 +71,8 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Restores, operator::restore),
     (Dimension::Recoveries, operator::recover),
     (Dimension::Moves, addresses::relocate),
+    (Dimension::Takeovers, addresses::swap),
+    (Dimension::Takeovers, addresses::renumber),
 ];
 
 /// Plays the run of a seed.
@@ -110,6 +112,9 @@ impl Run {
         let episodes: Vec<_> =
             EPISODES.iter().filter(|(it, _)| self.plan.has(*it)).copied().collect();
         for _ in 0..if episodes.is_empty() { 0 } else { self.between(2, 3) } {
+            if self.plan.has(Dimension::Takeovers) && self.permille(250) {
+                self.lose_address();
+            }
             let (dimension, episode) = self.pick(&episodes);
             self.sim.say(format_args!("episode: {dimension:?}"));
             let clients = self.start_clients();

@@ -242,17 +242,23 @@ impl Sim {
         let mut spec = self.spec(id);
         edit(&mut spec);
         if spec.entry != self.spec(id).entry {
-            self.machine(id).addresses.clear();
-            self.note_addresses(id);
+            self.refresh_addresses(id);
         }
         self.machine(id).spec = spec;
     }
 
     /// Makes a member join at its next start, through the current addresses of these members.
     pub(crate) fn join_through(&self, id: u32, via: Vec<u32>) {
-        let mut machine = self.machine(id);
-        machine.spec.entry = Entry::Joins { via, is_voter: machine.spec.entry.is_voter() };
-        machine.addresses.clear();
+        self.configure(id, |spec| {
+            spec.entry = Entry::Joins { via, is_voter: spec.entry.is_voter() }
+        });
+        self.refresh_addresses(id);
+    }
+
+    /// Puts the current addresses into a member's options, for its next start.
+    pub fn refresh_addresses(&self, id: u32) {
+        self.machine(id).addresses.clear();
+        self.note_addresses(id);
     }
 
     fn note_addresses(&self, id: u32) {
@@ -336,11 +342,16 @@ impl Sim {
         self.machine(id).process.as_ref().map(|process| process.members()).unwrap_or_default()
     }
 
+    pub(crate) fn is_foreign(&self, id: u32) -> bool {
+        matches!(self.machine(id).spec.entry, Entry::Foreign { .. })
+    }
+
     /// The member that leads the latest term.
     #[must_use]
     pub fn leader(&self) -> Option<u32> {
-        let all = (0..self.machines()).filter_map(|place| self.status(id_of(place)));
-        all.filter(|it| it.role == RoleName::Leader)
+        let ours = (0..self.machines()).map(id_of).filter(|id| !self.is_foreign(*id));
+        ours.filter_map(|id| self.status(id))
+            .filter(|it| it.role == RoleName::Leader)
             .max_by_key(|it| it.term)
             .map(|it| it.member.id.0)
     }

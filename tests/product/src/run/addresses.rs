@@ -2,9 +2,12 @@
 
 use std::rc::Rc;
 
-use coracle::NodeId;
+use coracle::Member;
+use coracle_server::address::encode;
+use coracle_sim::network::NODES;
 
 use super::Run;
+use crate::machine::{Entry, Naming, Spec};
 
 /// A member keeps its directory and gets another address.
 pub(super) fn relocate(run: &Rc<Run>) {
@@ -17,10 +20,95 @@ pub(super) fn relocate(run: &Rc<Run>) {
     run.sim.relocate(id);
     run.sim.start(id);
     run.set_healthy(true);
-    let own = coracle_server::address::encode(run.sim.address(id));
-    run.persist_for(3 * run.plan.bound(), "listing a new address", || {
-        let listed = run.sim.members_at(run.sim.leader().ok_or("nobody leads")?);
-        let is_there = listed.iter().any(|it| it.member.id == NodeId(id) && it.address == own);
-        if is_there || listed.len() == 1 { Ok(()) } else { Err("the old one is listed") }
-    });
+    run.await_addresses();
+}
+
+/// Two members swap their addresses, while a third one stays. Their peers' options go stale.
+pub(super) fn swap(run: &Rc<Run>) {
+    let mut members = run.shuffled(run.members());
+    let stays = members.iter().position(|id| run.voters().contains(id) && !run.is_witness(*id));
+    let stays = members.remove(stays.expect("a server votes"));
+    let ([one, other, ..], true) = (&members[..], run.plan.spec.has_disk) else { return };
+    run.set_healthy(false);
+    [one, other].iter().for_each(|id| run.sim.stop(**id));
+    run.sim.swap_addresses(*one, *other);
+    if run.plan.spec.naming == Naming::Addresses {
+        // A node refuses to listen on what its options give as a peer's address.
+        [one, other].iter().for_each(|id| run.sim.refresh_addresses(**id));
+    }
+    for witness in [one, other].into_iter().filter(|id| run.is_witness(**id)) {
+        // It has no member list, and may never have heard the server that stays.
+        run.sim.join_through(*witness, vec![stays]);
+    }
+    run.start_staggered(vec![*one, *other]);
+}
+
+/// All machines lose power, and get new addresses or each other's. The operator updates their options.
+pub(super) fn renumber(run: &Rc<Run>) {
+    if !run.plan.spec.has_disk {
+        return;
+    }
+    run.set_healthy(false);
+    let members = run.members();
+    members.iter().for_each(|id| run.sim.crash(*id));
+    let fresh = run.pick(&[0, 500, 1000]);
+    for id in &members {
+        if run.permille(fresh) {
+            run.sim.relocate(*id);
+        } else {
+            run.sim.swap_addresses(*id, run.pick(&members));
+        }
+    }
+    for id in &members {
+        let others: Vec<u32> = members.iter().copied().filter(|other| other != id).collect();
+        match run.sim.spec(*id).entry {
+            Entry::Joins { .. } if !others.is_empty() => run.sim.join_through(*id, others),
+            _ => run.sim.refresh_addresses(*id),
+        }
+    }
+    run.start_staggered(members);
+}
+
+impl Run {
+    /// A member moves, and the leader of another cluster takes its address for the rest of the run.
+    ///
+    /// No client may be running: one that was given this address would rightly use that cluster.
+    pub(super) fn lose_address(self: &Rc<Self>) {
+        if !self.plan.spec.has_disk || self.sim.machines() == NODES {
+            return;
+        }
+        let id = self.pick(&self.members());
+        let keys = self.sim.spec(id).keys.map(|ring| ring.keys()).unwrap_or_default();
+        let entry = Entry::Foreign { id: self.pick(&[id, self.pick(&self.members()), 9]) };
+        let foreign = self.sim.install(Spec { entry, ..self.spec(&keys) });
+        self.sim.start(foreign);
+        let has_formed = || self.sim.status(foreign).is_some_and(|it| it.commit.0 > 0);
+        self.sim.until("the other cluster has formed", has_formed);
+        self.set_healthy(false);
+        [foreign, id].iter().for_each(|id| self.sim.stop(*id));
+        self.sim.reassign_address(id, foreign);
+        let clients = self.start_clients();
+        self.start_staggered(vec![foreign, id]);
+        self.settle();
+        clients.into_iter().for_each(|task| self.sim.kill_task(task));
+    }
+
+    /// Starts moved machines in any order, and waits until the cluster knows where its members are.
+    fn start_staggered(&self, ids: Vec<u32>) {
+        for id in self.shuffled(ids) {
+            self.sim.sleep(self.up_to(self.plan.bound()) * self.pick(&[0, 1]));
+            self.sim.start(id);
+        }
+        self.set_healthy(true);
+        self.await_addresses();
+    }
+
+    fn await_addresses(&self) {
+        self.persist_for(3 * self.plan.bound(), "listing a new address", || {
+            let listed = self.sim.members_at(self.sim.leader().ok_or("nobody leads")?);
+            let is_current = |it: &Member| it.address == encode(self.sim.address(it.member.id.0));
+            let is_done = listed.iter().all(is_current) || listed.len() == 1;
+            is_done.then_some(()).ok_or("the old one is listed")
+        });
+    }
 }

@@ -94,6 +94,9 @@ impl Run {
             Victim::Node(place) => id_of(place),
             Victim::Leader(place) => self.sim.leader().unwrap_or(id_of(place)),
         };
+        if self.sim.is_foreign(id) {
+            return;
+        }
         let may_crash = severity == Severity::Full || self.plan.spec.has_disk;
         match trouble {
             Trouble::Crash { down, .. } if may_crash => self.sim.reboot(id, duration(down)),

@@ -119,6 +119,14 @@ impl Sim {
         self.move_to(to, ip);
     }
 
+    /// Swaps the addresses of two stopped members.
+    pub fn swap_addresses(&self, one: u32, other: u32) {
+        let ips = [one, other].map(|id| self.machine(id).ip);
+        self.move_to(one, Ipv4Addr::UNSPECIFIED.into());
+        self.move_to(other, ips[0]);
+        self.move_to(one, ips[1]);
+    }
+
     fn move_to(&self, id: u32, ip: IpAddr) {
         let (mut machine, mut net) = (self.machine(id), self.0.net.lock());
         let Some(host) = net.hosts.remove(&machine.ip) else { return };

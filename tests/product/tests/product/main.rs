@@ -1,5 +1,6 @@
 //! Scenarios in virtual time, and a slice of the seeds. A failing scenario prints its trace.
 
+mod addresses;
 mod bulk;
 mod divergence;
 mod first_start;

@@ -4,7 +4,9 @@ use coracle::{Change, NodeId, Part, RoleName};
 use coracle_product::{Entry, Exit, Sim, Spec};
 use coracle_store::Client;
 
-use crate::{SECOND, get, hand_to, join, role, set, trio, until_logged, until_voters};
+use crate::{
+    SECOND, get, hand_to, join, role, set, slow_elections, status, trio, until_logged, until_voters,
+};
 
 /// Returns a client that was given node 3, now removed, and has followed the list to leader 1.
 /// Then leader 5 of another cluster, with learner 6, takes that address. Nodes 2 and 4 remain.
@@ -110,5 +112,42 @@ fn a_removed_node_ends_although_a_stray_node_answers_first() {
         sim.sleep(120 * SECOND);
         sim.start(4);
         sim.until("node 4 ends", || sim.exit(4) == Some(Exit::Removed));
+    });
+}
+
+/// Moves a member, and starts the leader of another cluster with its id at its old address.
+fn displace(sim: &Sim, id: u32) -> u32 {
+    let foreign = sim.install(Spec { entry: Entry::Foreign { id }, ..Spec::default() });
+    sim.start(foreign);
+    sim.sleep(5 * SECOND);
+    [id, foreign].into_iter().for_each(|id| sim.kill(id));
+    sim.reassign_address(id, foreign);
+    sim.start(foreign);
+    sim.until("it leads", || role(sim, foreign) == RoleName::Leader);
+    foreign
+}
+
+#[test]
+fn a_moved_member_is_found_although_its_id_answers_at_the_old_address() {
+    Sim::test(|sim| {
+        trio(sim);
+        hand_to(sim, 1);
+        displace(sim, 3);
+        sim.start(3);
+        sim.until("node 3 follows", || status(sim, 3).leader.is_some());
+        assert!(!sim.log(1).contains("speaks from two addresses"));
+    });
+}
+
+#[test]
+fn a_forwarded_write_is_not_applied_by_the_cluster_at_the_leaders_address() {
+    Sim::test(|sim| {
+        sim.cluster(3, &slow_elections());
+        hand_to(sim, 1);
+        let foreign = displace(sim, 1);
+        let mut client = sim.client(&[2]);
+        client.session().limit(30 * SECOND);
+        client.change(&coracle_store::Change::new().set("key", "ours")).unwrap();
+        assert_eq!([foreign, 2].map(|id| get(sim, id, "key")), [None, Some("ours".to_owned())]);
     });
 }

@@ -12,19 +12,25 @@ fn the_first_seeds_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_every_promise() {
+    let choice = Choice { with: vec![], without: vec![Dimension::Takeovers] };
     for seed in [700, 2102, 2917, 3133, 3168, 3973, 4253, 4393, 4952, 5209, 5985, 6386, 6488] {
-        let verdict = run(seed, &Choice::default(), Trace::Off).verdict;
-        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace");
+        let verdict = run(seed, &choice, Trace::Off).verdict;
+        assert_eq!(
+            verdict,
+            Ok(()),
+            "replay: cargo product --seed {seed} --trace --without takeovers"
+        );
     }
 }
 
 #[test]
 fn seeds_that_have_found_faults_with_bad_disks_keep_every_promise() {
-    use Dimension::{Bulk, FullDisks, HungDisks, SlowDisks};
-    let choice = Choice { with: vec![FullDisks, HungDisks, SlowDisks, Bulk], without: vec![] };
+    use Dimension::{Bulk, FullDisks, HungDisks, SlowDisks, Takeovers};
+    let choice =
+        Choice { with: vec![FullDisks, HungDisks, SlowDisks, Bulk], without: vec![Takeovers] };
     for seed in [203, 461, 792, 1072, 1086, 1114, 1181, 1248, 1307] {
         let verdict = run(seed, &choice, Trace::Off).verdict;
-        let with = "--with full-disks,hung-disks,slow-disks,bulk";
+        let with = "--with full-disks,hung-disks,slow-disks,bulk --without takeovers";
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {with}");
     }
 }
