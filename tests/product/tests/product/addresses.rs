@@ -55,7 +55,8 @@ fn a_follower_with_stale_options_wins_a_transfer() {
         }
         set(sim, "key", "value");
         sim.start(4);
-        sim.sleep(10 * SECOND);
+        // A candidate tries other addresses every two seconds, which must not rescue this election.
+        sim.sleep(9 * SECOND);
         let term = status(sim, 1).term.0;
         hand_to(sim, 4);
         assert_eq!(status(sim, 4).term.0, term + 1);
