@@ -6,22 +6,30 @@ use std::net::SocketAddr;
 use coracle::{Refused, Ticks};
 use log::warn;
 
-/// The addresses that were logged recently.
+/// The addresses that were logged recently, each with its mistake.
 #[derive(Default)]
-pub struct Strangers(Vec<(SocketAddr, Ticks)>);
+pub struct Strangers(Vec<(SocketAddr, Mistake, Ticks)>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mistake {
+    OtherKey,
+    Plain,
+    Forged,
+    Sealed,
+}
 
 impl Strangers {
     /// Handles a refused datagram, given the name of this node's key.
     pub fn on_refused(&mut self, from: SocketAddr, refused: Refused, own: u8, now: Ticks) {
         match refused {
-            Refused::OtherKey(name) if self.is_new(from, now) => warn!(
+            Refused::OtherKey(name) if self.is_new(from, Mistake::OtherKey, now) => warn!(
                 "datagrams from {from} are sealed with key {name}, and this node has key {own}: they are \
                  dropped"
             ),
-            Refused::Plain if self.is_new(from, now) => warn!(
+            Refused::Plain if self.is_new(from, Mistake::Plain, now) => warn!(
                 "datagrams from {from} are not sealed, and are dropped: it needs the key file of this cluster"
             ),
-            Refused::Forged if self.is_new(from, now) => warn!(
+            Refused::Forged if self.is_new(from, Mistake::Forged, now) => warn!(
                 "datagrams from {from} cannot be opened, and are dropped: they are meant for a member that \
                  had this address before, or sealed with a different key that also has the number {own}"
             ),
@@ -31,23 +39,21 @@ impl Strangers {
 
     /// Handles a sealed datagram at a node without a key.
     pub fn on_sealed(&mut self, from: SocketAddr, now: Ticks) {
-        if self.is_new(from, now) {
+        if self.is_new(from, Mistake::Sealed, now) {
             warn!("datagrams from {from} are sealed, and this node has no key: they are dropped");
         }
     }
 
-    /// Whether this address was not logged within the last minute. A flood of addresses is not
-    /// logged.
-    fn is_new(&mut self, from: SocketAddr, now: Ticks) -> bool {
-        if self.0.iter().any(|(known, at)| *known == from && now.since(*at) < PAUSE) {
-            return false;
+    /// Whether this mistake was not logged for this address within the last minute. A flood of
+    /// addresses is not logged.
+    fn is_new(&mut self, from: SocketAddr, mistake: Mistake, now: Ticks) -> bool {
+        self.0.retain(|(_, _, at)| now.since(*at) < PAUSE);
+        let is_known = self.0.iter().any(|(known, made, _)| (*known, *made) == (from, mistake));
+        let is_new = !is_known && self.0.len() < MOST;
+        if is_new {
+            self.0.push((from, mistake, now));
         }
-        self.0.retain(|(_, at)| now.since(*at) < PAUSE);
-        let has_room = self.0.len() < MOST;
-        if has_room {
-            self.0.push((from, now));
-        }
-        has_room
+        is_new
     }
 }
 

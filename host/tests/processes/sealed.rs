@@ -65,6 +65,11 @@ fn who_has_a_key_may_do_what_it_allows_and_nobody_else_anything() {
     ] {
         let ended = run(arguments);
         assert_eq!(ended.code == Some(0), is_done, "{arguments:?}: {ended:?}");
+        // It must fail for lack of the right key, and not on reading its file.
+        assert!(
+            is_done || ended.errors.contains("key") && !ended.errors.contains(&other),
+            "{arguments:?}: {ended:?}"
+        );
     }
     all[0].expect_error("are not sealed, and are dropped");
     all[0].expect_error("are sealed with key");

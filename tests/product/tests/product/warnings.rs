@@ -1,10 +1,12 @@
 //! What a node logs when it cannot serve: whom it misses, and the remedy for just that case.
 
-use coracle::{Address, Condition, NodeId};
+use coracle::{Address, Condition, Key, NodeId};
 use coracle_product::{Entry, Sim, Spec};
-use coracle_server::Cause;
+use coracle_server::{Cause, Keyring};
 
-use crate::{FOREVER, others, set, slow_elections, status, trio, until_leader, until_logged};
+use crate::{
+    FOREVER, SECOND, others, set, slow_elections, status, trio, until_leader, until_logged,
+};
 
 #[test]
 fn a_node_without_a_majority_names_the_silent_ones_and_logs_the_end() {
@@ -59,5 +61,19 @@ fn a_node_that_is_only_in_the_options_of_the_others_is_told_how_to_join() {
             sim.start(id);
         }
         until_logged(sim, 3, "it is not a member (see `coracle member list`), and has to join");
+    });
+}
+
+#[test]
+fn a_wrong_key_is_logged_at_once_after_a_missing_one() {
+    Sim::test(|sim| {
+        let keys = |byte| Some(Keyring::new(&[Key::Member([byte; 32])]));
+        sim.cluster(2, &Spec { keys: keys(1), ..Spec::default() });
+        for (keys, warning) in [(None, "are not sealed"), (keys(2), "are sealed with key")] {
+            sim.configure(2, |spec| spec.keys = keys);
+            sim.start(2);
+            sim.sleep(5 * SECOND);
+            assert_eq!(sim.log(1).matches(warning).count(), 1, "{warning}");
+        }
     });
 }
