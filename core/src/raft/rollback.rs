@@ -90,7 +90,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             if hint < acknowledged {
                 progress.suspicion = Suspicion { index: acknowledged, number: link.number };
             }
-        } else if echo > progress.suspicion.number {
+        } else if echo > progress.suspicion.number && hint < acknowledged {
+            // Only this raises the alarm: a pre-vote has no echo, and may be of any age.
+            self.rolled_back.note(self.id_of(peer), self.now, &self.options.timing);
             self.check_log_end(peer, hint);
         }
     }
@@ -100,7 +102,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     #[cold]
     pub(super) fn check_log_end(&mut self, peer: usize, last: Index) {
         if matches!(self.role, Role::Leader(_)) && last < self.acknowledged_by(peer) {
-            self.rolled_back.note(self.id_of(peer), self.now, &self.options.timing);
             self.owe(peer, Owed::Reminder);
         }
     }

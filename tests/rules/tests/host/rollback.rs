@@ -56,6 +56,17 @@ fn a_leader_reports_a_follower_that_keeps_lacking_what_it_has_acknowledged() {
     assert_eq!(leader.raft.rolled_back(), None);
 }
 
+#[test]
+fn delayed_pre_votes_raise_no_alarm() {
+    let mut leader = Bench::leader(&[1, 1]);
+    for _ in 0..6 {
+        let sent = leader.beats();
+        leader.accepts(&sent, THREE);
+        leader.hears(ONE, pre_vote(3, at(1, 2)));
+        assert_eq!(leader.raft.rolled_back(), None);
+    }
+}
+
 /// The index in a challenge of this node.
 fn challenge(bench: &mut Bench, id: coracle::NodeId) -> Option<u8> {
     let mut buffer = [0; DATAGRAM];
