@@ -103,8 +103,8 @@ impl OtherCluster {
         self.ask_at = Ticks(0);
     }
 
-    /// Asks a leader that expects this blank node to take it back. A leader that the node was started with does
-    /// so by itself.
+    /// Asks a leader that expects this blank node to take it back. A leader that was started with the same
+    /// list of nodes does so by itself.
     pub fn rejoin<M: StateMachine>(
         &mut self,
         node: &HostNode<M>,
@@ -132,7 +132,8 @@ impl OtherCluster {
         let member = raft.member();
         let Some((leader, address)) = self.leader.take() else { return };
         let is_peer = roster.others.iter().any(|peer| peer.id == leader);
-        if is_peer || !raft.is_expected() || now < self.ask_at || self.outcome.is_running() {
+        let has_same_list = is_peer && raft.counters().other_ids == 0;
+        if has_same_list || !raft.is_expected() || now < self.ask_at || self.outcome.is_running() {
             return;
         }
         self.ask_at = now.plus(RETRY_INTERVAL);

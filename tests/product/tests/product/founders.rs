@@ -1,7 +1,7 @@
 //! Members that lose their directories, or get earlier copies, in a cluster that has grown.
 
 use coracle::{Condition, RoleName};
-use coracle_product::{Sim, Spec};
+use coracle_product::{Entry, Sim, Spec};
 use coracle_server::address::encode;
 use coracle_store::Change;
 
@@ -120,5 +120,19 @@ fn a_founder_without_its_directory_finds_a_leader_that_has_moved() {
         sim.start(2);
         until_voters(sim, &[1, 2, 3]);
         assert_eq!(get(sim, 2, "key").unwrap(), "first");
+    });
+}
+
+#[test]
+fn a_wiped_founder_returns_under_a_founder_whose_options_have_changed() {
+    Sim::test(|sim| {
+        grow(sim, 3, 3);
+        sim.configure(1, |spec| spec.entry = Entry::Joins { via: vec![2, 3], is_voter: true });
+        sim.start(1);
+        hand_to(sim, 1);
+        sim.kill(2);
+        sim.wipe(2);
+        sim.start(2);
+        until_voters(sim, &[1, 2, 3]);
     });
 }
