@@ -40,7 +40,7 @@ impl Copies {
             );
             ("too_few_copies", text)
         } else if copies <= 1 {
-            let text = "new commands have one copy, on this node: another server is gone, and a witness holds none";
+            let text = "new commands have one copy, on this node: no other server is available, and a witness holds none";
             ("one_copy", text.to_owned())
         } else {
             return None;
