@@ -1,6 +1,6 @@
 //! The [`Environment`] of a simulated member: its disk, its addresses and a name service.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub(crate) struct Host {
     pub disk: Rc<RefCell<Disk>>,
     pub place: usize,
     pub life: u64,
-    pub ip: IpAddr,
+    pub ip: Rc<Cell<IpAddr>>,
     pub naming: Naming,
     pub log_bytes: usize,
 }
@@ -62,13 +62,13 @@ impl Network for Host {
     }
 
     fn has_address(&self, ip: IpAddr) -> bool {
-        ip == self.ip || ip.is_loopback() || ip.is_unspecified()
+        ip == self.ip.get() || ip.is_loopback() || ip.is_unspecified()
     }
 
     fn route(&self, bound: IpAddr, to: SocketAddr) -> Option<IpAddr> {
         match (bound.is_unspecified(), to.ip().is_loopback()) {
             (true, true) => Some(Ipv4Addr::LOCALHOST.into()),
-            (true, false) => Some(self.ip),
+            (true, false) => Some(self.ip.get()),
             (false, is_local) => (is_local || !bound.is_loopback()).then_some(bound),
         }
     }

@@ -1,6 +1,6 @@
 //! A machine that runs one member: its options, its process, its clock and the timing of its disk.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -110,7 +110,7 @@ pub(crate) enum Chore {
 
 pub(crate) struct Machine {
     pub spec: Spec,
-    pub ip: IpAddr,
+    pub ip: Rc<Cell<IpAddr>>,
     pub disk: Rc<RefCell<Disk>>,
     pub clock: Clock,
     pub process: Option<Box<dyn Process>>,
@@ -197,7 +197,7 @@ impl Machine {
         let mut locked = net.lock();
         Self {
             spec,
-            ip,
+            ip: Rc::new(Cell::new(ip)),
             disk: Rc::default(),
             clock: Clock::any(locked.now().0, &mut locked.chance),
             process: None,
@@ -216,13 +216,13 @@ impl Machine {
     }
 
     pub fn host(&self) -> Host {
-        let Self { place, life, ip, .. } = *self;
+        let Self { place, life, .. } = *self;
         Host {
             net: self.net.clone(),
             disk: Rc::clone(&self.disk),
             place,
             life,
-            ip,
+            ip: Rc::clone(&self.ip),
             naming: self.spec.naming,
             log_bytes: self.spec.log.0,
         }

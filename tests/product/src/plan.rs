@@ -74,6 +74,8 @@ pub enum Dimension {
     Bulk,
     /// A member's address goes to another member, or to a node of another cluster.
     Takeovers,
+    /// Members are demoted and promoted, and waiting nodes are added.
+    Roles,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -105,7 +107,7 @@ impl Dimension {
             Self::Bulk | Self::LateLevel | Self::EarlyFailure | Self::OwnNames => 300,
             Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
-            Self::Takeovers => 250,
+            Self::Takeovers | Self::Roles => 250,
             Self::LargeStores => 50,
         }
     }
@@ -117,9 +119,10 @@ impl Plan {
         let mut dimensions = Dimension::value_variants().to_vec();
         // Each one is drawn, so that leaving one out changes no other.
         dimensions.retain(|it| {
-            // A stream of its own keeps the runs of the seeds that tests name.
+            // Streams of their own keep the runs of the seeds that tests name.
             let is_drawn = match it {
                 Dimension::Takeovers => Chance::new(seed, 9).permille(it.share()),
+                Dimension::Roles => Chance::new(seed, 10).permille(it.share()),
                 _ => chance.permille(it.share()),
             };
             (is_drawn || choice.with.contains(it)) && !choice.without.contains(it)

@@ -196,7 +196,7 @@ fn place<M: ThreadMachine>(
 ) -> io::Result<Box<dyn Process>> {
     let id = id_of(host.place);
     let listen = match spec.naming {
-        Naming::Addresses => SocketAddr::new(host.ip, PORT).to_string(),
+        Naming::Addresses => SocketAddr::new(host.ip.get(), PORT).to_string(),
         Naming::Wildcard => format!("0.0.0.0:{PORT}"),
         Naming::Names | Naming::Debian => name(id),
     };
@@ -235,7 +235,7 @@ pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
     let mut random = ChaCha8Rng::from_seed(host.net.lock().seed());
     let (storage, stored) =
         host.open_disk(Path::new(DIRECTORY), Identity::new(CLUSTER, id), &mut random)?;
-    let address = encode(SocketAddr::new(host.ip, PORT));
+    let address = encode(SocketAddr::new(host.ip.get(), PORT));
     let options =
         Options { datagram: DATAGRAM_BYTES, address, ..Options::new(CLUSTER, id, spec.timing) };
     let log = Buffers::new(

@@ -5,6 +5,7 @@ mod load;
 mod operator;
 mod outages;
 mod probe;
+mod roles;
 mod settle;
 mod storm;
 
@@ -73,6 +74,9 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Moves, addresses::relocate),
     (Dimension::Takeovers, addresses::swap),
     (Dimension::Takeovers, addresses::renumber),
+    (Dimension::Takeovers, addresses::relocate_running),
+    (Dimension::Roles, roles::episode),
+    (Dimension::Roles, roles::episode),
 ];
 
 /// Plays the run of a seed.
@@ -127,6 +131,7 @@ impl Run {
             }
         }
         self.probe(&self.members());
+        self.await_no_warnings();
         let history = self.history.borrow().clone();
         history.check().unwrap_or_else(|why| self.sim.fail(why));
         if history.epochs().len() > 1 && !self.may_lose_data.get() {
@@ -173,6 +178,19 @@ impl Run {
     /// The options of a new member. Each has its own key file.
     fn spec(&self, keys: &[Key]) -> Spec {
         Spec { keys: self.keys.as_ref().map(|_| Keyring::new(keys)), ..self.plan.spec.clone() }
+    }
+
+    /// Like [`spec`](Self::spec), with the keys that the members have now.
+    fn current_spec(&self) -> Spec {
+        let ring = self.sim.spec(self.members()[0]).keys;
+        self.spec(&ring.map(|ring| ring.keys()).unwrap_or_default())
+    }
+
+    /// Whether the other voters form a valid cluster without this one.
+    fn can_spare(&self, id: u32) -> bool {
+        let others: Vec<u32> = self.voters().into_iter().filter(|other| *other != id).collect();
+        let witnesses = others.iter().filter(|id| self.is_witness(**id)).count();
+        !others.is_empty() && 2 * witnesses <= others.len()
     }
 
     /// Starts some of the workloads. Without writers, the cluster is idle.

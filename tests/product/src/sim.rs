@@ -364,7 +364,7 @@ impl Sim {
 
     #[must_use]
     pub fn address(&self, id: u32) -> SocketAddr {
-        SocketAddr::new(self.machine(id).ip, PORT)
+        SocketAddr::new(self.machine(id).ip.get(), PORT)
     }
 
     /// A client on a new machine that knows these members, and has no key.

@@ -23,6 +23,16 @@ pub(super) fn relocate(run: &Rc<Run>) {
     run.await_addresses();
 }
 
+/// A machine gets another address while its member runs, and listens on all of them.
+pub(super) fn relocate_running(run: &Rc<Run>) {
+    if run.plan.spec.naming == Naming::Wildcard && run.plan.spec.has_disk {
+        run.sim.relocate(run.pick(&run.members()));
+        // Peers wait for its old address to fall silent, so time limits start again.
+        run.set_healthy(true);
+        run.await_addresses();
+    }
+}
+
 /// Two members swap their addresses, while a third one stays. Their peers' options go stale.
 pub(super) fn swap(run: &Rc<Run>) {
     let mut members = run.shuffled(run.members());
@@ -78,9 +88,8 @@ impl Run {
             return;
         }
         let id = self.pick(&self.members());
-        let keys = self.sim.spec(id).keys.map(|ring| ring.keys()).unwrap_or_default();
         let entry = Entry::Foreign { id: self.pick(&[id, self.pick(&self.members()), 9]) };
-        let foreign = self.sim.install(Spec { entry, ..self.spec(&keys) });
+        let foreign = self.sim.install(Spec { entry, ..self.current_spec() });
         self.sim.start(foreign);
         let has_formed = || self.sim.status(foreign).is_some_and(|it| it.commit.0 > 0);
         self.sim.until("the other cluster has formed", has_formed);

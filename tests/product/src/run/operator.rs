@@ -200,7 +200,7 @@ pub(super) fn fill_store(run: &Rc<Run>) {
 }
 
 impl Run {
-    fn operator(&self) -> Session {
+    pub(super) fn operator(&self) -> Session {
         let keys = self.keys.as_ref().map(|(_, operator)| operator);
         self.sim.session_on(self.sim.add_client_host(), &self.shuffled(self.members()), keys)
     }
@@ -226,8 +226,7 @@ impl Run {
     /// Starts a new machine that asks to join, if there is one left.
     fn launch(&self, program: Program, is_voter: bool) -> Option<u32> {
         let via = self.shuffled(self.members());
-        let keys = self.sim.spec(via[0]).keys.map(|ring| ring.keys()).unwrap_or_default();
-        let spec = Spec { program, entry: Entry::Joins { via, is_voter }, ..self.spec(&keys) };
+        let spec = Spec { program, entry: Entry::Joins { via, is_voter }, ..self.current_spec() };
         let id = (self.sim.machines() < NODES).then(|| self.sim.install(spec))?;
         self.sim.start(id);
         Some(id)
@@ -269,10 +268,8 @@ impl Run {
 
     /// Removes a member if the cluster allows that, and waits until it has ended.
     fn remove(&self, id: u32) {
-        let others: Vec<u32> = self.voters().into_iter().filter(|other| *other != id).collect();
-        let witnesses = others.iter().filter(|id| self.is_witness(**id)).count();
         let is_fixed = !self.plan.spec.has_disk && self.voters().contains(&id);
-        if is_fixed || others.is_empty() || 2 * witnesses > others.len() {
+        if is_fixed || !self.can_spare(id) {
             return;
         }
         self.expect_failover();

@@ -1,9 +1,11 @@
 //! Without faults, every member must catch up and get its part back.
 
 use coracle::{Condition, Part, Status};
+use coracle_server::Report;
 
 use super::Run;
 use crate::machine::Exit;
+use crate::plan::Dimension;
 
 impl Run {
     /// Waits until all members follow one leader and are up to date. Does what a halted node asks for.
@@ -14,6 +16,21 @@ impl Run {
             self.tend_halted();
             self.restart_stray_learners();
             self.check_settled()
+        });
+    }
+
+    /// Every warning must end with its cause.
+    pub(super) fn await_no_warnings(&self) {
+        let is_due = |kind: &str| match kind {
+            "disk_slow" => self.plan.has(Dimension::SlowDisks),
+            "old_member" => self.plan.has(Dimension::Upgrades),
+            "one_copy" => self.voters().iter().filter(|id| !self.is_witness(**id)).count() == 1,
+            _ => false,
+        };
+        self.persist_for(3 * self.plan.bound(), "clearing the warnings", || {
+            let statuses = self.members().into_iter().filter_map(|id| self.sim.status(id));
+            let mut warnings = statuses.flat_map(|it| Report::new(it, Vec::new()).warnings());
+            warnings.find(|it| !is_due(it.kind)).map_or(Ok(()), |it| Err(it.text))
         });
     }
 

@@ -53,9 +53,25 @@ impl Run {
             }
             self.sim.sleep((began + duration(phase.length)).saturating_sub(self.sim.now()));
             self.sim.kill_task(cuts);
+            self.check_alarms();
         }
         self.sim.heal();
         self.set_healthy(true);
+    }
+
+    /// These alarms tell an operator to stop or wipe a node, so a storm must not raise them.
+    fn check_alarms(&self) {
+        for id in self.members() {
+            let Some(health) = self.sim.status(id).and_then(|status| status.health) else {
+                continue;
+            };
+            let may_meet_another = self.may_lose_data.get() || self.plan.has(Dimension::Takeovers);
+            if health.rolled_back.is_some() && !self.plan.has(Dimension::Restores)
+                || health.other_cluster.is_some() && !may_meet_another
+            {
+                self.sim.fail(format!("node {id} raises a false alarm: {health:?}"));
+            }
+        }
     }
 
     /// Adds the faults that the core's simulator draws as dimensions of their own, and those of clients.

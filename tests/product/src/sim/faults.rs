@@ -106,7 +106,7 @@ impl Sim {
         self.restore(id, Fake::default());
     }
 
-    /// Gives the machine of a stopped member another address. Its name follows.
+    /// Gives a machine another address. Its name follows.
     pub fn relocate(&self, id: u32) {
         let subnet = u32::try_from(self.machine(id).life).expect("few restarts");
         self.move_to(id, Ipv4Addr::from_bits(0x0a80_0000 + (subnet << 8) + id).into());
@@ -114,23 +114,23 @@ impl Sim {
 
     /// Gives the address of a stopped member to another stopped one, as DHCP may.
     pub fn reassign_address(&self, from: u32, to: u32) {
-        let ip = self.machine(from).ip;
+        let ip = self.machine(from).ip.get();
         self.relocate(from);
         self.move_to(to, ip);
     }
 
     /// Swaps the addresses of two stopped members.
     pub fn swap_addresses(&self, one: u32, other: u32) {
-        let ips = [one, other].map(|id| self.machine(id).ip);
+        let ips = [one, other].map(|id| self.machine(id).ip.get());
         self.move_to(one, Ipv4Addr::UNSPECIFIED.into());
         self.move_to(other, ips[0]);
         self.move_to(one, ips[1]);
     }
 
     fn move_to(&self, id: u32, ip: IpAddr) {
-        let (mut machine, mut net) = (self.machine(id), self.0.net.lock());
-        let Some(host) = net.hosts.remove(&machine.ip) else { return };
-        machine.ip = ip;
+        let (machine, mut net) = (self.machine(id), self.0.net.lock());
+        let Some(host) = net.hosts.remove(&machine.ip.get()) else { return };
+        machine.ip.set(ip);
         net.hosts.insert(ip, host);
         self.say(format_args!("node {id} moves to {ip}"));
     }

@@ -12,25 +12,27 @@ fn the_first_seeds_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_every_promise() {
-    let choice = Choice { with: vec![], without: vec![Dimension::Takeovers] };
+    let choice = Choice { with: vec![], without: vec![Dimension::Takeovers, Dimension::Roles] };
     for seed in [700, 2102, 2917, 3133, 3168, 3973, 4253, 4393, 4952, 5209, 5985, 6386, 6488] {
         let verdict = run(seed, &choice, Trace::Off).verdict;
         assert_eq!(
             verdict,
             Ok(()),
-            "replay: cargo product --seed {seed} --trace --without takeovers"
+            "replay: cargo product --seed {seed} --trace --without takeovers,roles"
         );
     }
 }
 
 #[test]
 fn seeds_that_have_found_faults_with_bad_disks_keep_every_promise() {
-    use Dimension::{Bulk, FullDisks, HungDisks, SlowDisks, Takeovers};
-    let choice =
-        Choice { with: vec![FullDisks, HungDisks, SlowDisks, Bulk], without: vec![Takeovers] };
+    use Dimension::{Bulk, FullDisks, HungDisks, Roles, SlowDisks, Takeovers};
+    let choice = Choice {
+        with: vec![FullDisks, HungDisks, SlowDisks, Bulk],
+        without: vec![Takeovers, Roles],
+    };
     for seed in [203, 461, 792, 1072, 1086, 1114, 1181, 1248, 1307] {
         let verdict = run(seed, &choice, Trace::Off).verdict;
-        let with = "--with full-disks,hung-disks,slow-disks,bulk --without takeovers";
+        let with = "--with full-disks,hung-disks,slow-disks,bulk --without takeovers,roles";
         assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {with}");
     }
 }
