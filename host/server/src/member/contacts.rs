@@ -49,6 +49,7 @@ pub struct Contacts {
     stored: Option<Peers>,
 }
 
+#[derive(Default)]
 struct Contact {
     id: NodeId,
     /// The name configured at the start.
@@ -76,23 +77,7 @@ struct Contact {
 
 impl Contact {
     fn new(id: NodeId, told: Option<SocketAddr>) -> Self {
-        let (name, stated, learned, confirmed, own) = (None, None, None, None, None);
-        let (heard, newcomer, twin) = (Ticks(0), None, Twin::default());
-        let (address, is_lost) = (told, false);
-        Self {
-            id,
-            name,
-            told,
-            stated,
-            learned,
-            confirmed,
-            address,
-            own,
-            heard,
-            is_lost,
-            newcomer,
-            twin,
-        }
+        Self { id, told, address: told, ..Self::default() }
     }
 
     /// Whether the member itself was last heard at this address.
