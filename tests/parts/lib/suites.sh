@@ -5,6 +5,8 @@
 readonly WAITING=' (host|host/(http|server|store))$'
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
+# Gives each test a network namespace and a deadline.
+readonly ISOLATE=$PWD/tests/isolate
 
 # Lists the test programs in `$work`: `quick` for `cargo test`, and `suites`, split into `waiting` and `computing`.
 build_suites() {
@@ -19,13 +21,17 @@ build_suites() {
 
 # Runs programs of tests one after another, each in the folder of its package, as cargo would.
 run_tests() {
-    local program package threads status=0
+    local program package threads runner status=0
     while read -r program package; do
         printf '\n     Running %s (%s)\n' "$package" "${program##*/}"
         threads=$(nproc)
-        # These wait most of the time, except that HTTP's tests of load would starve each other.
-        [[ ! " $package" =~ $WAITING || $program == */http-* ]] || threads=$((3 * threads))
-        (cd "$package" && RUST_TEST_THREADS=$threads "$2" "${DEADLINE[@]}" "$program" </dev/null) || {
+        runner=("${DEADLINE[@]}")
+        if [[ " $package" =~ $WAITING ]]; then
+            # These wait most of the time.
+            threads=$((3 * threads))
+            runner=("$ISOLATE")
+        fi
+        (cd "$package" && RUST_TEST_THREADS=$threads "$2" "${runner[@]}" "$program" </dev/null) || {
             echo "error: the tests of $package (${program##*/}) ended with status $?"
             status=1
         }
