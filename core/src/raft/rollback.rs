@@ -93,7 +93,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         } else if echo > progress.suspicion.number && hint < acknowledged {
             // Only this raises the alarm: a pre-vote has no echo, and may be of any age.
             self.rolled_back.note(self.id_of(peer), self.now, &self.options.timing);
-            self.check_log_end(peer, hint);
+            self.owe(peer, Owed::Reminder);
         }
     }
 
