@@ -204,7 +204,7 @@ fn of_warning(warning: &Warning, leads: bool) -> Problem {
         "disk_full" => (on_leader, "free space on its disk or, if it has none, delete keys"),
         "disk_hangs" => (on_leader, "check its disk, and replace the member if that has failed"),
         "disk_slow" => (Warn, "check the load on its disk"),
-        "one_copy" => (Warn, "bring the other server back"),
+        "one_copy" => (Warn, "bring another server back, or add one"),
         "too_few_copies" => {
             (Critical, "bring another server back, or restart with a lower --copies")
         }
