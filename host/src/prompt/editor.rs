@@ -151,10 +151,11 @@ impl Hinter for LineHelper {
         if pos < line.len() || verb.is_empty() {
             return None;
         }
-        let forms = FORMS.iter().filter(|form| form.verb == verb && !form.operands.is_empty());
-        let operands: Vec<&str> = forms.map(|form| form.operands).collect();
+        let forms = FORMS.iter().filter(|form| form.verb == verb).map(|form| form.operands);
+        let (bare, operands): (Vec<&str>, Vec<&str>) = forms.partition(|it| it.is_empty());
+        let (open, close) = if bare.is_empty() { ("", "") } else { ("[", "]") };
         let space = if line.len() == verb.len() { " " } else { "" };
-        let hint = format!("{space}{}", operands.join(" or "));
+        let hint = format!("{space}{open}{}{close}", operands.join(" or "));
         (!operands.is_empty()).then_some(Operands(hint))
     }
 }
@@ -205,6 +206,7 @@ mod tests {
         let hint = |line: &str| helper.hint(line, line.len(), &Context::new(&history));
         assert_eq!(hint("kill"), Some(Operands(" ID".to_owned())));
         assert_eq!(hint("add "), Some(Operands("N or A B".to_owned())));
+        assert_eq!(hint("get"), Some(Operands(" [KEY]".to_owned())));
         assert_eq!(hint("kill 1"), None);
         assert_eq!(hint("heal"), None);
         assert!(!helper.is_empty.get());
