@@ -9,7 +9,6 @@ use coracle_sim::network::NODES;
 use coracle_store::{Refusal, StoreError};
 
 use super::Run;
-use super::storm::Severity;
 use crate::machine::{Entry, Exit, Program, Spec};
 use crate::plan::Dimension;
 use crate::workload::registers;
@@ -51,8 +50,7 @@ pub(super) fn restart_all(run: &Rc<Run>) {
 
 /// Adds, replaces or removes members, sometimes in a storm.
 pub(super) fn change_members(run: &Rc<Run>) {
-    let is_stormy = run.plan.has(Dimension::Storms) && run.permille(400);
-    let storm = is_stormy.then(|| run.spawn(|run| run.storm(Severity::Harmless)));
+    let storm = run.maybe_storm();
     let mut spare = Vec::new();
     for _ in 0..run.between(1, 3) {
         let old = run.pick(&run.members());
@@ -249,11 +247,7 @@ impl Run {
                 self.sim.start(id);
                 return Err(why);
             }
-            // It restarted before its entry was committed, and that was lost. Its log has this remedy.
-            if self.sim.exit(id) == Some(Exit::Removed) {
-                self.sim.wipe(id);
-                self.sim.start(id);
-            }
+            self.restart_if_dropped(id);
             let list = session.members().map_err(|failure| failure.to_string())?;
             let part = list.members.iter().find(|it| it.member.id == NodeId(id)).map(|it| it.part);
             if list.is_settled() && part == Some(wanted) {
@@ -264,6 +258,14 @@ impl Run {
         });
         self.members.borrow_mut().push(id);
         true
+    }
+
+    /// A new member exits if an election discards its entry. Its log names this remedy.
+    pub(super) fn restart_if_dropped(&self, id: u32) {
+        if self.sim.exit(id) == Some(Exit::Removed) {
+            self.sim.wipe(id);
+            self.sim.start(id);
+        }
     }
 
     /// Removes a member if the cluster allows that, and waits until it has ended.

@@ -7,17 +7,14 @@ use coracle_server::address::encode;
 use coracle_sim::network::NODES;
 
 use super::Run;
-use super::storm::Severity;
-use crate::machine::{Entry, Exit, Spec};
-use crate::plan::Dimension;
+use crate::machine::{Entry, Spec};
 
 /// Makes a few changes, sometimes in a storm.
 pub(super) fn episode(run: &Rc<Run>) {
     if !run.plan.spec.has_disk {
         return;
     }
-    let is_stormy = run.plan.has(Dimension::Storms) && run.permille(400);
-    let storm = is_stormy.then(|| run.spawn(|run| run.storm(Severity::Harmless)));
+    let storm = run.maybe_storm();
     for _ in 0..run.between(1, 4) {
         let id = run.pick(&run.members());
         if run.permille(250) {
@@ -41,11 +38,7 @@ impl Run {
         let id = self.sim.install(Spec { entry: Entry::Waits, ..self.current_spec() });
         self.sim.start(id);
         self.change_part(id, Part::Learner, || {
-            // Its entry was lost in an election. Its log has this remedy.
-            if self.sim.exit(id) == Some(Exit::Removed) {
-                self.sim.wipe(id);
-                self.sim.start(id);
-            }
+            self.restart_if_dropped(id);
             let listed = self.sim.members_at(self.sim.leader()?);
             let sizes = listed.iter().find(|it| !it.is_witness())?.sizes;
             let (member, address) = (self.sim.status(id)?.member, encode(self.sim.address(id)));

@@ -10,6 +10,7 @@ use coracle_sim::queue::Micros;
 use super::Run;
 use crate::net::FAIR;
 use crate::plan::Dimension;
+use crate::task::TaskId;
 
 /// How much a storm may break.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +33,12 @@ pub(super) fn episode(run: &Rc<Run>) {
 }
 
 impl Run {
+    /// Sometimes starts a harmless storm in the background.
+    pub(super) fn maybe_storm(self: &Rc<Self>) -> Option<TaskId> {
+        let is_stormy = self.plan.has(Dimension::Storms) && self.permille(400);
+        is_stormy.then(|| self.spawn(|run| run.storm(Severity::Harmless)))
+    }
+
     /// Plays some phases, and then ends all faults.
     pub(super) fn storm(self: &Rc<Self>, severity: Severity) {
         self.set_healthy(false);
