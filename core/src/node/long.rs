@@ -66,6 +66,12 @@ pub(super) struct Long {
     signals: Signals,
 }
 
+impl Long {
+    pub(super) const fn is_allowed(&self) -> bool {
+        self.limits.command_bytes > 0
+    }
+}
+
 /// The command that the leader is appending.
 #[derive(Debug)]
 struct Run {
@@ -230,8 +236,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn count_response(&mut self, response: &ResponseOf<P>) {
         if core::mem::needs_drop::<ResponseOf<P>>() {
             let uncounted = self.sessions.long.add_response(encoded_length(response).unwrap_or(0));
-            if uncounted > self.long.limits.response_bytes / 4 && self.long.limits.command_bytes > 0
-            {
+            if uncounted > self.long.limits.response_bytes / 4 && self.long.is_allowed() {
                 (self.long.wants_trim, self.long.has_work) = (true, true);
             }
         }

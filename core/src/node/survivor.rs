@@ -13,7 +13,7 @@ use crate::message::AdminAnswer;
 use crate::raft::Founding;
 use crate::snapshot::{Snapshot, Summary};
 use crate::storage::{SaveOutcome, Storage};
-use crate::types::{EntryId, Epoch};
+use crate::types::{EntryId, Epoch, Incarnation};
 
 /// The handler for an operator's request to found a cluster alone.
 pub(super) type Founder<N, P> = fn(&mut N, Epoch) -> Work<P>;
@@ -78,10 +78,22 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             };
             let _told = self.on_applied(applied);
         }
-        let founding = self.raft.plan_founding();
+        let founding = self.raft.plan_founding(self.marked_incarnation());
         let kept = if self.storage.is_durable() { Some(self.keep(&founding)?) } else { None };
         self.raft.found(&founding, kept);
         Ok(founding.last)
+    }
+
+    /// The current incarnation, marked with the commands that this node applies. Without the marks,
+    /// a later leader could not start to use those commands while this node is down.
+    fn marked_incarnation(&self) -> Incarnation {
+        let current = self.raft.member().incarnation;
+        let marked = current.with_level(self.machine.era().map_or(1, Era::known));
+        #[cfg(feature = "alloc")]
+        if current.has_long_commands() || self.long.is_allowed() {
+            return marked.with_long_commands();
+        }
+        marked
     }
 
     /// Whether the state machine can decode all commands that are not applied yet.

@@ -135,10 +135,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         Some(Apply::of(self))
     }
 
-    /// Draws the new incarnation, epoch and first index.
-    pub(crate) fn plan_founding(&mut self) -> Founding {
+    /// Draws the new incarnation, epoch and first index. The incarnation gets the marks of `like`.
+    pub(crate) fn plan_founding(&mut self, like: Incarnation) -> Founding {
         let is_stored = self.hard.incarnation.is_stored();
-        let incarnation = Incarnation(nonzero(&mut self.random)).of_kind(is_stored);
+        let incarnation =
+            Incarnation(nonzero(&mut self.random)).of_kind(is_stored).marked_like(like);
         let us = MemberId { id: self.options.id, incarnation };
         let (epoch, term) = (Epoch::founded_by(self.options.cluster, us), self.hard.term.next());
         // Keep the announced sizes: the recovery tool's log may differ from that of the node that

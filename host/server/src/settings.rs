@@ -191,7 +191,7 @@ impl Settings {
         Ok(node)
     }
 
-    fn assemble<M: StateMachine>(
+    pub(crate) fn assemble<M: StateMachine>(
         &self,
         raft: HostRaft,
         storage: HostStorage,

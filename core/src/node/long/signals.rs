@@ -66,7 +66,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(in crate::node) fn take_signal(&mut self, datagram: &[u8]) -> bool {
         let Some((peer, member, signal)) = self.raft.read_signal(datagram) else { return false };
         match signal {
-            Signal::LongQuestion if self.long.limits.command_bytes == 0 => {}
+            Signal::LongQuestion if !self.long.is_allowed() => {}
             Signal::LongQuestion => {
                 let mut to = PeerSet::EMPTY;
                 to.insert(peer);

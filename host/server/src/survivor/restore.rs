@@ -6,8 +6,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use coracle::{
-    Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, Node,
-    NodeId, Raft, Saved, Sizes, StateMachine, encode_members,
+    Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, NodeId,
+    Raft, Saved, Sizes, StateMachine, encode_members,
 };
 use coracle_disk::{Batch, Directory, Files, Identity, Medium};
 use rand_core::Rng;
@@ -16,7 +16,7 @@ use super::owner::Owner;
 use super::{found, options, refused};
 use crate::failure::Failure;
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform::{CLUSTER, HostNode, random};
+use crate::platform::{CLUSTER, random};
 use crate::seal::FastChecksum;
 use crate::settings::{Settings, memory};
 use crate::storage::HostStorage;
@@ -135,7 +135,7 @@ impl Restore {
         let (options, memory) =
             (options(identity, Address::EMPTY), memory(self.log_bytes, self.log_entries));
         let raft = Raft::recover(&options, &[], memory, random()?, FastChecksum, &saved)?;
-        let mut node: Box<HostNode<M>> = Box::new(Node::new(raft, storage, machine));
+        let mut node = Settings::default().assemble(raft, storage, machine);
         Ok(found(&mut node).map_err(Failure::why)?)
     }
 }

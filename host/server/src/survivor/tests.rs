@@ -152,6 +152,8 @@ fn a_restored_directory_holds_the_state_far_beyond_the_old_log() {
     let (node, found) = open(&folder).unwrap();
     assert_eq!((node.machine().0, found.last), (5, first));
     assert_eq!(stated_log(&found), Some(LogSize::new(1 << 16, 256)));
+    let marks = node.raft().member().incarnation.0 & 0xffff;
+    assert_eq!(marks, 0x1e81, "level 1 and long commands, as core/WIRE.md encodes them");
     drop(node);
     assert!(!folder.path().join(".restore").exists());
 
