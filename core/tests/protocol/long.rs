@@ -180,6 +180,24 @@ fn a_long_command_is_refused_while_a_member_would_not_apply_it() {
 }
 
 #[test]
+fn a_member_that_has_applied_long_commands_gets_longer_to_confirm_them() {
+    let (mut cluster, old) = ready();
+    let session = cluster.open(old, 1);
+    send(&mut cluster, old, (1, session, 1), 5000, 0);
+    have_applied(&mut cluster, &[5000]);
+    cluster.is_cut[old] = true;
+    cluster.pass(20 * HEARTBEAT);
+    let new = cluster.leader();
+    let downgraded = 3 - old - new;
+    cluster.node(downgraded).allow_long_commands(LongLimits::default());
+    for _ in 0..40 {
+        assert_eq!(cluster.node(new).long_readiness(), LongReadiness::Asking);
+        cluster.pass(HEARTBEAT);
+    }
+    assert_eq!(readiness(&mut cluster, new), LongReadiness::Blocked(cluster.member(downgraded).id));
+}
+
+#[test]
 fn the_oldest_long_responses_are_dropped_and_their_commands_still_take_effect_once() {
     let (mut cluster, leader) = ready();
     let sessions = [1, 2, 3, 4].map(|client| (client, cluster.open(leader, client), 1));

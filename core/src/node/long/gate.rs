@@ -70,20 +70,25 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         // A presumed member that cannot answer yet will soon answer or count as down.
         let (_, suspect) =
             raft.others_but(|it| is_settled(it) || is_presumed(it) && raft.is_out_of_touch(it));
+        let (_, unknown) = raft.others_but(|it| is_settled(it) || is_presumed(it));
         let (now, timeout) = (raft.now(), raft.shortest_election());
         let patience = timeout.times(PATIENCE);
         let ongoing = gate.asked.filter(|(_, last)| now.since(*last) <= patience);
         let began = ongoing.filter(|_| suspect.is_some()).map_or(now, |(began, _)| began);
-        if ongoing.is_none_or(|(_, last)| now.since(last).times(QUESTIONS) >= timeout) {
+        let interval = Ticks(timeout.0 / QUESTIONS).min(raft.heartbeat_interval());
+        if ongoing.is_none_or(|(_, last)| now.since(last) >= interval) {
             gate.asked = Some((began, now));
             self.send_signal(Signal::LongQuestion, unsure);
         }
-        let blocker = suspect.filter(|_| now.since(began) > patience);
+        let limit = if unknown.is_some() { patience } else { timeout.times(PRESUMED_PATIENCE) };
+        let blocker = unknown.or(suspect).filter(|_| now.since(began) > limit);
         Err(blocker.map_or(LongReadiness::Asking, LongReadiness::Blocked))
     }
 }
 
 /// How long members are asked, in minimum election timeouts.
 const PATIENCE: u64 = 4;
-/// The most questions per minimum election timeout.
+/// The same for a presumed member, whose answer is far more often late than missing after a downgrade.
+const PRESUMED_PATIENCE: u64 = 16;
+/// Questions per minimum election timeout, unless heartbeats are more frequent.
 const QUESTIONS: u64 = 8;

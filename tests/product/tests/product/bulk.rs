@@ -145,3 +145,21 @@ fn a_watcher_at_a_follower_hears_of_a_change_without_waiting_for_a_heartbeat() {
         }
     });
 }
+
+#[test]
+fn a_lost_question_delays_the_first_long_command_by_heartbeats_not_election_timeouts() {
+    Sim::test(|sim| {
+        let (election_min, election_max) = (Ticks(600_000_000), Ticks(900_000_000));
+        let timing = Timing { election_min, election_max, ..Spec::default().timing };
+        sim.cluster(3, &Spec { timing, has_disk: false, ..Spec::default() });
+        let mut client = sim.client(&[until_leader(sim)]);
+        client.need_versions().unwrap();
+        sim.cut(until_leader(sim) % 3 + 1);
+        let network = sim.clone();
+        sim.spawn(move || {
+            network.sleep(Duration::from_millis(100));
+            network.heal();
+        });
+        client.change(&Change::new().set("key", [0; 5000])).unwrap();
+    });
+}
