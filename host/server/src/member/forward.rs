@@ -4,7 +4,7 @@
 //! the client asks this node again at once; then this node passes its request on, and the answer
 //! back.
 
-use coracle::message::Want;
+use coracle::message::{Admin, Want};
 use coracle::{ClientId, ClientRequest, Ticks};
 
 use crate::socket::Endpoint;
@@ -57,6 +57,8 @@ impl Forwarder {
         let is_for_leader = match request.request.want {
             Want::Query { .. } => is_renewal,
             Want::Status | Want::Peers { .. } => false,
+            // The operator chose this survivor. A former leader would found a cluster with its own data.
+            Want::Admin(Admin::FoundAlone(_)) => false,
             Want::Open | Want::Command { .. } | Want::Admin(_) => true,
         };
         if !is_for_leader {
