@@ -17,6 +17,7 @@ use coracle::{
 };
 use log::{Level, debug, error, info, log, log_enabled, warn};
 
+use crate::address::from_here;
 use crate::entries::{Describe, content};
 use crate::filter::Way;
 use crate::platform::HostNode;
@@ -81,7 +82,8 @@ impl Journal {
         describe: Describe,
         settings: &Settings,
     ) -> Self {
-        let timing = settings.timing;
+        // A node that starts over keeps its counters.
+        let (timing, counters) = (settings.timing, *node.raft().counters());
         Self {
             describe,
             role: None,
@@ -96,10 +98,10 @@ impl Journal {
             full_since: None,
             full_told: false,
             unwritten_told: Ticks(0),
-            refused: 0,
+            refused: counters.snapshots_too_large,
             refusal_told: None,
-            unsaved: Unsaved::new(settings.bad_snapshot.clone()),
-            counters: Counters::default(),
+            unsaved: Unsaved::new(&counters, settings.bad_snapshot.clone()),
+            counters,
             beat_at: None,
             beat_told: None,
             commit: Index::ZERO,
@@ -351,7 +353,7 @@ fn tell_condition<M: StateMachine>(node: &HostNode<M>, roster: &Roster, conditio
                 format!(
                     "Run `coracle recover --server {}` to start a new cluster with this data, or restart \
                      the node to start an empty one",
-                    roster.listen
+                    from_here(roster.listen)
                 )
             };
             error!(

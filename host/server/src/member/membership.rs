@@ -84,6 +84,10 @@ impl Membership {
             }
             let before = self.members.iter().find(|it| it.member == member.member);
             let before = before.map(|it| it.part).or(is_promoted.then_some(Part::Recruit));
+            if is_own && is_newcomer && members.len() == 1 && !is_first {
+                told.push((own.id, "was recovered: it is the only voter of a new cluster".into()));
+                continue;
+            }
             self.is_behind |= is_own && is_newcomer;
             if let Some(what) = news(before, member.part) {
                 let place = address::place(&member.address);

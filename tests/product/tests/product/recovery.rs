@@ -1,12 +1,16 @@
 //! One survivor starts a new cluster.
 
-use coracle::Condition;
-use coracle_product::{Sim, Spec, Trace};
+use coracle::{Condition, Ticks, Timing};
+use coracle_product::{Entry, Naming, Sim, Spec, Trace};
 use coracle_server::Failure;
 use coracle_sim::network::Weather;
+use coracle_store::Change;
 
 use crate::bulk::link;
-use crate::{SECOND, get, set, status, trio, until_leader, until_settled};
+use crate::{
+    SECOND, get, hand_to, set, status, trio, until_leader, until_logged, until_settled,
+    until_voters,
+};
 
 #[test]
 fn a_long_command_in_the_log_is_recovered() {
@@ -20,6 +24,75 @@ fn a_long_command_in_the_log_is_recovered() {
         assert_eq!(until_leader(sim), 2);
         assert_eq!(get(sim, 2, "key"), Some("v".repeat(5000)));
         set(sim, "key", &"w".repeat(5000));
+    });
+}
+
+#[test]
+fn the_first_long_transaction_does_not_wait_for_a_recovered_member_that_is_down() {
+    Sim::test(|sim| {
+        trio(sim);
+        until_settled(sim);
+        (1..=3).for_each(|id| sim.crash(id));
+        sim.recover(1).unwrap();
+        sim.start(1);
+        for id in [2, 3] {
+            sim.wipe(id);
+            sim.configure(id, |spec| spec.entry = Entry::Joins { via: vec![1], is_voter: true });
+            sim.start(id);
+        }
+        until_voters(sim, &[1, 2, 3]);
+        until_settled(sim);
+        sim.crash(1);
+        let change = Change::new().if_absent("a").set("a", [0; 900]).set("b", [0; 900]);
+        sim.client(&[2, 3]).change(&change).unwrap();
+    });
+}
+
+#[test]
+fn the_log_names_a_usable_address_for_a_live_recovery_and_then_reports_it() {
+    Sim::test(|sim| {
+        sim.cluster(2, &Spec { has_disk: false, naming: Naming::Wildcard, ..Spec::default() });
+        set(sim, "key", "first");
+        until_settled(sim);
+        sim.start(2);
+        until_logged(sim, 1, "`coracle recover --server 127.0.0.1:7000`");
+        sim.client(&[1]).session().found_alone(status(sim, 1).epoch).unwrap();
+        until_logged(sim, 1, "Node 1 was recovered: it is the only voter of a new cluster");
+        assert!(!sim.log(1).contains("Node 1 has caught up"), "{}", sim.log(1));
+    });
+}
+
+#[test]
+fn a_live_recovery_is_not_forwarded_to_the_former_leader() {
+    Sim::test(|sim| {
+        let spec = Spec { has_disk: false, ..Spec::default() };
+        sim.cluster(4, &spec);
+        set(sim, "key", "first");
+        // Node 2 still follows node 1 long after that has stepped down.
+        sim.configure(2, |spec| spec.timing = Timing::quiet(Ticks(1_000_000)));
+        sim.start(2);
+        until_voters(sim, &[1, 2, 3, 4]);
+        hand_to(sim, 1);
+        until_settled(sim);
+        (3..=4).for_each(|id| sim.crash(id));
+        sim.sleep(2 * SECOND);
+        let old = status(sim, 1).epoch;
+        let result = sim.client(&[2]).session().found_alone(old);
+        assert_eq!(status(sim, 1).epoch, old, "node 1 was recovered instead: {result:?}");
+        assert_eq!(result.is_ok(), status(sim, 2).epoch != old);
+    });
+}
+
+#[test]
+fn a_node_that_starts_over_logs_only_the_elections_that_it_wins() {
+    Sim::test(|sim| {
+        sim.cluster(2, &Spec { has_disk: false, ..Spec::default() });
+        until_settled(sim);
+        sim.start(2);
+        until_logged(sim, 1, "starts over");
+        until_voters(sim, &[1, 2]);
+        let count = |text| sim.log(1).matches(text).count();
+        assert_eq!(count("won election"), count("is leader in term"));
     });
 }
 

@@ -16,8 +16,8 @@ pub struct Unsaved {
 }
 
 impl Unsaved {
-    pub const fn new(bad_snapshot: Fault) -> Self {
-        Self { refused: 0, told: None, bad_snapshot }
+    pub const fn new(counters: &Counters, bad_snapshot: Fault) -> Self {
+        Self { refused: counters.snapshots_refused, told: None, bad_snapshot }
     }
 
     /// Warns once, since the node retries constantly, and logs when there is space again.
