@@ -76,6 +76,10 @@ pub enum Dimension {
     Takeovers,
     /// Members are demoted and promoted, and waiting nodes are added.
     Roles,
+    /// The cluster is destroyed in a storm, and recovered from the best survivor.
+    Disasters,
+    /// Servers beside a witness run with `--copies 2`.
+    Copies,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -100,14 +104,14 @@ impl Dimension {
     const fn share(self) -> u64 {
         match self {
             Self::Storms | Self::MixedLosses => 900,
-            Self::Minorities | Self::Changes | Self::Expiry => 600,
+            Self::Minorities | Self::Changes | Self::Expiry | Self::Copies => 600,
             Self::FewServers | Self::Restarts | Self::FullDisks | Self::Majorities => 400,
             Self::Rotations | Self::Restores | Self::Moves | Self::SpareWitnesses => 400,
             Self::NoDisks | Self::Witnesses | Self::Names | Self::FirstStart => 300,
             Self::Bulk | Self::LateLevel | Self::EarlyFailure | Self::OwnNames => 300,
             Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
-            Self::Takeovers | Self::Roles => 250,
+            Self::Takeovers | Self::Roles | Self::Disasters => 250,
             Self::LargeStores => 50,
         }
     }
@@ -123,10 +127,15 @@ impl Plan {
             let is_drawn = match it {
                 Dimension::Takeovers => Chance::new(seed, 9).permille(it.share()),
                 Dimension::Roles => Chance::new(seed, 10).permille(it.share()),
+                Dimension::Disasters => Chance::new(seed, 11).permille(it.share()),
+                Dimension::Copies => Chance::new(seed, 12).permille(it.share()),
                 _ => chance.permille(it.share()),
             };
             (is_drawn || choice.with.contains(it)) && !choice.without.contains(it)
         });
+        if !dimensions.contains(&Dimension::Witnesses) {
+            dimensions.retain(|it| *it != Dimension::Copies);
+        }
         let has = |dimension| dimensions.contains(&dimension);
         let (servers, witnesses) = if has(Dimension::Witnesses) {
             chance.pick(&[(2, 1), (2, 1), (2, 1), (3, 2), (1, 1), (2, 2)])

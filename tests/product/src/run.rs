@@ -1,6 +1,8 @@
 //! One run from its seed: a cluster forms, and goes through a few episodes under load.
 
 mod addresses;
+mod copies;
+mod disasters;
 mod load;
 mod operator;
 mod outages;
@@ -77,6 +79,9 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Takeovers, addresses::relocate_running),
     (Dimension::Roles, roles::episode),
     (Dimension::Roles, roles::episode),
+    (Dimension::Disasters, disasters::episode),
+    (Dimension::Copies, copies::episode),
+    (Dimension::Copies, copies::episode),
 ];
 
 /// Plays the run of a seed.
@@ -218,6 +223,15 @@ impl Run {
 
     fn voters(&self) -> Vec<u32> {
         self.members().into_iter().filter(|id| self.sim.spec(*id).entry.is_voter()).collect()
+    }
+
+    /// The voters that hold data.
+    fn servers(&self) -> Vec<u32> {
+        self.voters().into_iter().filter(|id| !self.is_witness(*id)).collect()
+    }
+
+    fn has_old_member(&self) -> bool {
+        self.members().iter().any(|id| self.sim.spec(*id).program == Program::FirstLevel)
     }
 
     fn is_witness(&self, id: u32) -> bool {

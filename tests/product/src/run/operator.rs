@@ -138,6 +138,10 @@ pub(super) fn recover(run: &Rc<Run>) {
     if !run.plan.spec.has_disk {
         return;
     }
+    recover_from(run, survivor);
+}
+
+pub(super) fn recover_from(run: &Run, survivor: u32) {
     run.set_healthy(false);
     run.may_lose_data.set(true);
     let mut others = run.members.replace(vec![survivor]);
@@ -199,8 +203,12 @@ pub(super) fn fill_store(run: &Rc<Run>) {
 
 impl Run {
     pub(super) fn operator(&self) -> Session {
+        self.operator_at(&self.shuffled(self.members()))
+    }
+
+    pub(super) fn operator_at(&self, ids: &[u32]) -> Session {
         let keys = self.keys.as_ref().map(|(_, operator)| operator);
-        self.sim.session_on(self.sim.add_client_host(), &self.shuffled(self.members()), keys)
+        self.sim.session_on(self.sim.add_client_host(), ids, keys)
     }
 
     /// Empties a member's directory. It comes back by joining, since its founders may be gone.
@@ -231,7 +239,7 @@ impl Run {
     }
 
     /// Adds a member and waits until it has its part. Returns false if it cannot be added.
-    fn add(&self, program: Program, is_voter: bool) -> bool {
+    pub(super) fn add(&self, program: Program, is_voter: bool) -> bool {
         if program == Program::Witness && !self.has_room_for(1) {
             return false;
         }
@@ -292,7 +300,7 @@ impl Run {
     }
 
     /// Takes an id off the member list.
-    fn dismiss(&self, id: u32) {
+    pub(super) fn dismiss(&self, id: u32) {
         let mut session = self.operator();
         self.persist_for(3 * self.plan.bound(), "removing a member", || {
             let result = session.change_members(Change::Remove(NodeId(id)));

@@ -13,22 +13,7 @@ use crate::workload::registers;
 pub(super) fn minority(run: &Rc<Run>) {
     let voters = run.shuffled(run.voters());
     let (failed, healthy) = voters.split_at((voters.len() - 1) / 2);
-    // A server that a witness stands in for has failed already, and one more would be too many.
-    let servers = voters.iter().filter(|id| !run.is_witness(**id)).count();
-    run.sim.until("no witness stands in for a server", || {
-        let copies = run.sim.leader().and_then(|id| run.sim.status(id)?.witness?.copies);
-        copies.is_none_or(|copies| usize::from(copies) == servers)
-    });
-    for id in failed {
-        run.expect_failover();
-        match run.between(0, 4) {
-            0 => run.sim.crash(*id),
-            1 => run.sim.kill(*id),
-            2 => run.sim.cut(*id),
-            3 => run.sim.pause(*id, FOREVER),
-            _ => run.sim.hang_disk(*id, FOREVER),
-        }
-    }
+    run.take_down(failed);
     // Hung disks are noticed only after seconds, so time limits start again.
     run.set_healthy(true);
     run.probe(healthy);
@@ -93,7 +78,7 @@ pub(super) fn hung_disks(run: &Rc<Run>) {
 
 /// Some disks fill up, and then the leader may change. Reads go on.
 pub(super) fn full_disks(run: &Rc<Run>) {
-    let servers: Vec<u32> = run.voters().into_iter().filter(|id| !run.is_witness(*id)).collect();
+    let servers = run.servers();
     if !run.plan.spec.has_disk {
         return;
     }
@@ -149,8 +134,27 @@ fn fill_unless_full(run: &Run, client: &mut Client) -> Result<(), StoreError> {
 }
 
 impl Run {
+    /// Makes these members fail for good, each in its own way.
+    pub(super) fn take_down(&self, ids: &[u32]) {
+        // A server that a witness stands in for has failed already, and one more would be too many.
+        self.sim.until("no witness stands in for a server", || {
+            let copies = self.sim.leader().and_then(|id| self.sim.status(id)?.witness?.copies);
+            copies.is_none_or(|copies| usize::from(copies) == self.servers().len())
+        });
+        for id in ids {
+            self.expect_failover();
+            match self.between(0, 4) {
+                0 => self.sim.crash(*id),
+                1 => self.sim.kill(*id),
+                2 => self.sim.cut(*id),
+                3 => self.sim.pause(*id, FOREVER),
+                _ => self.sim.hang_disk(*id, FOREVER),
+            }
+        }
+    }
+
     /// Ends all faults, and starts the members that are down.
-    fn repair(&self) {
+    pub(super) fn repair(&self) {
         self.sim.heal();
         self.members()
             .into_iter()
@@ -159,7 +163,7 @@ impl Run {
         self.set_healthy(true);
     }
 
-    fn expect_cause(&self, cause: &str, error: &StoreError, words: &[&str]) {
+    pub(super) fn expect_cause(&self, cause: &str, error: &StoreError, words: &[&str]) {
         let text = error.to_string();
         self.sim.say(format_args!("{cause}: {text}"));
         if text.contains("no server answered") || !words.iter().any(|word| text.contains(word)) {
@@ -168,7 +172,7 @@ impl Run {
     }
 
     /// Whether a member's status, as a client gets it, has one of these warnings.
-    fn warns(&self, id: u32, kinds: &[&str]) -> bool {
+    pub(super) fn warns(&self, id: u32, kinds: &[&str]) -> bool {
         let report = self.client_of(&[id]).session().report();
         report.is_ok_and(|report| report.warnings().iter().any(|it| kinds.contains(&it.kind)))
     }

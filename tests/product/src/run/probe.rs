@@ -6,7 +6,7 @@ use coracle_store::lock::Stand;
 use coracle_store::{Change, Client, StoreError};
 
 use super::Run;
-use crate::machine::Program;
+use crate::plan::Dimension;
 use crate::workload::{locks, registers};
 
 impl Run {
@@ -20,9 +20,7 @@ impl Run {
         self.persist("a write", || registers::write(self, client, 0, None));
         self.persist("a read", || registers::read(self, client, 1));
         self.persist("the status", || client.session().report());
-        let has_old =
-            self.members().iter().any(|id| self.sim.spec(*id).program == Program::FirstLevel);
-        if has_old {
+        if self.has_old_member() {
             return;
         }
         if !self.uses_versions() && self.permille(300) {
@@ -33,6 +31,11 @@ impl Run {
             client.change(&Change::new().if_absent("absent").delete(key.clone()))
         });
         self.use_versions();
+        if self.plan.has(Dimension::Disasters) && !self.plan.has(Dimension::Upgrades) {
+            let keys = (0..8).map(|number| format!("{key}/{number:0200}"));
+            let change = keys.fold(Change::new(), Change::delete);
+            self.persist("a long transaction", || client.change(&change));
+        }
         self.persist("a list", || client.list("register/", |_| {}));
         self.persist("a watch", || self.watch_expiry(client, &key));
         if self.permille(400) {
@@ -51,7 +54,7 @@ impl Run {
         Ok(())
     }
 
-    fn take_lock(&self, client: &mut Client, name: &str) -> Result<(), String> {
+    pub(super) fn take_lock(&self, client: &mut Client, name: &str) -> Result<(), String> {
         let mut driver =
             locks::stand_in_line(self, client, name).map_err(|error| error.to_string())?;
         // In a new epoch locks stay closed for as long as an earlier holder may count on one.

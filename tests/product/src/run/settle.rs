@@ -24,7 +24,7 @@ impl Run {
         let is_due = |kind: &str| match kind {
             "disk_slow" => self.plan.has(Dimension::SlowDisks),
             "old_member" => self.plan.has(Dimension::Upgrades),
-            "one_copy" => self.voters().iter().filter(|id| !self.is_witness(**id)).count() == 1,
+            "one_copy" => self.servers().len() == 1,
             _ => false,
         };
         self.persist_for(3 * self.plan.bound(), "clearing the warnings", || {

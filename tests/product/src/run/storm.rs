@@ -41,11 +41,18 @@ impl Run {
 
     /// Plays some phases, and then ends all faults.
     pub(super) fn storm(self: &Rc<Self>, severity: Severity) {
+        self.play_phases(PHASES, severity);
+        self.sim.heal();
+        self.set_healthy(true);
+    }
+
+    /// Plays up to `count` phases. The faults of the last one remain.
+    pub(super) fn play_phases(self: &Rc<Self>, count: usize, severity: Severity) {
         self.set_healthy(false);
         let (nodes, election) = (self.sim.machines(), Micros(self.plan.spec.timing.election_max.0));
         // With a lease in the last argument, clocks stay nearly right, as expiry requires.
         let mut all = phases(nodes, election, FAIR, true, &mut self.chance.borrow_mut());
-        all.truncate(PHASES);
+        all.truncate(count);
         let mut wiped = 0;
         for mut phase in all {
             self.add_troubles(&mut phase, nodes, election);
@@ -62,8 +69,6 @@ impl Run {
             self.sim.kill_task(cuts);
             self.check_alarms();
         }
-        self.sim.heal();
-        self.set_healthy(true);
     }
 
     /// These alarms tell an operator to stop or wipe a node, so a storm must not raise them.

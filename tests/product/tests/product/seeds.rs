@@ -2,6 +2,11 @@
 
 use coracle_product::{Choice, Dimension, Trace, locks, run};
 
+/// The dimensions that would change the runs of the seeds named below.
+const LATER: [Dimension; 4] =
+    [Dimension::Takeovers, Dimension::Roles, Dimension::Disasters, Dimension::Copies];
+const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies";
+
 #[test]
 fn the_first_seeds_keep_every_promise() {
     for seed in 0..12 {
@@ -12,28 +17,26 @@ fn the_first_seeds_keep_every_promise() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_every_promise() {
-    let choice = Choice { with: vec![], without: vec![Dimension::Takeovers, Dimension::Roles] };
+    let choice = Choice { with: vec![], without: LATER.to_vec() };
     for seed in [700, 2102, 2917, 3133, 3168, 3973, 4253, 4393, 4952, 5209, 5985, 6386, 6488] {
         let verdict = run(seed, &choice, Trace::Off).verdict;
-        assert_eq!(
-            verdict,
-            Ok(()),
-            "replay: cargo product --seed {seed} --trace --without takeovers,roles"
-        );
+        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {WITHOUT_LATER}");
     }
 }
 
 #[test]
 fn seeds_that_have_found_faults_with_bad_disks_keep_every_promise() {
-    use Dimension::{Bulk, FullDisks, HungDisks, Roles, SlowDisks, Takeovers};
-    let choice = Choice {
-        with: vec![FullDisks, HungDisks, SlowDisks, Bulk],
-        without: vec![Takeovers, Roles],
-    };
+    use Dimension::{Bulk, FullDisks, HungDisks, SlowDisks};
+    let choice =
+        Choice { with: vec![FullDisks, HungDisks, SlowDisks, Bulk], without: LATER.to_vec() };
     for seed in [203, 461, 792, 1072, 1086, 1114, 1181, 1248, 1307] {
         let verdict = run(seed, &choice, Trace::Off).verdict;
-        let with = "--with full-disks,hung-disks,slow-disks,bulk --without takeovers,roles";
-        assert_eq!(verdict, Ok(()), "replay: cargo product --seed {seed} --trace {with}");
+        let with = "--with full-disks,hung-disks,slow-disks,bulk";
+        assert_eq!(
+            verdict,
+            Ok(()),
+            "replay: cargo product --seed {seed} --trace {with} {WITHOUT_LATER}"
+        );
     }
 }
 
