@@ -227,7 +227,9 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() 
         let largest = json!({ "op": "set", "key": "a/", "value_hex": "fe".repeat(1 << 20) });
         let replaced = post(json!([{ "op": "del-prefix", "prefix": "a/" }, largest]));
         assert_eq!(replaced.json()["deleted"], 500, "{replaced:?}");
-        assert!(get(at, "/v1/kv/a/").body == [0xfe].repeat(1 << 20));
+        let read = get(at, "/v1/kv/a/");
+        assert_eq!(read.status, 200, "{read:?}");
+        assert!(read.body == [0xfe].repeat(1 << 20));
         let long = json!({ "op": "set", "key": "b", "value": "v".repeat(600_000) });
         assert_eq!(post(json!([long, long])).status, 413);
         assert_eq!(ask(at, "DELETE /v1/kv?prefix=a", &[], b"").json()["deleted"], 1);

@@ -27,8 +27,8 @@ run_tests() {
         threads=$(nproc)
         runner=("${DEADLINE[@]}")
         if [[ " $package" =~ $WAITING ]]; then
-            # These wait most of the time.
-            threads=$((3 * threads))
+            # These wait most of the time, except that HTTP's tests of load would starve each other.
+            [[ $program == */http-* ]] || threads=$((3 * threads))
             runner=("$ISOLATE")
         fi
         (cd "$package" && RUST_TEST_THREADS=$threads "$2" "${runner[@]}" "$program" </dev/null) || {
