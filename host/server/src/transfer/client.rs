@@ -180,7 +180,6 @@ impl LongClient {
         }
         transfer.now = transfer.now.plus(elapsed);
         let now = transfer.now;
-        transfer.download.take_if(|download| download.flight.stalls_at() <= now);
         transfer.upload.iter_mut().for_each(|upload| upload.pause_if_stalled(now));
     }
 
@@ -265,9 +264,12 @@ impl LongClient {
     ) -> Result<(), ClientDropped> {
         let transfer = &mut *self.transfer;
         let (now, is_wanted) = (transfer.now, is_current && transfer.payload.is_none());
-        if let (None, 0, true, Some((latest, at))) =
-            (&transfer.download, index, is_wanted, transfer.latest)
-        {
+        // Starting again would never end if stalls are frequent. A member without the reply says `Gone`.
+        if let Some(download) = transfer.download.as_mut().filter(|it| it.from == from) {
+            download.flight.resume(now);
+        }
+        let is_free = transfer.download.as_ref().is_none_or(|it| it.is_stalled(now));
+        if let Some((latest, at)) = transfer.latest.filter(|_| index == 0 && is_wanted && is_free) {
             // The reply to an earlier request says only that the server is slow.
             let round_trip = if request == latest.number { now.since(at) } else { LONGEST_GUESS };
             transfer.download = Download::new(from, serial, total, round_trip, now);
@@ -324,8 +326,10 @@ impl Transfer {
 
     /// When to poll the transfer, if one is running.
     fn deadline(&self) -> Option<Ticks> {
-        let download = self.download.as_ref().map(|it| it.flight.deadline(self.now));
-        download.or_else(|| self.upload.as_ref()?.deadline(self.now))
+        let download = self.download.as_ref().filter(|it| !it.is_stalled(self.now));
+        download
+            .map(|it| it.flight.deadline(self.now))
+            .or_else(|| self.upload.as_ref()?.deadline(self.now))
     }
 
     /// Turns the request for a long operation into an offer, and adds hints to others.
@@ -363,8 +367,8 @@ impl Transfer {
     fn poll(&mut self) -> Option<ClientEvent<'_, SocketAddr>> {
         let (header, _) = self.latest?;
         let (to, step, bytes) = match &mut self.download {
-            Some(download) => download.poll(self.now)?,
-            None => self.upload.as_mut()?.poll(self.now)?,
+            Some(download) if !download.is_stalled(self.now) => download.poll(self.now)?,
+            Some(_) | None => self.upload.as_mut()?.poll(self.now)?,
         };
         Some(ClientEvent::Send { to, datagram: step.write(&header, bytes, &mut self.buffer)? })
     }

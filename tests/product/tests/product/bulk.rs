@@ -163,3 +163,27 @@ fn a_lost_question_delays_the_first_long_command_by_heartbeats_not_election_time
         client.change(&Change::new().set("key", [0; 5000])).unwrap();
     });
 }
+
+#[test]
+fn a_long_read_continues_where_it_was_after_each_stall() {
+    const STALL: Duration = Duration::from_millis(400);
+    let stalls: [fn(&Sim); 2] = [|sim| sim.pause(1, STALL), |sim| sim.set_weather(link(20, 1000))];
+    for stall in stalls {
+        Sim::test(move |sim| {
+            sim.cluster(1, &Spec { log: (16 << 20, 1 << 16), ..Spec::default() });
+            let mut client = sim.client(&[1]);
+            client.change(&Change::new().set("key", vec![7; MIB])).unwrap();
+            client.session().limit(Duration::from_secs(10));
+            let world = sim.clone();
+            sim.spawn(move || {
+                loop {
+                    stall(&world);
+                    world.sleep(STALL);
+                    world.set_weather(link(20, 0));
+                    world.sleep(STALL / 2);
+                }
+            });
+            assert!(client.value("key").unwrap() == Some(vec![7; MIB]));
+        });
+    }
+}

@@ -11,7 +11,7 @@ use crate::transfer::flight::Flight;
 use crate::transfer::{PART_BYTES, Step, WINDOW, part_range};
 
 pub struct Download {
-    from: SocketAddr,
+    pub from: SocketAddr,
     pub serial: u32,
     pub flight: Flight,
     /// The reply, encoded like any other.
@@ -49,6 +49,11 @@ impl Download {
             self.bytes[range].copy_from_slice(piece);
             self.flight.confirm([index], now);
         }
+    }
+
+    /// While it is stalled the request is retried. It continues if the same member answers.
+    pub fn is_stalled(&self, now: Ticks) -> bool {
+        self.flight.stalls_at() <= now
     }
 
     pub fn poll(&mut self, now: Ticks) -> Option<(SocketAddr, Step, &[u8])> {
