@@ -266,7 +266,7 @@ impl LongClient {
         let (now, is_wanted) = (transfer.now, is_current && transfer.payload.is_none());
         // Starting again would never end if stalls are frequent. A member without the reply says `Gone`.
         if let Some(download) = transfer.download.as_mut().filter(|it| it.from == from) {
-            download.flight.resume(now);
+            download.resume_if_stalled(now);
         }
         let is_free = transfer.download.as_ref().is_none_or(|it| it.is_stalled(now));
         if let Some((latest, at)) = transfer.latest.filter(|_| index == 0 && is_wanted && is_free) {

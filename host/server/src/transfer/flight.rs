@@ -17,7 +17,7 @@ pub struct Flight {
     sent: VecDeque<Sent>,
     lost: VecDeque<usize>,
     pub window: usize,
-    round_trip: Ticks,
+    pub round_trip: Ticks,
     /// When an item was last confirmed.
     news_at: Ticks,
 }

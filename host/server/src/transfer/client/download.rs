@@ -56,8 +56,34 @@ impl Download {
         self.flight.stalls_at() <= now
     }
 
+    /// Continues with a longer timeout, since quick retransmissions would swamp a slow member.
+    pub fn resume_if_stalled(&mut self, now: Ticks) {
+        if self.is_stalled(now) {
+            self.flight.round_trip = self.flight.round_trip.max(LONGEST_GUESS);
+            self.flight.resume(now);
+        }
+    }
+
     pub fn poll(&mut self, now: Ticks) -> Option<(SocketAddr, Step, &[u8])> {
         let index = saturate(self.flight.poll(now)?);
         Some((self.from, Step::Fetch { serial: self.serial, index }, &[]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::address::loopback;
+
+    #[test]
+    fn duplicates_do_not_postpone_a_stall_and_retransmission_slows_down_after_one() {
+        let mut download = Download::new(loopback(1), 1, 1, Ticks(1), Ticks(0)).unwrap();
+        let stall = download.flight.stalls_at();
+        download.resume_if_stalled(Ticks(stall.0 - 1));
+        assert!(download.is_stalled(stall));
+
+        download.resume_if_stalled(stall);
+        assert!(!download.is_stalled(stall) && download.poll(stall).is_some());
+        assert!(download.poll(stall.plus(LONGEST_GUESS)).is_none());
     }
 }
