@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::book::{Book, Until};
 use crate::cluster::{NODES, Relayed};
 use crate::flood::key_file;
-use crate::kit::{CORACLE, PATIENCE, STEADY, eventually};
+use crate::kit::{CORACLE, PATIENCE, STEADY, awaited, eventually};
 
 /// Three nodes with a key that store everything, and what they store.
 struct Sealed {
@@ -175,8 +175,9 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     // It gets its vote when it has the log, and no leader hands over during that change.
     assert!(eventually(|| operator.voters(PATIENCE) == Ok(3)));
     transfer(&mut operator, old);
-    let version = operator.members_version(PATIENCE).unwrap();
-    let term = cluster.status(old).unwrap().term;
+    // The new leader may not know yet that the last change is committed.
+    let version = awaited(|| operator.members_version(PATIENCE).ok()).unwrap();
+    let term = awaited(|| cluster.status(old)).unwrap().term;
     let answers = || NODES.map(|from| cluster.relay.counts_of(Way { from, to: 3 }).forwarded);
     let before = answers();
     for Passed { way, datagram } in iter::repeat_n(&wishes, 3).flatten() {
@@ -184,7 +185,7 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
         thread::sleep(Duration::from_millis(1));
     }
     // What comes behind them is answered, so they were heard.
-    let after = NODES.map(|place| cluster.status(place).unwrap());
+    let after = NODES.map(|place| awaited(|| cluster.status(place)).unwrap());
     let greetings = wishes.iter().filter(|it| is_greeting(&it.datagram)).count() as u64;
     let answered: u64 = answers().iter().zip(before).map(|(after, before)| after - before).sum();
     assert_eq!(answered, 3 * greetings, "only copied greetings are answered");
