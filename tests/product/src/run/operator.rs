@@ -300,7 +300,7 @@ impl Run {
     }
 
     /// Takes an id off the member list.
-    pub(super) fn dismiss(&self, id: u32) {
+    fn dismiss(&self, id: u32) {
         let mut session = self.operator();
         self.persist_for(3 * self.plan.bound(), "removing a member", || {
             let result = session.change_members(Change::Remove(NodeId(id)));
