@@ -20,6 +20,7 @@ use super::link::Owed;
 use super::path::SMALL;
 use super::receive::Dropped;
 use super::role::{Campaign, Role};
+use super::transmit::run_limit;
 use crate::log::Memory;
 use crate::message::{Ask, Lend};
 use crate::peer_set::PeerSet;
@@ -216,7 +217,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Some(link) = self.links.get(peer) else { return &[] };
         // The datagram size of a candidate outside our configuration is unknown.
         let most = if link.is_named { link.sizes.datagram } else { self.options.datagram };
-        let room = |datagram| self.run_limit(link, datagram, buffer).saturating_sub(1);
+        let room = |datagram| run_limit::<S>(link.inside, datagram, buffer).saturating_sub(1);
         let first = at.index.next();
         let (run, _) = self.log.run(first, room(most.min(SMALL)));
         if !run.is_empty() {

@@ -229,10 +229,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The route for a message within the epoch: tagged, once the peer has sent from inside it.
+    #[inline]
+    pub(super) fn route(&self, link: &Link) -> Route {
+        self.route_as(link, link.inside)
+    }
+
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    pub(super) fn route(&self, link: &Link) -> Route {
-        if link.inside {
+    pub(super) fn route_as(&self, link: &Link, is_tagged: bool) -> Route {
+        if is_tagged {
             Route::Tagged(link.tag_out)
         } else {
             self.route_outside(link.id, link.incarnation, self.hard.epoch)

@@ -18,7 +18,7 @@ use crate::message::{
 use crate::seal::Seal;
 use crate::sizes::{LogSize, Sizes};
 use crate::status::count;
-use crate::types::{EntryId, Epoch, Incarnation, Index};
+use crate::types::{EntryId, Epoch, Incarnation, Index, Ticks};
 use crate::varint;
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
@@ -30,6 +30,13 @@ const APPEND_FIELDS: usize = 5 * varint::MAX_BYTES;
 /// The maximum size of an append without its entries, with a full header.
 pub(super) const fn append_overhead<S: Seal>() -> usize {
     FULL_HEADER_BYTES + APPEND_FIELDS + S::BYTES
+}
+
+/// How many bytes of entries fit a datagram.
+#[inline]
+pub(super) fn run_limit<S: Seal>(is_tagged: bool, datagram: u16, buffer: usize) -> usize {
+    let header = if is_tagged { HEADER_BYTES } else { FULL_HEADER_BYTES };
+    usize::from(datagram).min(buffer).saturating_sub(header + APPEND_FIELDS + S::BYTES)
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
@@ -80,7 +87,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Seals a message with the link's next datagram number.
-    fn seal_to(
+    pub(super) fn seal_to(
         &mut self,
         peer: usize,
         route: Route,
@@ -140,7 +147,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let end = self.end_for(peer);
         let (from, may_send) = self.first_to_send(link, progress, end);
         let datagram = link.sizes.datagram.min(progress.path.limit);
-        let limit = self.run_limit(link, datagram, buffer.len());
+        let is_tagged = self.is_append_tagged(link, progress);
+        let limit = run_limit::<S>(is_tagged, datagram, buffer.len());
         let is_all = end == self.log.last().index;
         let limit_from = |from| if is_all { limit } else { self.limit_upto(from, end, limit) };
         let (from, run, upto) = match self.log.run(from, limit_from(from)) {
@@ -153,7 +161,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             (run, upto) => (from, run, upto),
         };
         let (run, upto) = if run.is_empty() && may_send && progress.path.is_narrow() {
-            self.single_entry(from, self.run_limit(link, link.sizes.datagram, buffer.len()))
+            self.single_entry(from, run_limit::<S>(is_tagged, link.sizes.datagram, buffer.len()))
         } else {
             (run, upto)
         };
@@ -177,7 +185,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         };
         let is_beat = progress.beat;
         let number = link.number.saturating_add(1);
-        let header = Header { number, route: self.route(link) };
+        let header = Header { number, route: self.route_as(link, is_tagged) };
         let write = |writer: &mut Writer<'_>| body::write_append(&append, writer);
         let written = wire::encode_with(&header, Kind::Append, &self.seal, buffer, write);
         if self.next_number(peer).is_none() || written.is_none() {
@@ -256,12 +264,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.log.run(entry, self.log.bytes_between(entry.previous(), entry).min(limit))
     }
 
-    /// How many bytes of entries fit a datagram to this peer.
-    #[inline]
-    pub(super) fn run_limit(&self, link: &Link, datagram: u16, buffer: usize) -> usize {
-        let header = if link.inside { HEADER_BYTES } else { FULL_HEADER_BYTES };
-        let overhead = header + APPEND_FIELDS + S::BYTES;
-        usize::from(datagram).min(buffer).saturating_sub(overhead)
+    /// Whether the next append is tagged. A follower that has missed a heartbeat gets the next one
+    /// in full: it may have restarted without a stored member list, and so without our tag.
+    #[cfg_attr(target_pointer_width = "64", inline)]
+    #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
+    pub(super) fn is_append_tagged(&self, link: &Link, progress: &Progress) -> bool {
+        let heartbeat = self.options.timing.heartbeat;
+        let is_overdue =
+            || self.now.since(progress.heard_at) > heartbeat.plus(Ticks(heartbeat.0 / 2));
+        link.inside && !(progress.beat && is_overdue())
     }
 
     /// Records an append as in flight.

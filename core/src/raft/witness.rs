@@ -15,12 +15,11 @@ use super::leader::Leader;
 use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
-use crate::message::Append;
+use crate::message::{Append, Message};
 use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{EntryId, Index, Ticks};
-use crate::wire::body::{self, Kind};
 
 // The witness's side.
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
@@ -267,8 +266,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
         let (term, nothing) = (self.hard.term, Index::ZERO);
         let append = Append { term, prev: shown, commit: nothing, everywhere: nothing, run: &[] };
-        let written = self
-            .seal_body(peer, Kind::Append, buffer, |writer| body::write_append(&append, writer));
+        let link = self.links.get(peer)?;
+        let route = self.route_as(link, self.is_append_tagged(link, progress));
+        let written = self.seal_to(peer, route, &Message::Append(append), buffer);
         let number = self.links.get(peer)?.number;
         self.on_append_sent(peer, number, is_news.then_some((from, shown.index)));
         self.sends.remove(peer);

@@ -1,10 +1,11 @@
-//! Five nodes with disks that are killed and started one by one.
+//! Nodes with disks that are killed and started again.
 
 use coracle::RoleName;
-use coracle_product::{Sim, Spec};
+use coracle_product::{Entry, Sim, Spec};
 
 use crate::{
-    SECOND, all, get, role, set, slow_elections, status, until_leader, until_logged, until_settled,
+    SECOND, all, get, hand_to, role, set, slow_elections, status, two_and_a_witness, until_leader,
+    until_logged, until_settled,
 };
 
 fn five(sim: &Sim, spec: &Spec) -> (u32, Vec<u32>) {
@@ -117,5 +118,38 @@ fn an_uncommitted_suffix_on_two_nodes_is_replaced_by_what_three_have() {
             until_logged(sim, id, &format!("Node {id} replaces the uncommitted {entry} with th"));
             until_logged(sim, id, &format!(" from the leader, Node {next}"));
         }
+    });
+}
+
+/// A witness stores no member list, so after a restart it cannot recognize its leader's tag.
+#[test]
+fn a_quick_restart_of_a_witness_does_not_depose_the_only_server() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &slow_elections());
+        hand_to(sim, 1);
+        sim.kill(2);
+        let term = status(sim, 1).term;
+        for _ in 0..5 {
+            sim.start(3);
+            sim.sleep(7 * SECOND);
+            assert_eq!((sim.leader(), status(sim, 1).term), (Some(1), term));
+        }
+    });
+}
+
+/// Its stored log is empty, so it does not know its leader's tag either.
+#[test]
+fn a_learner_that_restarts_before_its_first_entry_hears_its_leader_within_heartbeats() {
+    Sim::test(|sim| {
+        let spec = Spec { sync: SECOND / 10, ..slow_elections() };
+        sim.cluster(3, &spec);
+        let entry = Entry::Joins { via: vec![1], is_voter: false };
+        sim.start(sim.install(Spec { entry, ..spec }));
+        sim.until("it has entries", || status(sim, 4).last.index.0 > 0);
+        sim.crash(4);
+        sim.start(4);
+        assert_eq!((role(sim, 4), status(sim, 4).last.index.0), (RoleName::Follower, 0));
+        sim.sleep(2 * SECOND);
+        assert!(status(sim, 4).leader.is_some());
     });
 }
