@@ -227,7 +227,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return false;
         }
         let mut awaited = leader.progress.iter().enumerate().filter(|(peer, progress)| {
-            self.followers.contains(*peer) && self.now < progress.wait.until
+            // A removed member stays a follower for a while, but has probably exited.
+            self.links.get(*peer).is_some_and(|link| link.is_named)
+                && self.now < progress.wait.until
         });
         awaited.any(|(peer, progress)| {
             match &progress.catch_up {
