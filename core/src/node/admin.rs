@@ -91,7 +91,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                     Some(_) => AdminAnswer::NotTransferred(TransferError::NotLeader(Some(us))),
                 })
             }
-            Admin::Transfer(to) => match self.transfer(to) {
+            Admin::Transfer(to) => match self.transfer_once(to) {
                 Ok(to) => Work::Admin(AdminAnswer::Transferring(to)),
                 Err(TransferError::NotLeader(leader)) => Work::NotLeader(leader),
                 Err(error) => Work::Admin(AdminAnswer::NotTransferred(error)),
@@ -102,6 +102,14 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 Err(ChangeError::NotReady) => Work::Busy,
                 Err(error) => Work::Admin(AdminAnswer::NotChanged(error)),
             },
+        }
+    }
+
+    /// A retransmitted request gets the same answer as the one that started the transfer.
+    fn transfer_once(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError> {
+        match self.raft.successor() {
+            Some(successor) if to.is_none_or(|id| id == successor) => Ok(successor),
+            Some(_) | None => self.transfer(to),
         }
     }
 

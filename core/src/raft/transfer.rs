@@ -99,6 +99,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         matches!(&self.role, Role::Leader(leader) if leader.transfer.is_some())
     }
 
+    /// The target of the transfer in progress.
+    pub(crate) fn successor(&self) -> Option<NodeId> {
+        let Role::Leader(leader) = &self.role else { return None };
+        Some(self.id_of(leader.transfer?.peer))
+    }
+
     /// Starts a transfer. `to_catch_up` extends the timeout, for the successor to store what it
     /// lacks.
     pub(super) fn begin_transfer(&mut self, peer: usize, to_catch_up: Ticks) {
