@@ -90,7 +90,7 @@ impl Journal {
             condition: None,
             leader: None,
             first_election: FirstElection::new(node, timing),
-            outside: Outside::default(),
+            outside: Outside::new(&counters),
             silence: Silence::default(),
             forgetful: Forgetful::default(),
             copies: Copies::default(),

@@ -1,6 +1,6 @@
 //! Logs what a node outside any cluster is waiting for.
 
-use coracle::{NodeId, RoleName, StateMachine, Storage, Ticks};
+use coracle::{Counters, NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{info, warn};
 
 use crate::platform::HostNode;
@@ -23,6 +23,10 @@ pub struct Outside {
 }
 
 impl Outside {
+    pub fn new(counters: &Counters) -> Self {
+        Self { other_ids: counters.other_ids, ..Self::default() }
+    }
+
     /// Logs what has changed. Returns whether the node is outside any cluster.
     pub fn update<M: StateMachine>(&mut self, node: &HostNode<M>, now: Ticks) -> bool {
         let raft = node.raft();
