@@ -47,11 +47,7 @@ fn serve_alone(run: &Run) {
     client.session().limit(run.plan.bound());
     let Err(error) = client.change(&Change::new().set("filler", vec![0; run.pick(&[1, 2000])]))
     else {
-        // Without disks, a hung disk is no failure.
-        if run.plan.spec.has_disk {
-            run.sim.fail("a write was acknowledged with one copy");
-        }
-        return run.repair();
+        run.sim.fail("a write was acknowledged with one copy");
     };
     run.expect_cause("only one server is up", &error, &["copies"]);
     run.persist("a read with one copy", || registers::read(run, client, 1));

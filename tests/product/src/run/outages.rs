@@ -148,7 +148,8 @@ impl Run {
                 1 => self.sim.kill(*id),
                 2 => self.sim.cut(*id),
                 3 => self.sim.pause(*id, FOREVER),
-                _ => self.sim.hang_disk(*id, FOREVER),
+                _ if self.plan.spec.has_disk => self.sim.hang_disk(*id, FOREVER),
+                _ => self.sim.kill(*id),
             }
         }
     }
