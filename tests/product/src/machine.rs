@@ -187,7 +187,8 @@ impl Spec {
 }
 
 impl Entry {
-    pub(crate) const fn is_voter(&self) -> bool {
+    #[must_use]
+    pub const fn is_voter(&self) -> bool {
         !matches!(self, Self::Joins { is_voter: false, .. })
     }
 }

@@ -18,6 +18,7 @@ mod seeds;
 mod services;
 mod slow_disks;
 mod snapshots;
+mod steady;
 mod storage;
 mod tokens;
 mod warnings;
