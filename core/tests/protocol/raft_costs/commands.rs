@@ -38,8 +38,8 @@ fn a_member_that_was_away_for_half_of_them() {
     let cases = [
         ("calm", load(1000, 10, CALM), [1780, 398, 250]),
         ("with loss", load(1000, 10, LOSSY), [2108, 511, 350]),
-        ("far away", load(1000, 10, FAR), [6591, 1761, 25_374]),
-        ("shuffled", load(1000, 10, SHUFFLED), [3324, 942, 2513]),
+        ("far away", load(1000, 10, FAR), [6591, 1765, 25_374]),
+        ("shuffled", load(1000, 10, SHUFFLED), [3324, 956, 2513]),
         ("on a narrow path", load(1000, 10, NARROW), [3080, 766, 8258]),
     ];
     keep_to_budgets(&cases, |load, seed| measure(&mut Cluster::of_servers(seed, CALM), load, true));

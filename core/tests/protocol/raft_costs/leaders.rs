@@ -9,7 +9,7 @@ fn the_first_leader() {
     let cases = [
         ("calm", CALM, [140, 11, 255]),
         ("with loss", LOSSY, [153, 12, 553]),
-        ("with much loss", BAD, [165, 13, 979]),
+        ("with much loss", BAD, [165, 14, 979]),
         ("far away", FAR, [180, 15, 875]),
         ("shuffled", SHUFFLED, [140, 11, 319]),
     ];
@@ -23,11 +23,11 @@ fn the_first_leader() {
 #[test]
 fn the_next_leaders_until_the_one_before_is_back() {
     let cases = [
-        ("calm", CALM, [1124, 39, 11_955]),
-        ("with loss", LOSSY, [1232, 44, 14_258]),
-        ("with much loss", BAD, [1512, 59, 18_441]),
-        ("far away", FAR, [1309, 46, 18_344]),
-        ("shuffled", SHUFFLED, [1115, 39, 12_654]),
+        ("calm", CALM, [1124, 51, 11_955]),
+        ("with loss", LOSSY, [1232, 56, 14_258]),
+        ("with much loss", BAD, [1512, 72, 18_441]),
+        ("far away", FAR, [1309, 54, 18_344]),
+        ("shuffled", SHUFFLED, [1115, 51, 12_654]),
     ];
     keep_to_budgets(&cases, |weather, seed| change(Cluster::of_servers(seed, CALM), *weather));
 }

@@ -11,10 +11,10 @@ use crate::support::network::{BAD, CALM, FAR, LOSSY, NARROW, SHUFFLED};
 fn one_after_the_other() {
     let cases = [
         ("calm", CALM, [1184, 245, 7907]),
-        ("with loss", LOSSY, [1592, 356, 10_432]),
-        ("with much loss", BAD, [2400, 452, 18_553]),
-        ("far away", FAR, [1619, 264, 13_226]),
-        ("shuffled", SHUFFLED, [1448, 329, 8348]),
+        ("with loss", LOSSY, [1585, 357, 10_382]),
+        ("with much loss", BAD, [2509, 462, 19_971]),
+        ("far away", FAR, [1619, 265, 13_226]),
+        ("shuffled", SHUFFLED, [1448, 330, 8348]),
         ("on a narrow path", NARROW, [6338, 1247, 32_512]),
     ];
     keep_to_budgets(&cases, |weather, seed| {

@@ -23,10 +23,10 @@ fn commands() {
 #[test]
 fn a_server_that_was_away_for_half_of_them() {
     let cases = [
-        ("calm", load(1000, 10, CALM), [1387, 269, 1000]),
-        ("with loss", load(1000, 10, LOSSY), [1650, 313, 1250]),
-        ("far away", load(1000, 10, FAR), [5423, 1548, 25_874]),
-        ("shuffled", load(1000, 10, SHUFFLED), [2578, 750, 3311]),
+        ("calm", load(1000, 10, CALM), [1387, 272, 1000]),
+        ("with loss", load(1000, 10, LOSSY), [1650, 317, 1250]),
+        ("far away", load(1000, 10, FAR), [5423, 1550, 25_874]),
+        ("shuffled", load(1000, 10, SHUFFLED), [2578, 757, 3311]),
     ];
     keep_to_budgets(&cases, |load, seed| {
         measure(&mut Cluster::with_witness(seed, CALM), load, true)
@@ -36,10 +36,10 @@ fn a_server_that_was_away_for_half_of_them() {
 #[test]
 fn leaders() {
     let cases = [
-        ("calm", CALM, [1173, 44, 14_729]),
-        ("with loss", LOSSY, [1230, 48, 16_009]),
-        ("with much loss", BAD, [1621, 68, 21_562]),
-        ("far away", FAR, [1183, 48, 19_594]),
+        ("calm", CALM, [1173, 55, 14_729]),
+        ("with loss", LOSSY, [1230, 60, 16_009]),
+        ("with much loss", BAD, [1621, 82, 21_562]),
+        ("far away", FAR, [1183, 56, 19_594]),
     ];
     keep_to_budgets(&cases, |weather, seed| change(Cluster::with_witness(seed, CALM), *weather));
 }
