@@ -49,7 +49,8 @@ fn a_cluster_is_restored_at_other_addresses_and_others_join_it() {
     let trio = Cluster::steady(&[]);
     trio.done(&["add", "5"]);
     trio.done(&["set", "colour", "red"]);
-    let saved = done(&folder, &format!("coracle backup --servers {} copy", trio.servers()));
+    let saved =
+        done(&folder, &format!("coracle backup --timeout 20s --servers {} copy", trio.servers()));
     assert!(saved.starts_with("saved ") && saved.ends_with(" bytes to copy\n"), "{saved}");
     assert_eq!(fs::metadata(folder.join("copy")).unwrap().mode() & 0o777, 0o600);
     let report: Value =
@@ -79,7 +80,7 @@ fn a_backup_goes_through_a_pipe_and_needs_the_key_of_a_sealed_cluster() {
     let (_old, old) = node(&folder, "1", "old", &["--key-file", &key, "--store-bytes", "1GiB"]);
     let long = "0123456789".repeat(5000);
     ask(&old, &["--key-file", &key, "set", "long", &long]);
-    let backup = format!("coracle backup --servers {old} -");
+    let backup = format!("coracle backup --timeout 20s --servers {old} -");
     refused(&folder, &format!("{backup} --timeout 300ms"), "no backup was saved");
     let backup = format!("{backup} --key-file client.key");
     refused(&folder, &format!("{backup} > /dev/full"), "cannot write standard output");

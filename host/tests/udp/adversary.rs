@@ -177,7 +177,7 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     transfer(&mut operator, old);
     // The new leader may not know yet that the last change is committed.
     let version = awaited(|| operator.members_version(PATIENCE).ok()).unwrap();
-    let term = awaited(|| cluster.status(old)).unwrap().term;
+    let term = cluster.status_of(old).term;
     let answers = || NODES.map(|from| cluster.relay.counts_of(Way { from, to: 3 }).forwarded);
     let before = answers();
     for Passed { way, datagram } in iter::repeat_n(&wishes, 3).flatten() {
@@ -185,7 +185,7 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
         thread::sleep(Duration::from_millis(1));
     }
     // What comes behind them is answered, so they were heard.
-    let after = NODES.map(|place| awaited(|| cluster.status(place)).unwrap());
+    let after = NODES.map(|place| cluster.status_of(place));
     let greetings = wishes.iter().filter(|it| is_greeting(&it.datagram)).count() as u64;
     let answered: u64 = answers().iter().zip(before).map(|(after, before)| after - before).sum();
     assert_eq!(answered, 3 * greetings, "only copied greetings are answered");

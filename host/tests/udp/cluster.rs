@@ -167,6 +167,12 @@ impl Relayed {
         self.client_of(node).status(0, Duration::from_millis(300)).ok()
     }
 
+    /// Waits for a node's status.
+    #[track_caller]
+    pub fn status_of(&self, node: usize) -> Status {
+        awaited(|| self.status(node)).expect("the node answers")
+    }
+
     /// Waits until one of these nodes leads, and gives its place.
     pub fn leader(&self, among: &[usize]) -> usize {
         let leads = |node: &usize| self.status(*node).is_some_and(|it| it.role == RoleName::Leader);

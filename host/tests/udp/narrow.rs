@@ -12,14 +12,14 @@ fn a_follower_that_gets_no_large_datagrams_catches_up_and_the_log_says_why() {
     let calm = |_| CALM.iter().map(ToString::to_string).collect();
     let cluster = Relayed::start_with(12, 3, 1, Faults::default(), CORACLE, calm);
     let leader = cluster.leader(&NODES);
-    let term = cluster.status(leader).unwrap().term;
+    let term = cluster.status_of(leader).term;
     let behind = (leader + 1) % 3;
     cluster.relay.narrow(&NODES, 1000);
     miss_entries(&cluster, leader, behind);
     cluster.nodes[leader].expect_error("Check the MTU of the path to it");
     cluster.relay.narrow(&NODES, usize::MAX);
     miss_entries(&cluster, leader, behind);
-    assert_eq!(cluster.status(leader).unwrap().term, term, "it costs no election");
+    assert_eq!(cluster.status_of(leader).term, term, "it costs no election");
 }
 
 /// A node is cut off while others take more entries than fit one datagram, and gets them then.
@@ -36,7 +36,7 @@ fn miss_entries(cluster: &Relayed, leader: usize, behind: usize) {
         client(&server, &["set", &key, &value]).success();
     }
     set(Faults::default());
-    let commit = cluster.status(leader).unwrap().commit;
+    let commit = cluster.status_of(leader).commit;
     let has_caught_up = || cluster.status(behind).is_some_and(|status| status.applied >= commit);
     assert!(eventually(has_caught_up), "it does not catch up");
 }

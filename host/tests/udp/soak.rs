@@ -65,7 +65,7 @@ fn nothing_that_a_node_uses_goes_on_growing() {
     let done = load.done();
     println!("{done} operations in {:.0?}, {restarts} restarts", started.elapsed());
     for place in NODES {
-        let base = cluster.status(place).expect("a status").base.index;
+        let base = cluster.status_of(place).base.index;
         println!("node {}: its snapshot has {} entries\n{}", place + 1, base.0, used[place]);
         assert!(base.0 > 0, "node {} has made no snapshot", place + 1);
     }

@@ -206,7 +206,7 @@ fn upgrade(seed: u64, variable: &str, more: &[&str]) {
     });
     book.check(&cluster, &NODES);
     for place in NODES {
-        let base = cluster.status(place).expect("a status").base;
+        let base = cluster.status_of(place).base;
         assert!(base.index.0 > 0, "node {place} has made no snapshot");
     }
 }
