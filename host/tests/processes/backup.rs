@@ -80,9 +80,9 @@ fn a_backup_goes_through_a_pipe_and_needs_the_key_of_a_sealed_cluster() {
     let (_old, old) = node(&folder, "1", "old", &["--key-file", &key, "--store-bytes", "1GiB"]);
     let long = "0123456789".repeat(5000);
     ask(&old, &["--key-file", &key, "set", "long", &long]);
-    let backup = format!("coracle backup --timeout 20s --servers {old} -");
+    let backup = format!("coracle backup --servers {old} -");
     refused(&folder, &format!("{backup} --timeout 300ms"), "no backup was saved");
-    let backup = format!("{backup} --key-file client.key");
+    let backup = format!("{backup} --timeout 20s --key-file client.key");
     refused(&folder, &format!("{backup} > /dev/full"), "cannot write standard output");
     let restore = "coracle restore - --data-dir new --log-bytes 1MiB --log-entries 1024";
     let said = done(&folder, &format!("{backup} | {restore}"));
