@@ -142,8 +142,8 @@ impl<'a> Bench<'a> {
         let joined = Processes::start(&[self.joining(port)])?;
         let mut asked = key::session(&servers_on(&ports))?;
         // It does not answer while restoring the state.
-        asked.limit(LONGEST_TRANSFER);
-        let mut before = first;
+        asked.limit(PATIENCE);
+        let (mut before, mut last_chunk) = (first, start);
         loop {
             let slice = self.load.run(&mut self.sessions, SLICE)?;
             let now = leader_status(&self.cluster)?;
@@ -155,6 +155,7 @@ impl<'a> Bench<'a> {
             }
             let sent = now.counters.chunks_sent.saturating_sub(before.counters.chunks_sent);
             if sent > 0 {
+                last_chunk = Instant::now();
                 self.sending.add(&slice)?;
                 self.chunks = self.chunks.saturating_add(sent);
                 let beats = now.counters.heartbeats.saturating_sub(before.counters.heartbeats);
@@ -168,17 +169,19 @@ impl<'a> Bench<'a> {
                     break;
                 }
             }
-            if start.elapsed() > LONGEST_TRANSFER {
-                let sent = now.counters.chunks_sent.saturating_sub(first.counters.chunks_sent);
+            // A slow transfer may go on, unless it only repeats itself.
+            let total = now.counters.chunks_sent.saturating_sub(first.counters.chunks_sent);
+            if last_chunk.elapsed() > PATIENCE || total > MOST_CHUNKS {
                 return Err(io::Error::other(format!(
-                    "the new node did not get the snapshot in time: {sent} chunks were sent in {} s",
-                    LONGEST_TRANSFER.as_secs()
+                    "the new node did not get the snapshot: {total} chunks were sent in {} s",
+                    start.elapsed().as_secs()
                 )));
             }
         }
         self.spans_ms.push(start.elapsed().as_secs_f64() * 1000.0);
-        let removed = key::session(&self.cluster.servers())?
-            .change_members(Change::Remove(NodeId(u32::from(port))));
+        let mut operator = key::session(&self.cluster.servers())?;
+        operator.limit(PATIENCE);
+        let removed = operator.change_members(Change::Remove(NodeId(u32::from(port))));
         removed.map_err(|why| io::Error::other(why.to_string()))?;
         drop(joined);
         Ok(())
@@ -216,7 +219,7 @@ impl<'a> Bench<'a> {
 /// The leader's status, which may be delayed by a snapshot.
 fn leader_status(cluster: &Cluster) -> io::Result<Status> {
     let mut session = key::session(&cluster.servers())?;
-    session.limit(LONGEST_TRANSFER);
+    session.limit(PATIENCE);
     session.status(cluster.leader).map_err(|why| io::Error::other(why.to_string()))
 }
 
@@ -311,4 +314,7 @@ const KEYS: usize = 10_000_000_usize.div_ceil(MAX_VALUE_BYTES);
 const FILLERS: u16 = 64;
 const SLICE: Duration = Duration::from_millis(50);
 const WARM_UP: Duration = Duration::from_millis(200);
-const LONGEST_TRANSFER: Duration = Duration::from_secs(30);
+/// The longest wait for an answer, or for the next chunk.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// About ten times as many as the state needs.
+const MOST_CHUNKS: u32 = 100_000;

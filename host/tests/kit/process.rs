@@ -280,7 +280,7 @@ pub fn signal_process(id: u32, signal: Signal) {
 /// Runs `coracle bench` to success, and returns its JSON report.
 pub fn measured(arguments: &[&str]) -> Value {
     let mut bench = Process::start(&[&["bench", "--json"], arguments].concat());
-    let line = bench.line_within(5 * PATIENCE);
+    let line = bench.line_within(10 * PATIENCE);
     assert!(bench.status().success(), "{}", bench.errors());
     assert_eq!(bench.rest(), "");
     serde_json::from_str(&line).unwrap()

@@ -417,7 +417,7 @@ fn measure(Shown { command, printed }: &Shown, smaller: &[(&str, &str)]) {
     });
     let mut bench = Process::start(&arguments(&command));
     // Some need ten seconds of a processor, and share it with other tests.
-    let has_ended = (0..5).any(|_| eventually(|| !bench.is_running()));
+    let has_ended = (0..10).any(|_| eventually(|| !bench.is_running()));
     assert!(has_ended && bench.status().success(), "{command}: {}", bench.errors());
     let lines: Vec<String> = bench.rest().lines().map(shape).collect();
     let expected: Vec<String> = printed.iter().map(|line| shape(line)).collect();
