@@ -15,6 +15,9 @@ mod snapshot;
 mod steps;
 mod uploads;
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::time::{Duration, Instant};
+
 use coracle::{BadSnapshot, Era, Full, Moment, Sink, Source, StateMachine, Ticks, Time};
 use coracle_machines::{
     Affine, LIMIT_BYTES, Number, Refusal, TooLarge,
@@ -102,6 +105,17 @@ impl Store {
             receipts: Receipts::default(),
             errand: Vec::new(),
         }
+    }
+
+    /// Serves backups without threads, and times them by `clock`, so that a simulation repeats
+    /// exactly. Encoding a backup then blocks the member.
+    #[must_use]
+    pub fn simulated(
+        self,
+        clock: impl Fn() -> Duration + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+    ) -> Self {
+        let origin = Instant::now();
+        Self { exports: Exports::simulated(Box::new(move || origin + clock())), ..self }
     }
 
     /// The number of keys.

@@ -1,8 +1,10 @@
 //! Images of the state that clients are downloading as backups. They are local to one node.
 //!
 //! The member's loop only freezes the state and copies chunks. Each image has a thread that encodes
-//! it, waits until the client is done or has disappeared, and frees it.
+//! it, waits until the client is done or has disappeared, and frees it. In a simulation, requests do
+//! that work instead.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
@@ -16,7 +18,12 @@ use crate::shared::Shared;
 
 /// The downloads in progress, by the ids that their clients chose.
 #[derive(Default)]
-pub(super) struct Exports(Mutex<Vec<(u64, Arc<Shared<Export>>)>>);
+pub(super) struct Exports {
+    all: Mutex<Vec<(u64, Arc<Shared<Export>>)>>,
+    virtual_clock: Option<Box<Clock>>,
+}
+
+type Clock = dyn Fn() -> Instant + Send + Sync + UnwindSafe + RefUnwindSafe;
 
 struct Export {
     image: Image,
@@ -33,6 +40,10 @@ enum Image {
 }
 
 impl Exports {
+    pub(super) fn simulated(clock: Box<Clock>) -> Self {
+        Self { all: Mutex::default(), virtual_clock: Some(clock) }
+    }
+
     /// Answers one step of the download `id`. `freeze` is called only to start a new one.
     pub(super) fn answer(
         &self,
@@ -40,31 +51,36 @@ impl Exports {
         step: BackupStep,
         freeze: impl FnOnce() -> (Moment, Frozen),
     ) -> Answer<'static> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.virtual_clock.as_ref().map_or_else(Instant::now, |clock| clock());
         // An image counts against the limit until its thread has freed it.
-        all.retain(|(_, export)| Arc::strong_count(export) > 1);
+        all.retain(|(_, it)| Arc::strong_count(it) > 1 || it.lock().left(EXPIRY, now).is_some());
         if let Some((_, export)) = all.iter().find(|(other, _)| *other == id) {
             return match step {
                 BackupStep::End => {
                     cancel(export);
                     Answer::Backup(BackupReply::Gone)
                 }
-                step => export.lock().answer(step),
+                step => export.lock().answer(step, now),
             };
         }
         if step != BackupStep::Begin {
             return Answer::Backup(BackupReply::Gone);
         }
         if all.len() >= MAX_EXPORTS {
-            let abandoned = all.iter().find(|(_, it)| it.lock().used.elapsed() >= ABANDONED);
+            let abandoned = all.iter().find(|(_, it)| now - it.lock().used >= ABANDONED);
             abandoned.into_iter().for_each(|(_, export)| cancel(export));
             return Answer::Backup(BackupReply::Busy);
         }
-        let export = Export { image: Image::Preparing, used: Instant::now(), is_cancelled: false };
+        let export = Export { image: Image::Preparing, used: now, is_cancelled: false };
         let export = Arc::new(Shared::new(export));
         let (shared, (moment, frozen)) = (Arc::clone(&export), freeze());
         let thread = thread::Builder::new().name("backup".to_owned());
-        if let Err(error) = thread.spawn(move || keep(&shared, encode(moment, frozen), EXPIRY)) {
+        if self.virtual_clock.is_some() {
+            export.lock().image = encode(moment, frozen);
+        } else if let Err(error) =
+            thread.spawn(move || keep(&shared, encode(moment, frozen), EXPIRY))
+        {
             warn!("cannot start a thread for a backup: {error}");
             return Answer::Backup(BackupReply::Unable);
         }
@@ -75,14 +91,19 @@ impl Exports {
 
 impl Drop for Exports {
     fn drop(&mut self) {
-        let all = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let all = self.all.get_mut().unwrap_or_else(PoisonError::into_inner);
         all.iter().for_each(|(_, export)| cancel(export));
     }
 }
 
 impl Export {
-    fn answer(&mut self, step: BackupStep) -> Answer<'static> {
-        self.used = Instant::now();
+    /// The time until the image expires, or `None` if it is no longer needed.
+    fn left(&self, expiry: Duration, now: Instant) -> Option<Duration> {
+        expiry.checked_sub(now - self.used).filter(|_| !self.is_cancelled)
+    }
+
+    fn answer(&mut self, step: BackupStep, now: Instant) -> Answer<'static> {
+        self.used = now;
         Answer::Backup(match (&self.image, step) {
             (Image::Preparing, _) => BackupReply::Preparing,
             (Image::Failed, _) => BackupReply::Unable,
@@ -118,11 +139,10 @@ fn encode(moment: Moment, frozen: Frozen) -> Image {
 fn keep(export: &Shared<Export>, image: Image, expiry: Duration) {
     let mut state = export.lock();
     state.image = image;
-    while !state.is_cancelled
-        && let Some(left) = expiry.checked_sub(state.used.elapsed())
-    {
+    while let Some(left) = state.left(expiry, Instant::now()) {
         state = export.wait(state, left);
     }
+    state.is_cancelled = true;
     let image = mem::replace(&mut state.image, Image::Freed);
     // Freeing takes a while, and the member's loop must not wait for the lock meanwhile.
     drop(state);
@@ -214,7 +234,7 @@ mod tests {
         ask(&store, 1, BackupStep::End);
         assert_eq!(begin_after(&store, 3, &BackupReply::Busy), BackupReply::Preparing);
         assert_eq!(begin(4), BackupReply::Busy);
-        store.exports.0.lock().unwrap()[0].1.lock().used -= ABANDONED;
+        store.exports.all.lock().unwrap()[0].1.lock().used -= ABANDONED;
         assert_eq!(begin_after(&store, 4, &BackupReply::Busy), BackupReply::Preparing);
         assert_eq!(ask(&store, 2, START), BackupReply::Gone);
     }
@@ -226,6 +246,6 @@ mod tests {
         let expiry = Duration::from_millis(5);
         keep(&export, Image::Ready { bytes: vec![1], checksum: 0 }, expiry);
         assert!(used.elapsed() >= expiry);
-        assert_eq!(export.lock().answer(START), Answer::Backup(BackupReply::Gone));
+        assert_eq!(export.lock().answer(START, used), Answer::Backup(BackupReply::Gone));
     }
 }
