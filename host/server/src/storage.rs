@@ -593,7 +593,7 @@ fn milliseconds(span: Ticks) -> String {
 
 /// Locks a directory. Retries for a while if it is in use, since a node that was just stopped may
 /// be about to release it.
-fn take(path: &Path) -> Result<Directory, DiskError> {
+pub(crate) fn take(path: &Path) -> Result<Directory, DiskError> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         match Directory::take(path) {

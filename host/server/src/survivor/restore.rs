@@ -9,7 +9,8 @@ use coracle::{
     Address, EntryId, Epoch, HardState, Incarnation, LogSize, Member, MemberId, Members, NodeId,
     Raft, Saved, Sizes, StateMachine, encode_members,
 };
-use coracle_disk::{Batch, Directory, Files, Identity, Medium};
+use coracle_disk::{Batch, Directory, DiskError, Files, Identity, Medium};
+use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
 use super::owner::Owner;
@@ -19,8 +20,7 @@ use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, random};
 use crate::seal::FastChecksum;
 use crate::settings::{Settings, memory};
-use crate::storage::HostStorage;
-use crate::traffic::Traffic;
+use crate::storage::{HostStorage, take};
 
 /// Creates the data directory of a new one-member cluster that holds a given state.
 ///
@@ -107,22 +107,36 @@ impl Restore {
         Ok((directory, owner))
     }
 
-    /// Recovers an imaginary survivor whose log ends at `last` and whose state is `machine`.
     fn write<M: StateMachine>(
         &self,
         path: &Path,
         machine: M,
         last: EntryId,
     ) -> Result<EntryId, Box<dyn Error>> {
+        self.write_files(|| take(path), random()?, machine, last)
+    }
+
+    /// Like [`run`](Self::run), but for a simulator: writes to the empty files that each call of
+    /// `open` returns, and ignores the path and the owner.
+    ///
+    /// # Errors
+    /// If the files are unusable. They may then hold part of the state.
+    pub fn write_files<M: StateMachine, F: Files + Sync>(
+        &self,
+        open: impl Fn() -> Result<F, DiskError>,
+        mut random: ChaCha8Rng,
+        machine: M,
+        last: EntryId,
+    ) -> Result<EntryId, Box<dyn Error>> {
+        // This recovers an imaginary survivor whose log ends at `last` and whose state is `machine`.
         let identity = Identity::new(CLUSTER, self.id);
         let (incarnation, epoch, term) = (STORED, Epoch(1), last.term);
         let hard = HardState { incarnation, epoch, term, ..HardState::default() };
-        let disk_options = coracle_disk::Options::new(DATAGRAM_BYTES, random()?.next_u64());
-        let (mut medium, _) = Medium::open(Directory::take(path)?, identity, disk_options)?;
+        let mut disk_options = || coracle_disk::Options::new(DATAGRAM_BYTES, random.next_u64());
+        let (mut medium, _) = Medium::open(open()?, identity, disk_options())?;
         medium.write(&Batch { hard: Some(hard), runs: Vec::new() })?;
         drop(medium);
-        let (storage, _) =
-            HostStorage::open(path, identity, &mut random()?, || (), Traffic::default())?;
+        let (storage, _stepper, _) = HostStorage::stepped(open()?, identity, disk_options())?;
 
         let log = LogSize::new(self.log_bytes, self.log_entries);
         let member = MemberId { id: self.id, incarnation };
@@ -134,7 +148,7 @@ impl Restore {
             Saved { hard, applied: last.index, base: last, configuration: last.index, members };
         let (options, memory) =
             (options(identity, Address::EMPTY), memory(self.log_bytes, self.log_entries));
-        let raft = Raft::recover(&options, &[], memory, random()?, FastChecksum, &saved)?;
+        let raft = Raft::recover(&options, &[], memory, random, FastChecksum, &saved)?;
         let mut node = Settings::default().assemble(raft, storage, machine);
         Ok(found(&mut node).map_err(Failure::why)?)
     }
