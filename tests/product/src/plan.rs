@@ -80,6 +80,8 @@ pub enum Dimension {
     Disasters,
     /// Servers beside a witness run with `--copies 2`.
     Copies,
+    /// Backups are taken under load, and a new cluster starts from one.
+    Backups,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -111,7 +113,7 @@ impl Dimension {
             Self::Bulk | Self::LateLevel | Self::EarlyFailure | Self::OwnNames => 300,
             Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
-            Self::Takeovers | Self::Roles | Self::Disasters => 250,
+            Self::Takeovers | Self::Roles | Self::Disasters | Self::Backups => 250,
             Self::LargeStores => 50,
         }
     }
@@ -129,6 +131,7 @@ impl Plan {
                 Dimension::Roles => Chance::new(seed, 10).permille(it.share()),
                 Dimension::Disasters => Chance::new(seed, 11).permille(it.share()),
                 Dimension::Copies => Chance::new(seed, 12).permille(it.share()),
+                Dimension::Backups => Chance::new(seed, 13).permille(it.share()),
                 _ => chance.permille(it.share()),
             };
             (is_drawn || choice.with.contains(it)) && !choice.without.contains(it)

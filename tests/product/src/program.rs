@@ -1,6 +1,7 @@
 //! The programs that a machine can run: a real [`Member`] with one of three state machines, or a user's.
 
 use std::any::Any;
+use std::error::Error;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -8,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Wake;
+use std::time::Duration;
 
 use coracle::{Buffers, Node, NodeId, Options, Slot, Status, TableLimits, Ticks};
 use coracle_disk::Identity;
@@ -16,9 +18,9 @@ use coracle_server::address::encode;
 use coracle_server::limits::DATAGRAM_BYTES;
 use coracle_server::{
     CLUSTER, End, Endpoint, Environment, FastChecksum, HostNode, HostStorage, Member, Outbox,
-    Server, ThreadMachine, Witness,
+    Restore, Server, ThreadMachine, Witness,
 };
-use coracle_store::{Store, Watches};
+use coracle_store::{Backup, Store, Watches};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
@@ -143,8 +145,12 @@ pub(crate) fn start(
     if let Some(Launcher(launch)) = &spec.launcher {
         return launch(spec, host, name);
     }
-    let capacity = spec.capacity;
-    let store = move || Store::new(Number::default(), capacity);
+    let (capacity, net) = (spec.capacity, host.net.clone());
+    let store = move || {
+        let net = net.clone();
+        let clock = move || Duration::from_micros(net.lock().now().0);
+        Store::new(Number::default(), capacity).simulated(clock)
+    };
     let first_level = || {
         let (arena, slots) = (vec![0; 1 << 16], vec![coracle_machines::Slot::EMPTY; 64]);
         FirstLevel::new(arena.into(), slots.into(), Number::default())
@@ -250,6 +256,15 @@ pub(crate) fn recover(spec: &Spec, mut host: Host) -> io::Result<()> {
         node.restore(&mut contents).map_err(|error| io::Error::other(format!("{error:?}")))?;
     }
     node.found_alone().map(drop).map_err(|error| io::Error::other(error.to_string()))
+}
+
+/// Fills an empty directory from a backup, as `coracle restore` does.
+pub(crate) fn restore(spec: &Spec, host: &Host, backup: &Backup) -> Result<(), Box<dyn Error>> {
+    let random = ChaCha8Rng::from_seed(host.net.lock().seed());
+    let store = backup.load(Store::new(Number::default(), spec.capacity))?;
+    let restore = Restore::new(DIRECTORY, id_of(host.place)).log(spec.log.0, spec.log.1);
+    let open = || Ok(host.disk.borrow().files.clone());
+    restore.write_files(open, random, store, backup.last()).map(drop)
 }
 
 /// The id of the member on a machine.

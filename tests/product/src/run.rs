@@ -1,7 +1,9 @@
 //! One run from its seed: a cluster forms, and goes through a few episodes under load.
 
 mod addresses;
+mod backups;
 mod copies;
+mod counters;
 mod disasters;
 mod load;
 mod operator;
@@ -82,6 +84,7 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Disasters, disasters::episode),
     (Dimension::Copies, copies::episode),
     (Dimension::Copies, copies::episode),
+    (Dimension::Backups, backups::episode),
 ];
 
 /// Plays the run of a seed.

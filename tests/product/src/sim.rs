@@ -293,6 +293,15 @@ impl Sim {
         program::recover(&machine.spec, machine.host())
     }
 
+    /// Replaces the directory of a stopped server by a new cluster with the state of a backup.
+    pub fn restore_backup(&self, id: u32, backup: &coracle_store::Backup) {
+        self.wipe(id);
+        self.say(format_args!("node {id} is restored from version {}", backup.version()));
+        let host = self.machine(id).host();
+        program::restore(&self.spec(id), &host, backup)
+            .unwrap_or_else(|why| self.fail(format!("the restore fails: {why}")));
+    }
+
     #[must_use]
     pub fn runs(&self, id: u32) -> bool {
         self.machine(id).process.is_some()

@@ -1,66 +1,25 @@
 //! The cluster is destroyed in a storm. Recovery from the best survivor keeps what the manual promises.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use coracle::{Condition, Status};
-use coracle_store::{Change, StoreError};
 
+use super::counters::Counters;
 use super::storm::Severity;
 use super::{Run, operator};
-
-/// An acknowledged write of a number. Each key's numbers grow.
-struct Receipt {
-    key: String,
-    number: u64,
-    version: u64,
-}
 
 pub(super) fn episode(run: &Rc<Run>) {
     if run.has_old_member() || !run.plan.spec.has_disk && run.voters().len() == 1 {
         return;
     }
-    let receipts = Rc::new(RefCell::new(Vec::new()));
-    let keys = [(); 2].map(|()| format!("counter/{}", run.fresh()));
-    let writers = keys.clone().map(|key| {
-        let receipts = Rc::clone(&receipts);
-        run.spawn(move |run| count(run, &key, &receipts))
-    });
+    let counters = Counters::start(run);
     run.play_phases(run.pick(&[1, 1, 2, 3]), Severity::Harmless);
-    writers.into_iter().for_each(|task| run.sim.kill_task(task));
+    counters.stop(run);
     run.may_lose_data.set(true);
     let kept = if run.plan.spec.has_disk { recover_stopped(run) } else { recover_running(run) };
     run.settle();
-
-    let mut client = run.client();
-    client.session().limit(run.plan.bound() / 2);
-    for key in keys {
-        let value = run.persist("a read after a recovery", || client.value(&key));
-        let found = value.and_then(|it| it.first_chunk().copied()).map(u64::from_be_bytes);
-        let is_lost =
-            |it: &&Receipt| it.key == key && it.version <= kept && Some(it.number) > found;
-        if let Some(Receipt { version, .. }) = receipts.borrow().iter().find(is_lost) {
-            run.sim.fail(format!("the recovery has lost version {version} of {key}"));
-        }
-        let change = Change::new().delete(key);
-        run.persist("a write after a recovery", || client.change(&change));
-    }
-}
-
-/// Writes growing numbers to a key, in short and long values, until the task is killed.
-fn count(run: &Run, key: &str, receipts: &RefCell<Vec<Receipt>>) {
-    let mut client = run.client();
-    client.session().limit(run.up_to(run.plan.bound() / 2));
-    for number in 0..u64::MAX {
-        let repeats = if run.uses_versions() && run.permille(200) { 300 } else { 1 };
-        let mut result =
-            client.change(&Change::new().set(key, number.to_be_bytes().repeat(repeats)));
-        if result.as_ref().is_err_and(StoreError::is_unknown) {
-            result = client.retry();
-        }
-        let receipt = |version| Receipt { key: key.to_owned(), number, version };
-        receipts.borrow_mut().extend(result.map(|applied| receipt(applied.version())));
-        run.sim.sleep(run.up_to(run.plan.election() / 2));
+    for (key, value) in counters.take(run) {
+        counters.check_kept(run, key, value.as_deref(), kept);
     }
 }
 

@@ -142,14 +142,20 @@ pub(super) fn recover(run: &Rc<Run>) {
 }
 
 pub(super) fn recover_from(run: &Run, survivor: u32) {
+    rebuild_around(run, survivor, || {
+        let recovered = run.sim.recover(survivor);
+        recovered.unwrap_or_else(|why| run.sim.fail(format!("the recovery fails: {why}")));
+    });
+}
+
+/// Stops all members, lets `found` put a new cluster into one directory, and joins the others to it.
+pub(super) fn rebuild_around(run: &Run, survivor: u32, found: impl FnOnce()) {
     run.set_healthy(false);
     run.may_lose_data.set(true);
     let mut others = run.members.replace(vec![survivor]);
     others.iter().for_each(|id| run.sim.crash(*id));
     others.retain(|id| *id != survivor);
-    run.sim
-        .recover(survivor)
-        .unwrap_or_else(|why| run.sim.fail(format!("the recovery fails: {why}")));
+    found();
     run.sim.configure(survivor, |spec| {
         spec.entry = Entry::Forms { peers: Vec::new(), is_first_start: false }
     });

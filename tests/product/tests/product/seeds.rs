@@ -3,9 +3,14 @@
 use coracle_product::{Choice, Dimension, Trace, locks, run};
 
 /// The dimensions that would change the runs of the seeds named below.
-const LATER: [Dimension; 4] =
-    [Dimension::Takeovers, Dimension::Roles, Dimension::Disasters, Dimension::Copies];
-const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies";
+const LATER: [Dimension; 5] = [
+    Dimension::Takeovers,
+    Dimension::Roles,
+    Dimension::Disasters,
+    Dimension::Copies,
+    Dimension::Backups,
+];
+const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies,backups";
 
 #[test]
 fn the_first_seeds_keep_every_promise() {
