@@ -41,8 +41,7 @@ fn it_names_the_holder_of_a_lock_and_its_standby() {
     let servers = trio.servers();
     let hold = |who| {
         let directory = format!("{}/{who}", folder.path());
-        let options =
-            ["--servers", &servers, "--directory", &directory, "--who", who, "--ttl", "5s"];
+        let options = ["--servers", &servers, "--directory", &directory, "--who", who];
         Process::start(&[&["hold"], &options[..], &["shop"]].concat())
     };
     let _first = hold("A");

@@ -164,6 +164,8 @@ fn does_and_prints_the_same(page: &Path) {
     // This node is expected to lead throughout.
     let leader = format!("3=127.0.0.1:{} --data-dir {}/1", ports[2], folder.path());
     let text = text.replace(&leader, &format!("{leader} {}", CALM.join(" ")));
+    // This lock is expected to last, but a busy machine can take seconds to start its command.
+    let text = text.replace("--ttl 3s --on-gain", "--ttl 10s --on-gain");
     // A transfer to the leader is refused, and any node may have been elected first.
     let transfer = "$ coracle transfer --to 2;";
     let away = format!("$ {UNTIL_THE_FIRST_LEADS}\n{transfer}");

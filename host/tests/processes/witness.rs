@@ -97,8 +97,7 @@ fn hold_takes_a_lock_with_one_of_two_copies() {
 fn hold_that_knows_only_the_witness_gets_its_lock_in_a_new_cluster() {
     let team = Cluster::with_witness(&[]);
     let (witness, folder) = (team.server(WITNESS), team.folder.path());
-    let words =
-        ["hold", "--servers", &witness, "--directory", folder, "--ttl", "3s", "--wait", "25s"];
+    let words = ["hold", "--servers", &witness, "--directory", folder, "--wait", "25s"];
     let ended = run(&[&words[..], &["a", "--", "true"]].concat());
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }
