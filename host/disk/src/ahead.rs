@@ -139,7 +139,7 @@ impl<T: File> ReadAhead<T> {
             };
             let count = bytes.len().min(rest.len());
             let (now, later) = rest.split_at_mut_checked(count).unwrap_or_default();
-            now.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
+            now.copy_from_slice(&bytes[..count]);
             offset += count as u64;
             rest = later;
         }

@@ -36,7 +36,7 @@ impl Gathered {
             let to = block.get_mut(start..).unwrap_or_default();
             let count = to.len().min(rest.len());
             let (now, later) = rest.split_at_checked(count).unwrap_or_default();
-            to.iter_mut().zip(now).for_each(|(to, from)| *to = *from);
+            to[..count].copy_from_slice(now);
             offset = offset.saturating_add(count as u64);
             rest = later;
         }

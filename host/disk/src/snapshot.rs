@@ -215,7 +215,7 @@ impl<T: Deref<Target: File>> Source for FileSource<T> {
             if count == 0 {
                 return Err(BadSnapshot);
             }
-            to.iter_mut().zip(block).for_each(|(to, from)| *to = *from);
+            to[..count].copy_from_slice(&block[..count]);
             filled += count;
             self.used += count;
         }

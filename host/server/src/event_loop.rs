@@ -71,7 +71,7 @@ impl EventLoop {
             && let Some((from, datagram)) = self.next_due(Way::In)
         {
             let length = datagram.len().min(buffer.len());
-            buffer.iter_mut().zip(&datagram).for_each(|(to, from)| *to = *from);
+            buffer[..length].copy_from_slice(&datagram[..length]);
             return Some((length, from.into()));
         }
         let mut dropped = 0;

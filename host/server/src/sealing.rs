@@ -150,8 +150,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
     fn seal(&mut self, to: Addressee, datagram: &[u8], transmit: Transmit<'_>) -> bool {
         // The previous content is overwritten.
         self.outgoing.resize(datagram.len() + ENVELOPE_BYTES, 0);
-        let place = self.outgoing.iter_mut().skip(ENVELOPE_FRONT);
-        place.zip(datagram).for_each(|(to, from)| *to = *from);
+        self.outgoing[ENVELOPE_FRONT..][..datagram.len()].copy_from_slice(datagram);
         let sealed = self.envelope.seal(to.destination(), &mut self.outgoing, datagram.len());
         let sealed = sealed.and_then(|range| self.outgoing.get(range));
         sealed.map(|sealed| transmit(to.at, sealed)).is_some()

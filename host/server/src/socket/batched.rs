@@ -118,9 +118,11 @@ impl Socket {
         let Some((length, from)) = incoming.arrived.get(at).copied().flatten() else {
             return Ok(Some((0, SocketAddr::from(([0; 4], 0)).into())));
         };
-        let datagram = incoming.bytes.get(at).and_then(|bytes| bytes.get(..length));
-        into.iter_mut().zip(datagram.unwrap_or_default()).for_each(|(to, from)| *to = *from);
-        Ok(Some((length.min(into.len()), from)))
+        let length = length.min(into.len());
+        if let Some(datagram) = incoming.bytes.get(at).and_then(|bytes| bytes.get(..length)) {
+            into[..length].copy_from_slice(datagram);
+        }
+        Ok(Some((length, from)))
     }
 
     /// Queues a datagram until [`flush`](Self::flush). `lost` is called for each that cannot be

@@ -96,7 +96,7 @@ impl Outgoing {
         let length = datagram.len().min(DATAGRAM_BYTES);
         let (start, end) = (self.used, self.used + length);
         let Some(place) = self.bytes.get_mut(start..end) else { return };
-        place.iter_mut().zip(datagram).for_each(|(to, from)| *to = *from);
+        place.copy_from_slice(&datagram[..length]);
         (self.used, self.local) = (end, to.local);
         let last = self.count.checked_sub(1).and_then(|last| self.runs.get_mut(last));
         match last.filter(|last| self.cuts && last.takes(to.remote, length)) {

@@ -65,7 +65,7 @@ impl Area {
             let block = self.blocks.get(number).and_then(|block| block.get(start..));
             let block = block.unwrap_or_default();
             let (there, missing) = now.split_at_mut(now.len().min(block.len()));
-            there.iter_mut().zip(block).for_each(|(to, from)| *to = *from);
+            there.copy_from_slice(&block[..there.len()]);
             missing.fill(0);
             offset += there.len() + missing.len();
             rest = later;
