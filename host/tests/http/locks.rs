@@ -45,7 +45,7 @@ fn a_lock_passes_between_http_and_hold_with_growing_tokens() {
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().to_str().unwrap();
     let mut standby =
-        hold(&nodes, &["--who", "machine", "--ttl", "3s", "--directory", directory, "shop"]);
+        hold(&nodes, &["--who", "machine", "--ttl", "8s", "--directory", directory, "shop"]);
     assert!(eventually(|| {
         assert_eq!(with_claim(at, "PUT", &first).status, 200);
         waiting(at, "shop") == json!(["machine"])

@@ -176,7 +176,7 @@ fn an_operator_sees_who_holds_a_service_its_failover_and_a_witness() {
         let directory = folder.path().join(who.replace('/', ""));
         hold(
             nodes,
-            &["--who", who, "--ttl", "3s", "--directory", directory.to_str().unwrap(), lock],
+            &["--who", who, "--ttl", "8s", "--directory", directory.to_str().unwrap(), lock],
         )
     };
     let mut first = machine(&nodes, "machine-1", "shop");

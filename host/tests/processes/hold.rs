@@ -39,12 +39,13 @@ impl Locks {
         [&usual[..], words].concat().into_iter().map(str::to_owned).collect()
     }
 
-    /// A holder, or one that waits, for the shortest time that there is.
+    /// A contender whose lock is to expire. With a shorter `--ttl`, a busy machine loses the lock
+    /// before the command has started.
     fn hold(&self, words: &[&str]) -> Process {
-        Process::start(&self.words(&[&["--ttl", "3s"], words].concat()))
+        Process::start(&self.words(&[&["--ttl", "8s"], words].concat()))
     }
 
-    /// One with the usual `--ttl`, which a slow machine does not lose.
+    /// One with the usual `--ttl`.
     fn start_hold(&self, words: &[&str]) -> Process {
         Process::start(&self.words(words))
     }
@@ -172,7 +173,7 @@ fn a_command_is_gone_in_time_though_hold_is_stopped() {
     let begun = Stopwatch::start();
     for (name, to_hold, _, first, second) in &mut pairs {
         let next: f64 = second.line().parse().unwrap();
-        assert!(begun.elapsed() < Duration::from_secs(12), "{name}: {:?}", begun.elapsed());
+        assert!(begun.elapsed() < Duration::from_secs(8 + 9), "{name}: {:?}", begun.elapsed());
         if to_hold.contains(&Signal::STOP) {
             first.signal(Signal::CONT);
         }
@@ -198,7 +199,8 @@ fn a_command_ends_by_itself_when_the_cluster_is_lost() {
     locks.trio.kill_all();
     let begun = Stopwatch::start();
     hold.expect("asked");
-    assert!(begun.elapsed() < Duration::from_millis(2000), "{:?}", begun.elapsed());
+    // SIGTERM is due 4.7 s after the last renewal.
+    assert!(begun.elapsed() < Duration::from_millis(4950), "{:?}", begun.elapsed());
     assert_ne!(locks.holds("db"), Some(0));
     hold.expect("cleared");
     assert_eq!(hold.status().code(), Some(2));
@@ -354,7 +356,24 @@ fn every_command_of_the_page_of_locks_prints_what_is_shown() {
         &["50051"],
         free_ports::<1>().into_iter(),
     );
+    // The default directory is shared with every other `hold` on this machine.
+    let folder = Folder::new("hold-page");
+    let page =
+        ["hold backup", "hold db", "hold --try", "holds db"].iter().fold(page, |page, it| {
+            let own = it.replace(' ', &format!(" --directory {} ", folder.path()));
+            page.replace(&format!("coracle {it}"), &format!("coracle {own}"))
+        });
     let steps = steps(&page);
     assert!(steps.len() > 6, "{steps:#?}");
     run_steps(&steps);
+}
+
+#[test]
+fn hold_and_holds_have_the_same_default_directory() {
+    let trio = Cluster::steady(&[]);
+    // Other programs on this machine use that directory too.
+    let name = format!("coracle-test-{}", std::process::id());
+    let ended = run(&["hold", "--servers", &trio.servers(), &name, "--", CORACLE, "holds", &name]);
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    assert_eq!(run(&["holds", &name]).code, Some(2));
 }

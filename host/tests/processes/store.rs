@@ -128,7 +128,7 @@ fn a_key_ends_with_its_time_or_with_its_lease_and_not_before() {
 #[test]
 fn a_command_ends_with_the_lease_that_it_counts_on() {
     let trio = Cluster::steady(&[]);
-    let lease = trio.done(&["lease", "grant", "5s"]);
+    let lease = trio.done(&["lease", "grant", "10s"]);
     let script = "trap 'echo stopped; exit 0' TERM; echo begun; while :; do sleep 0.05; done";
     let mut kept = start(&trio, &["lease", "keep-alive", &lease, "--", "sh", "-c", script]);
     kept.expect("begun");

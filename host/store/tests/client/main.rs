@@ -225,8 +225,9 @@ fn what_is_refused_says_why() {
     assert_eq!(client.value("a"), Ok(Some(b"1".to_vec())));
     let short = client.lease(Duration::from_secs(1)).unwrap_err();
     assert!(short.to_string().contains("3000 ms"), "{short}");
-    let lease = client.lease(Duration::from_secs(3)).unwrap();
-    assert!(client.renew(lease).unwrap().unwrap().left() > Duration::from_secs(2));
+    let (lease, sent) = (client.lease(Duration::from_secs(30)).unwrap(), Instant::now());
+    let left = client.renew(lease).unwrap().unwrap().left();
+    assert!(left + sent.elapsed() > Duration::from_secs(29), "{left:?}");
     assert_eq!(client.release(lease), Ok(true));
     assert_eq!(client.release(lease), Ok(false));
     assert_eq!(client.renew(lease), Ok(None));

@@ -175,7 +175,7 @@ fn with_two_copies_the_service_moves_when_a_server_dies() {
 #[test]
 fn the_lock_of_a_dead_holder_ends_although_the_leader_keeps_changing() {
     let (trio, folder) = (Cluster::trio(&[]), Folder::new("hold-leaders"));
-    let mut holder = hold(&trio.servers(), &folder, &["--ttl", "5s", "a"]);
+    let mut holder = hold(&trio.servers(), &folder, &["--ttl", "8s", "a"]);
     holder.expect_error("held, with token");
     let standby = hold(&trio.servers(), &folder, &["a"]);
     standby.expect_error("waiting behind 1");
