@@ -83,6 +83,8 @@ pub struct Era {
     pub(crate) answers: PeerSet,
     /// When we began asking members, and when an answer was last needed.
     asked: (Ticks, Ticks),
+    /// The level of that inquiry, and when to repeat its question.
+    pub(crate) repeat: Option<(u8, Ticks)>,
     /// The node's epoch, and when the node noticed entering it.
     epoch: (Epoch, Ticks),
 }
@@ -115,6 +117,7 @@ impl Era {
             questions: PeerSet::EMPTY,
             answers: PeerSet::EMPTY,
             asked: (Ticks(0), Ticks(0)),
+            repeat: None,
             epoch: (Epoch(0), Ticks(0)),
         }
     }
@@ -224,12 +227,18 @@ impl Era {
         if self.learned_in != term {
             self.learned_in = term;
             self.levels.clear();
+            self.restart_inquiry();
         }
     }
 
     /// Discards the time spent asking members so far.
     pub(crate) const fn restart_inquiry(&mut self) {
         self.asked = (Ticks(0), Ticks(0));
+    }
+
+    /// When the latest inquiry began.
+    pub(crate) const fn inquiry_start(&self) -> Ticks {
+        self.asked.0
     }
 
     /// Notes that members are being asked. Returns whether the current inquiry has lasted

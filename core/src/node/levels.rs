@@ -96,8 +96,8 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// Asks members for their level. Returns whether the inquiry has timed out.
     fn ask_for_level(&mut self, level: u8, others: PeerSet) -> bool {
         let patience = self.raft.shortest_election().times(PATIENCE);
+        self.queue_question(level, others);
         let Some(era) = self.machine.era_mut() else { return false };
-        era.questions = others;
         // A member of this level that cannot answer yet will soon answer or count as down.
         let (_, suspect) = self.raft.others_but(|member| {
             era.has_learned(member, level)
@@ -107,6 +107,28 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             era.restart_inquiry();
         }
         era.has_asked_for(patience, self.raft.now())
+    }
+
+    fn queue_question(&mut self, level: u8, others: PeerSet) {
+        // Early enough for the next heartbeat's timer to repeat it.
+        let again = self.raft.now().plus(Ticks(self.raft.heartbeat_interval().0.div_ceil(2)));
+        if let Some(era) = self.machine.era_mut() {
+            (era.questions, era.repeat) = (others, Some((level, again)));
+        }
+    }
+
+    /// Asks again until the inquiry times out, so that loss does not make a member look old.
+    #[cold]
+    fn repeat_question(&mut self) {
+        let (now, patience) = (self.raft.now(), self.raft.shortest_election().times(PATIENCE));
+        if let Some(era) = self.machine.era_mut()
+            && let Some((level, _)) = era.repeat.take_if(|(_, due)| *due <= now)
+            && now.since(era.inquiry_start()) < patience
+            && self.raft.role() == RoleName::Leader
+            && let Some(others) = self.unsure_of(level)
+        {
+            self.queue_question(level, others);
+        }
     }
 
     /// Handles a member's level question or answer.
@@ -151,6 +173,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     pub(super) fn run_errand(&mut self) {
         let Some(era) = self.machine.era() else { return };
         let level = era.moment.level;
+        if era.repeat.is_some() {
+            self.repeat_question();
+        }
         if level > 1 {
             let _proposed = self.run_next_errand();
             self.ask_for_time();

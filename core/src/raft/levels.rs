@@ -32,6 +32,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.now
     }
 
+    pub(crate) const fn heartbeat_interval(&self) -> Ticks {
+        self.options.timing.heartbeat
+    }
+
     /// The shortest election timeout. After this much silence from us, another node may lead.
     pub(crate) const fn shortest_election(&self) -> Ticks {
         self.options.timing.election_min

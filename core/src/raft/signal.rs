@@ -78,10 +78,6 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    pub(crate) const fn heartbeat_interval(&self) -> Ticks {
-        self.options.timing.heartbeat
-    }
-
     /// How many bytes of entries may be in flight to one follower.
     pub(crate) const fn window_bytes(&self) -> usize {
         self.options.window_bytes

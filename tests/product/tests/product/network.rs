@@ -3,7 +3,7 @@
 use std::sync::mpsc::channel;
 
 use coracle::Key;
-use coracle_product::{FAIR, Load, Sim, Spec};
+use coracle_product::{FAIR, Load, Sim, Spec, Trace};
 use coracle_server::{Failure, Keyring};
 use coracle_sim::network::{Partition, Weather};
 use coracle_sim::queue::Micros;
@@ -227,4 +227,37 @@ fn a_read_through_a_handle_fails_on_a_member_that_is_cut_off() {
             assert!(matches!(results.try_recv(), Ok(Err(Failure::Refused(_)))));
         });
     }
+}
+
+/// Earlier versions ignore questions about a feature, so a leader could take loss for an old member.
+fn first_use_survives_loss(has_versions: bool, change: &Change) {
+    let failure = |seed| {
+        let change = change.clone();
+        let outcome = Sim::run(seed, Trace::Off, move |sim| {
+            sim.cluster(5, &Spec { has_disk: false, ..Spec::default() });
+            let mut client = sim.client(&all(sim));
+            client.session().limit(60 * SECOND);
+            if has_versions {
+                client.need_versions().unwrap();
+                client.session().transfer(None).unwrap();
+            }
+            sim.set_weather(losing(300));
+            client.change(&change).unwrap_or_else(|why| sim.fail(why));
+        });
+        outcome.verdict.err().map(|why| format!("seed {seed} {why}"))
+    };
+    let failures: Vec<String> = (0..100).filter_map(failure).collect();
+    assert!(failures.is_empty(), "{} seeds fail:\n{}", failures.len(), failures.join("\n"));
+}
+
+#[test]
+fn the_first_command_of_a_level_is_not_refused_because_of_loss() {
+    first_use_survives_loss(false, &Change::new().if_absent("key").set("key", ""));
+    first_use_survives_loss(true, &Change::new().delete_prefix("key"));
+}
+
+#[test]
+fn the_first_long_command_is_not_refused_because_of_loss() {
+    let change = (0..60).fold(Change::new(), |all, key| all.set(format!("{key:040}"), "value"));
+    first_use_survives_loss(true, &change);
 }
