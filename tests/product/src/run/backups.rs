@@ -67,7 +67,7 @@ fn value_in(run: &Run, backup: &Backup, key: &str) -> Option<Vec<u8>> {
     let store = backup.load(Store::new(Number::default(), run.plan.spec.capacity));
     let store = store.unwrap_or_else(|why| run.sim.fail(why));
     match store.query(&Query::Get(Key::new(key.as_bytes()).expect("a short key"))) {
-        Answer::Value(value) => value.map(|it| it.to_vec()),
+        Answer::Value(value) => value.map(<[u8]>::to_vec),
         answer => run.sim.fail(format!("a backup has {answer:?} for {key}")),
     }
 }
