@@ -53,8 +53,11 @@ impl Exports {
     ) -> Answer<'static> {
         let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.virtual_clock.as_ref().map_or_else(Instant::now, |clock| clock());
-        // An image counts against the limit until its thread has freed it.
-        all.retain(|(_, it)| Arc::strong_count(it) > 1 || it.lock().left(EXPIRY, now).is_some());
+        all.retain(|(_, export)| match self.virtual_clock {
+            // An image counts against the limit until its thread has freed it.
+            None => Arc::strong_count(export) > 1,
+            Some(_) => export.lock().left(EXPIRY, now).is_some(),
+        });
         if let Some((_, export)) = all.iter().find(|(other, _)| *other == id) {
             return match step {
                 BackupStep::End => {
@@ -142,7 +145,6 @@ fn keep(export: &Shared<Export>, image: Image, expiry: Duration) {
     while let Some(left) = state.left(expiry, Instant::now()) {
         state = export.wait(state, left);
     }
-    state.is_cancelled = true;
     let image = mem::replace(&mut state.image, Image::Freed);
     // Freeing takes a while, and the member's loop must not wait for the lock meanwhile.
     drop(state);
@@ -237,6 +239,14 @@ mod tests {
         store.exports.all.lock().unwrap()[0].1.lock().used -= ABANDONED;
         assert_eq!(begin_after(&store, 4, &BackupReply::Busy), BackupReply::Preparing);
         assert_eq!(ask(&store, 2, START), BackupReply::Gone);
+    }
+
+    #[test]
+    fn a_download_is_gone_when_its_thread_has_died() {
+        let store = store();
+        let export = Export { image: Image::Preparing, used: Instant::now(), is_cancelled: false };
+        store.exports.all.lock().unwrap().push((1, Arc::new(Shared::new(export))));
+        assert_eq!(ask(&store, 1, START), BackupReply::Gone);
     }
 
     #[test]
