@@ -116,8 +116,8 @@ impl Restore {
         self.write_files(|| take(path), random()?, machine, last)
     }
 
-    /// Like [`run`](Self::run), but for a simulator: writes to the empty files that each call of
-    /// `open` returns, and ignores the path and the owner.
+    /// Like [`run`](Self::run), but for a simulator: ignores the path and the owner. Every call
+    /// of `open` must return the same files, which are empty at first.
     ///
     /// # Errors
     /// If the files are unusable. They may then hold part of the state.
