@@ -95,6 +95,12 @@ fn child(parent: u32) -> u32 {
 }
 
 #[test]
+fn a_lock_with_a_short_ttl_is_granted() {
+    let locks = Locks::start("hold-short");
+    locks.start_hold(&["--ttl", "3s", "a"]).expect_error("held, with token");
+}
+
+#[test]
 fn the_first_comes_first_and_each_has_a_higher_token() {
     let locks = Locks::start("hold-order");
     let script = "echo $CORACLE_LOCK $CORACLE_TOKEN; read line; exit $line";
