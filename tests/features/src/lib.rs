@@ -2,5 +2,4 @@
 //! `cargo test` reuses the libraries that the README's first command has built. `cargo install` is
 //! not affected.
 //!
-//! To find features that are missing here, compare `cargo tree -f '{p} {f}'` with and without
-//! `--no-default-features -e no-dev`.
+//! `tests/run features` names the dependencies whose features are missing here.
