@@ -21,7 +21,9 @@ use std::net::SocketAddr;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
-use coracle::{EntryId, Epoch, NodeId, Outcome, PeerStatus, Server, Status, Term, Ticket, Ticks};
+use coracle::{
+    EntryId, Epoch, Index, NodeId, Outcome, PeerStatus, Server, Status, Term, Ticket, Ticks,
+};
 use rand_core::Rng;
 use serde::de::DeserializeOwned;
 
@@ -62,6 +64,7 @@ pub struct Session {
     pub(crate) limits: Limits,
     /// The node that answered last.
     answered_by: Option<NodeId>,
+    read_index: Index,
     /// Where the last useful datagram came from.
     answered_at: Option<SocketAddr>,
     /// Where the last request went, and the servers that refused one since the last wait.
@@ -130,6 +133,7 @@ impl Session {
             outgoing: vec![0; usize::from(DATAGRAM_BYTES)].into(),
             limits: Limits { read: READ_LIMIT, write: WRITE_LIMIT, status: STATUS_LIMIT },
             answered_by: None,
+            read_index: Index::ZERO,
             asks: None,
             refusing: Vec::with_capacity(servers.len()),
             refused_since: None,

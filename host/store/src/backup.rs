@@ -67,7 +67,7 @@ impl Backup {
     /// # Errors
     /// If the bytes are not exactly one intact backup.
     pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, BackupError> {
-        let header = Header::decode(&bytes)?;
+        let mut header = Header::decode(&bytes)?;
         let (covered, checksum) = bytes.split_last_chunk().ok_or(BackupError::Truncated)?;
         let image = covered.get(HEADER_BYTES..).ok_or(BackupError::Truncated)?;
         if (image.len() as u64) < header.image_bytes {
@@ -79,6 +79,9 @@ impl Backup {
             return Err(BackupError::Damaged);
         }
         let moment = decode_moment(image).ok_or(BackupError::Damaged)?;
+        // A file may hold the position of a witness, which is stale or zero.
+        header.last.term = header.last.term.max(Term(1));
+        header.last.index = header.last.index.max(moment.index).max(Index(1));
         Ok(Self { bytes, header, moment })
     }
 
@@ -138,8 +141,8 @@ impl Backup {
         self.moment.level
     }
 
-    /// The end of the node's log just after the state was frozen. A restored cluster continues far
-    /// beyond it.
+    /// The term and the applied index just after the state was frozen. A restored cluster continues
+    /// far beyond them.
     #[must_use]
     pub const fn last(&self) -> EntryId {
         self.header.last
@@ -262,6 +265,16 @@ mod tests {
         }
         assert!(matches!(Backup::read(bytes.chain(io::repeat(0))), Err(BackupError::Damaged)));
         assert!(matches!(Backup::read(io::repeat(0)), Err(BackupError::NotABackup)));
+    }
+
+    #[test]
+    fn a_header_without_a_position_gets_that_of_the_state() {
+        for (level, version, index) in [(1, 0, 1), (2, 9, 9)] {
+            let image = encode_moment(Moment { index: Index(version), time: Time(0), level });
+            let header = Header::new(Epoch(5), EntryId::default(), image.len() as u64);
+            let backup = Backup::seal([header.encode(), image].concat()).unwrap();
+            assert_eq!(backup.last(), EntryId { term: Term(1), index: Index(index) });
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle::{Outcome, Ticks};
+use coracle::{Index, Outcome, Ticks};
 use log::warn;
 use serde::Serialize;
 
@@ -41,6 +41,14 @@ impl Session {
         let answer = self.read(&bytes, take);
         self.turn_to_reader();
         answer
+    }
+
+    /// The last entry that was applied when the latest answered query ran; zero before the first.
+    ///
+    /// A [`status`](Self::status) cannot replace it: that may come from a witness, which forwards
+    /// queries but has no log.
+    pub const fn read_index(&self) -> Index {
+        self.read_index
     }
 
     /// Sets the range of delays before a query is sent again; by default 20 to 200 ms. Longer ones
@@ -89,7 +97,10 @@ impl Session {
             });
             self.refused_length = self.refused_length.or(is_too_long);
             let answer = match answer.map_err(Failure::without_effect)? {
-                Answered::With(answer) => answer,
+                Answered::With(index, answer) => {
+                    self.read_index = index;
+                    answer
+                }
                 Answered::NotUnderstood => return Ok(None),
                 Answered::SessionGone => continue,
                 Answered::WorldEnded => {
@@ -109,7 +120,7 @@ impl Session {
 
 /// The outcome of a query.
 enum Answered<T> {
-    With(T),
+    With(Index, T),
     /// The node does not know this query.
     NotUnderstood,
     /// The session has expired; the query can be repeated without it.
@@ -123,8 +134,8 @@ fn answered<T>(
     take: impl Fn(&[u8]) -> Option<T>,
 ) -> Result<Answered<T>, Failure> {
     match outcome {
-        Outcome::Answered { answer, .. } => match take(answer) {
-            Some(answer) => Ok(Answered::With(answer)),
+        Outcome::Answered { index, answer } => match take(answer) {
+            Some(answer) => Ok(Answered::With(index, answer)),
             None => Err(Failure::Refused("the answer is not understood".to_owned())),
         },
         Outcome::SessionExpired => Ok(Answered::SessionGone),

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::Server;
+use coracle::{EntryId, Server};
 use coracle_machines::store::{Answer, BACKUP_CHUNK_BYTES, BackupReply, BackupStep, Query};
 use coracle_server::{Failure, Session};
 use log::{debug, info};
@@ -97,7 +97,8 @@ impl Download {
         if Some(status.epoch) != self.session.epoch() {
             return Err(StoreError::FormedAnew.to_string());
         }
-        let mut bytes = Header::new(status.epoch, status.last, length).encode();
+        let last = EntryId { term: status.term, index: self.session.read_index() };
+        let mut bytes = Header::new(status.epoch, last, length).encode();
         let start = bytes.len();
         let reserve = |it: &usize| bytes.try_reserve(it.saturating_add(CHECKSUM_BYTES)).is_ok();
         let Some(length) = usize::try_from(length).ok().filter(reserve) else {

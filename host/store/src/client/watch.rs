@@ -131,7 +131,8 @@ impl Client {
         }
         let now = Cursor { version: at.saturating_add(1), skip: 0 };
         let from = from.unwrap_or(now);
-        if from > now && !self.has_got_to(from)? {
+        // The store's version can be behind the log, since some entries change nothing.
+        if from > now && from.version > self.session.read_index().0.saturating_add(1) {
             return Err(StoreError::FormedAnew);
         }
         let mut session = self.another()?;
@@ -153,18 +154,6 @@ impl Client {
             silence: Silence::default(),
             ended: None,
         })
-    }
-
-    /// Whether the last node to answer has applied everything before this cursor. A listing can
-    /// report an earlier version, since some entries change nothing.
-    fn has_got_to(&mut self, place: Cursor) -> Result<bool, StoreError> {
-        let answered = self.session.answered_by();
-        let server = self.session.servers().iter().position(|server| server.id == answered);
-        let status = match server {
-            Some(server) => self.session.status(server)?,
-            None => self.session.status_of_any()?,
-        };
-        Ok(status.applied.0.saturating_add(1) >= place.version)
     }
 }
 

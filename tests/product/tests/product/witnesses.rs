@@ -4,7 +4,7 @@ use coracle::{Key, NodeId};
 use coracle_product::{Entry, Exit, Program, Sim, Spec};
 use coracle_server::address::encode;
 use coracle_server::{Cause, Keyring};
-use coracle_store::{Change, Client};
+use coracle_store::{Change, Client, Cursor, StoreError};
 
 use crate::{
     SECOND, get, hand_to, set, status, two_and_a_witness, until_logged, until_voters, warns,
@@ -198,4 +198,44 @@ fn a_witness_that_has_joined_is_found_after_a_move_while_nobody_leads() {
             sim.until("the other server leads", || sim.leader() == Some(2));
         });
     }
+}
+
+#[test]
+fn a_backup_that_was_taken_through_a_witness_can_be_restored() {
+    for has_versions in [false, true] {
+        Sim::test(move |sim| {
+            two_and_a_witness(sim, &Spec::default());
+            let mut writer = sim.client(&[1, 2]);
+            if has_versions {
+                writer.need_versions().unwrap();
+            }
+            let written = writer.change(&Change::new().set("key", "kept")).unwrap().version();
+            let backup = sim.client(&[3]).backup().unwrap();
+            assert!(backup.last().index.0 >= written, "{backup:?}");
+            (1..=3).for_each(|id| sim.kill(id));
+            sim.restore_backup(1, &backup);
+            let alone = Entry::Forms { peers: Vec::new(), is_first_start: false };
+            sim.configure(1, |spec| spec.entry = alone);
+            sim.start(1);
+            assert_eq!(get(sim, 1, "key").as_deref(), Some("kept"));
+        });
+    }
+}
+
+#[test]
+fn a_watch_through_a_witness_starts_at_any_applied_index_but_not_beyond() {
+    Sim::test(|sim| {
+        two_and_a_witness(sim, &Spec::default());
+        let mut writer = sim.client(&[1, 2]);
+        writer.need_versions().unwrap();
+        // The new leader's first entry leaves the store's version behind the log.
+        let leader = 3 - leader_with(sim, 2);
+        hand_to(sim, leader);
+        writer.value("key").unwrap();
+        let version = status(sim, leader).applied.0 + 1;
+        let watch =
+            |version| sim.client(&[3]).watch("key", false, Some(Cursor { version, skip: 0 }));
+        assert_eq!(watch(version).err(), None);
+        assert_eq!(watch(version + 100).err(), Some(StoreError::FormedAnew));
+    });
 }
