@@ -10,6 +10,7 @@ mod operator;
 mod outages;
 mod probe;
 mod roles;
+mod samples;
 mod settle;
 mod storm;
 

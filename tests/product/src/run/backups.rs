@@ -2,18 +2,18 @@
 
 use std::rc::Rc;
 
-use coracle::StateMachine;
 use coracle_machines::Number;
-use coracle_machines::store::{Answer, Query};
-use coracle_store::{Backup, Change, Key, Store};
+use coracle_store::{Backup, Change, Store};
 
 use super::counters::Counters;
+use super::samples::Samples;
 use super::{Run, operator};
 
 pub(super) fn episode(run: &Rc<Run>) {
     if run.has_old_member() {
         return;
     }
+    let samples = (run.plan.spec.has_disk && run.uses_versions()).then(|| Samples::write(run));
     let (counters, storm) = (Counters::start(run), run.maybe_storm());
     let mut client = run.client();
     client.session().limit(run.plan.bound() / 2);
@@ -27,8 +27,9 @@ pub(super) fn episode(run: &Rc<Run>) {
     storm.into_iter().for_each(|task| run.sim.join(task));
     counters.stop(run);
     for (backup, acknowledged) in &backups {
+        let store = load(run, backup);
         for key in &counters.keys {
-            let value = value_in(run, backup, key);
+            let value = value_in(&store, key);
             counters.check_kept(run, key, value.as_deref(), backup.version().max(*acknowledged));
             // Level 1 has no versions.
             if backup.level() > 1 {
@@ -38,6 +39,7 @@ pub(super) fn episode(run: &Rc<Run>) {
     }
     if run.plan.spec.has_disk {
         restore(run, &counters, &run.pick(&backups.each_ref()).0);
+        samples.into_iter().for_each(|samples| samples.check_restored(run));
     } else {
         counters.take(run);
     }
@@ -51,8 +53,9 @@ fn restore(run: &Run, counters: &Counters, backup: &Backup) {
         run.sim.crash(first);
     });
     run.settle();
+    let store = load(run, backup);
     for (key, value) in counters.take(run) {
-        if value != value_in(run, backup, key) {
+        if value != value_in(&store, key) {
             run.sim.fail(format!("{key} differs from the backup after a restore"));
         }
     }
@@ -63,11 +66,11 @@ fn restore(run: &Run, counters: &Counters, backup: &Backup) {
     }
 }
 
-fn value_in(run: &Run, backup: &Backup, key: &str) -> Option<Vec<u8>> {
+fn load(run: &Run, backup: &Backup) -> Store {
     let store = backup.load(Store::new(Number::default(), run.plan.spec.capacity));
-    let store = store.unwrap_or_else(|why| run.sim.fail(why));
-    match store.query(&Query::Get(Key::new(key.as_bytes()).expect("a short key"))) {
-        Answer::Value(value) => value.map(<[u8]>::to_vec),
-        answer => run.sim.fail(format!("a backup has {answer:?} for {key}")),
-    }
+    store.unwrap_or_else(|why| run.sim.fail(why))
+}
+
+fn value_in(store: &Store, key: &str) -> Option<Vec<u8>> {
+    store.get(key.as_bytes(), 0).map(|stored| stored.value.to_vec())
 }
