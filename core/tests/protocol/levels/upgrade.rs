@@ -197,8 +197,7 @@ fn an_entry_of_a_later_level_is_a_command_with_a_time() {
 /// It may have been downgraded since, as long as no new command was used.
 #[test]
 fn what_a_member_has_said_it_knows_counts_in_that_term_alone() {
-    let of_first = |seed: &u64| formed(*seed, [2, 2, 1]).leader() == 0;
-    let mut cluster = formed((0..20).find(of_first).unwrap(), [2, 2, 1]);
+    let mut cluster = with_old_follower();
     assert_eq!(cluster.node(0).propose(&Command::Light(50)), Err(ProposeError::NotReady));
     cluster.pass(HEARTBEAT);
     super::LEVELS.set([2, 1, 2]);
@@ -207,43 +206,80 @@ fn what_a_member_has_said_it_knows_counts_in_that_term_alone() {
         cluster.start(place, true);
         cluster.pass(2 * HEARTBEAT);
     }
-    for (from, to) in [(0, 2), (2, 0)] {
+    reelect_through(&mut cluster, 2);
+    assert_eq!(propose(&mut cluster, &Command::Light(50)), None);
+    assert_eq!(levels(&cluster), [1; 3]);
+}
+
+/// How long a leader asks members for their level.
+const PATIENCE: u64 = 4 * Timing::from_heartbeat(Ticks(HEARTBEAT)).election_min.0;
+
+/// A cluster whose first member leads, and whose last member lacks level 2.
+fn with_old_follower() -> Cluster {
+    let seed = (0..20).find(|seed| formed(*seed, [2, 2, 1]).leader() == 0);
+    formed(seed.unwrap(), [2, 2, 1])
+}
+
+/// Retries a command of level 2, which must be refused, but only once members had time to answer.
+fn expect_refusal_after_inquiry(cluster: &mut Cluster) {
+    let (begin, epoch) = (cluster.now, cluster.node(0).raft().hard_state().epoch);
+    let mut space = [0; 16];
+    let command = postcard::to_slice(&Command::Light(50), &mut space).unwrap();
+    loop {
+        let want = Want::Command { session: SessionId(1), sequence: 1, command: &*command };
+        let answer = ask(cluster, 0, want, epoch).expect("it is never silent");
+        match wire::decode(&answer, &Checksum).unwrap().1 {
+            Message::Reply(reply) if reply.answer == Answer::Refused(Refusal::Malformed) => break,
+            Message::Reply(_) => assert!(cluster.now - begin < 2 * PATIENCE, "never refused"),
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(cluster.now - begin > PATIENCE, "after {} microseconds", cluster.now - begin);
+}
+
+/// Transfers the leadership from the first member to another one, and back.
+fn reelect_through(cluster: &mut Cluster, other: usize) {
+    for (from, to) in [(0, other), (other, 0)] {
         let id = cluster.member(to).id;
         cluster.node(from).transfer(Some(id)).unwrap();
         cluster.settle();
         cluster.pass(2 * HEARTBEAT);
         assert_eq!(cluster.leader(), to);
     }
-    assert_eq!(propose(&mut cluster, &Command::Light(50)), None);
-    assert_eq!(levels(&cluster), [1; 3]);
 }
 
 #[test]
 fn a_client_asks_again_for_a_while_until_it_is_refused_and_a_later_one_does_too() {
-    let of_first = |seed: &u64| formed(*seed, [2, 2, 1]).leader() < 2;
-    let mut cluster = formed((0..20).find(of_first).unwrap(), [2, 2, 1]);
-    let leader = cluster.leader();
-    let epoch = cluster.node(leader).raft().hard_state().epoch;
-    let mut space = [0; 16];
-    let command = postcard::to_slice(&Command::Light(50), &mut space).unwrap();
-    let is_refused = |cluster: &mut Cluster| {
-        let want = Want::Command { session: SessionId(1), sequence: 1, command: &*command };
-        let answer = ask(cluster, leader, want, epoch).expect("it is never silent");
-        match wire::decode(&answer, &Checksum).unwrap().1 {
-            Message::Reply(reply) => reply.answer == Answer::Refused(Refusal::Malformed),
-            other => panic!("{other:?}"),
-        }
-    };
-    // Members may be slow to answer.
-    let patience = 4 * Timing::from_heartbeat(Ticks(HEARTBEAT)).election_min.0;
+    let mut cluster = with_old_follower();
     for _client in 0..3 {
-        let begin = cluster.now;
-        while !is_refused(&mut cluster) {
-            assert!(cluster.now - begin < 2 * patience, "it is told to ask again without an end");
-        }
-        assert!(cluster.now - begin > patience, "after {} microseconds", cluster.now - begin);
-        cluster.pass(3 * patience);
+        expect_refusal_after_inquiry(&mut cluster);
+        cluster.pass(3 * PATIENCE);
     }
+}
+
+#[test]
+fn an_inquiry_starts_again_in_a_new_term() {
+    let mut cluster = with_old_follower();
+    expect_refusal_after_inquiry(&mut cluster);
+    reelect_through(&mut cluster, 1);
+    expect_refusal_after_inquiry(&mut cluster);
+}
+
+#[test]
+fn a_level_question_is_repeated_with_each_heartbeat_until_the_inquiry_times_out() {
+    let traffic = |cluster: &mut Cluster| {
+        let before = cluster.network.datagrams;
+        cluster.pass(PATIENCE);
+        cluster.network.datagrams - before
+    };
+    let mut cluster = with_old_follower();
+    cluster.pass(PATIENCE + HEARTBEAT / 4);
+    let idle = traffic(&mut cluster);
+    assert_eq!(cluster.node(0).propose(&Command::Light(50)), Err(ProposeError::NotReady));
+    cluster.settle();
+    let extra = traffic(&mut cluster) - idle;
+    assert!(extra >= PATIENCE / HEARTBEAT, "{extra} datagrams");
+    assert_eq!(traffic(&mut cluster), idle);
 }
 
 #[test]
