@@ -160,20 +160,24 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     let old = cluster.leader(&NODES);
     let next = (old + 1) % 3;
     let third = NodeId(u32::try_from((old + 2) % 3 + 1).unwrap());
+    // Operators' requests are not deduplicated, so after a retransmission only their effect tells.
+    let change = |operator: &mut Client, change: Change, part: Part| {
+        let outcome = operator.change_members(change, PATIENCE);
+        assert!(matches!(outcome, Ok(_) | Err(Failure::Unknown)), "{outcome:?}");
+        let parts = NODES.map(|it| if it == old || it == next { Part::Voter } else { part });
+        assert!(eventually(|| operator.parts(PATIENCE).is_ok_and(|it| it == parts)));
+    };
     let transfer = |operator: &mut Client, to: usize| {
-        // The answer to a retransmission cannot tell whether the first request took effect.
         let outcome = operator.transfer(NodeId(u32::try_from(to + 1).unwrap()), PATIENCE);
         assert!(matches!(outcome, Ok(()) | Err(Failure::Unknown)), "{outcome:?}");
         assert!(eventually(|| cluster.leader(&NODES) == to));
     };
-    operator.change_members(Change::Demote(third), PATIENCE).unwrap();
+    change(&mut operator, Change::Demote(third), Part::Learner);
     transfer(&mut operator, next);
     let wishes: Vec<Passed> = tap.heard().into_iter().filter(|it| it.way.from == 3).collect();
     assert!(wishes.len() > 3, "{}", wishes.len());
     // Both are undone, and must stay so.
-    operator.change_members(Change::Promote(third), PATIENCE).unwrap();
-    // It gets its vote when it has the log, and no leader hands over during that change.
-    assert!(eventually(|| operator.voters(PATIENCE) == Ok(3)));
+    change(&mut operator, Change::Promote(third), Part::Voter);
     transfer(&mut operator, old);
     // The new leader may not know yet that the last change is committed.
     let version = awaited(|| operator.members_version(PATIENCE).ok()).unwrap();

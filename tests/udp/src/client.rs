@@ -166,16 +166,14 @@ impl Client {
         })
     }
 
-    /// How many voters there are, and no other members.
+    /// Each member's part in the committed configuration, by ascending id.
     ///
     /// # Errors
     /// `Failure`, after at most `limit`.
-    pub fn voters(&mut self, limit: Duration) -> Result<usize, Failure> {
+    pub fn parts(&mut self, limit: Duration) -> Result<Vec<Part>, Failure> {
         self.admin(Admin::Members, limit, |answer| match answer {
             AdminAnswer::Members { is_committed: true, members, .. } => {
-                let members = Members::parse(members)?;
-                let are_voters = members.iter().all(|member| member.part == Part::Voter);
-                Some(if are_voters { members.count() } else { 0 })
+                Some(Members::parse(members)?.iter().map(|member| member.part).collect())
             }
             _ => None,
         })
