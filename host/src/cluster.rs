@@ -9,7 +9,6 @@ mod lead;
 mod members;
 mod network;
 mod nodes;
-mod ports;
 mod script;
 #[cfg(feature = "http")]
 mod stage;
@@ -26,6 +25,7 @@ use coracle_server::Session;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
 use crate::key;
+use crate::ports::free_ports;
 use crate::print::print;
 use crate::signals::{self, ENDED_BY_SIGNAL};
 
@@ -229,7 +229,7 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
     let witness = folder::witness(arguments, &ids)?;
     let mut last = None;
     for attempt in 0..MAX_ATTEMPTS {
-        let ports = ports::free_ports(ids.len(), arguments.base_port, &[])?;
+        let ports = free_ports(ids.len(), arguments.base_port, &[])?;
         let members = ids.iter().zip(&ports);
         let members = members.map(|(id, port)| Member { id: *id, address: port.address });
         children.keep(Folder::new(arguments)?);

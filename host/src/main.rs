@@ -37,6 +37,7 @@ mod member;
 mod node;
 #[cfg(target_os = "linux")]
 mod notify;
+mod ports;
 mod print;
 mod prompt;
 mod recover;

@@ -12,10 +12,10 @@ use coracle_server::limits::MAX_NODES;
 use super::actions::refused;
 use super::lead::Leadership;
 use super::nodes::{Member, StartError};
-use super::ports::free_ports;
 use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL};
 use crate::key;
 use crate::member::{self, Newcomer, WHEN_IT_HAS_THE_LOG};
+use crate::ports::free_ports;
 
 impl Cluster {
     pub(super) fn show_members(&mut self) -> Result<String, String> {
