@@ -2,14 +2,15 @@
 
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_server::Counted;
 
 use crate::key;
+use crate::ports::{self, Port};
 
 /// Child processes, each with a UDP port, that report their counters on request.
 pub struct Processes {
@@ -117,14 +118,23 @@ impl Drop for Processes {
     }
 }
 
-/// Local ports that were free a moment ago.
+/// Claims local ports. They lie below the ephemeral range, where a client's socket could take one
+/// before its node has started.
 ///
 /// # Errors
-/// If no port can be bound.
+/// If too few are free.
 pub fn free_ports(count: usize) -> io::Result<Vec<u16>> {
-    let sockets: io::Result<Vec<UdpSocket>> =
-        (0..count).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))).collect();
-    sockets?.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()
+    const FIRST_PORT: u16 = 32_000;
+    // Recent claims are kept, so that a new node gets no datagrams meant for an earlier one.
+    const KEPT: usize = 64;
+    static CLAIMS: Mutex<Vec<Port>> = Mutex::new(Vec::new());
+
+    let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
+    claims.truncate(KEPT);
+    let new = ports::free_ports(count, FIRST_PORT, &[])?;
+    let numbers = new.iter().map(|port| port.address.port()).collect();
+    claims.splice(..0, new);
+    Ok(numbers)
 }
 
 /// Sums the first field of each thread's `schedstat`, in nanoseconds.
@@ -136,4 +146,19 @@ fn processor_time(process: u32) -> io::Result<Duration> {
         sum += nanos.ok_or_else(|| io::Error::other(format!("cannot parse schedstat: {text}")))?;
     }
     Ok(Duration::from_nanos(sum))
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_neither_ephemeral_nor_reused_at_once() {
+        let mut previous = Vec::new();
+        for _ in 0..300 {
+            let ports = free_ports(3).unwrap();
+            assert!(ports.iter().all(|it| *it < 32_768 && !previous.contains(it)), "{ports:?}");
+            previous = ports;
+        }
+    }
 }
