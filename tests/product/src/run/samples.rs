@@ -28,10 +28,11 @@ impl Samples {
     /// Compares the keys with those of the restored cluster, and deletes them.
     pub fn check_restored(self, run: &Run) {
         let mut client = client(run);
-        if run.persist("renewing an old lease", || client.renew(self.lease)).is_some()
-            || run.persist("revoking an old lease", || client.release(self.lease))
-        {
-            run.sim.fail("a lease id is still valid after a restore");
+        // After an earlier recovery, an id is a bare index, which does not depend on the epoch.
+        let is_bare = self.lease.0 < self.records[0].1.version;
+        let is_valid = run.persist("renewing an old lease", || client.renew(self.lease)).is_some();
+        if is_valid != is_bare {
+            run.sim.fail(format!("{:?} is valid after a restore: {is_valid}", self.lease));
         }
         for (key, old) in self.records {
             let new = read(run, &mut client, key);
