@@ -396,6 +396,7 @@ impl Agent {
     /// Updates the report, and sends it if it has changed or the store lacks it.
     fn publish(&mut self, now: Duration) {
         self.report.state = self.state(now);
+        self.report.paused = self.placement.is_paused();
         self.report.health = Health::Unchecked;
         if self.report.state == State::Standby {
             self.report.problem = None;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// One machine's account of a service. It is only displayed, never acted on.
+/// One machine's account of a service. No agent acts on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Report {
@@ -24,6 +24,8 @@ pub struct Report {
     pub cause: Option<String>,
     /// Why it left.
     pub left: Option<String>,
+    /// Whether the agent knows that the service is in maintenance.
+    pub paused: bool,
 }
 
 /// The state of a service on one machine.

@@ -37,7 +37,7 @@ enum Switch {
     Off,
 }
 
-/// Sets or clears the flag, and waits until a machine has handed over.
+/// Sets or clears the flag, and waits until that has taken effect.
 pub fn run(arguments: &MaintenanceArguments) -> io::Result<ExitCode> {
     let (mut client, is_on) = (connect(&arguments.servers)?, arguments.switch == Switch::On);
     let (name, change) = if let Some(service) = &arguments.service {
@@ -52,10 +52,12 @@ pub fn run(arguments: &MaintenanceArguments) -> io::Result<ExitCode> {
     if let Err(status) = commit(&mut client, &change) {
         return Ok(status);
     }
-    if is_on
-        && arguments.service.is_none()
-        && let Err(status) = wait(&mut client, &name)
-    {
+    let waited = match arguments.service {
+        Some(_) => await_agents(&mut client, &name),
+        None if is_on => await_handover(&mut client, &name),
+        None => Ok(()),
+    };
+    if let Err(status) = waited {
         return Ok(ExitCode::from(status));
     }
     if !is_on && let Err(why) = warn_of_others(&mut client) {
@@ -85,8 +87,32 @@ fn check_machine(client: &mut Client, machine: &str) -> io::Result<()> {
     config_file::require()?.machine(machine).map(drop).map_err(Error::other)
 }
 
+/// Waits until every agent in the service's queue has seen the flag. One that has not would take a
+/// manual stop for a failure.
+fn await_agents(client: &mut Client, service: &str) -> Result<(), u8> {
+    let (begun, mut is_told) = (Instant::now(), false);
+    let unknown = |why: &dyn std::fmt::Display| {
+        complain(format_args!("error: the agents of {service} may not know of the change: {why}"));
+        UNKNOWN
+    };
+    loop {
+        let view = View::read(client, service).map_err(|why| unknown(&why))?;
+        let is_unaware = |machine: &&String| {
+            view.reports.get(*machine).is_some_and(|it| it.paused) != view.is_paused
+        };
+        let Some(machine) = view.line.iter().find(is_unaware) else { return Ok(()) };
+        if begun.elapsed() > PATIENCE {
+            return Err(unknown(&format_args!("{machine} has not confirmed it")));
+        }
+        if begun.elapsed() > QUIET && !std::mem::replace(&mut is_told, true) {
+            complain(format_args!("{service}: waiting for the agent on {machine}"));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
 /// Waits until the machine has only services that cannot move, and names those.
-fn wait(client: &mut Client, machine: &str) -> Result<(), u8> {
+fn await_handover(client: &mut Client, machine: &str) -> Result<(), u8> {
     let begun = Instant::now();
     let unknown = |why: &dyn std::fmt::Display| {
         complain(format_args!("error: {machine} is in maintenance, but may have services: {why}"));
@@ -111,10 +137,12 @@ fn wait(client: &mut Client, machine: &str) -> Result<(), u8> {
         if begun.elapsed() > PATIENCE {
             return Err(unknown(&"see `coracle service list`"));
         }
-        thread::sleep(Duration::from_millis(100));
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// The same status as for an unmet condition in `coracle client`.
 const STAYS: u8 = 5;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const QUIET: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(120);

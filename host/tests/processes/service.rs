@@ -217,6 +217,21 @@ fn a_failing_check_moves_the_service_unless_that_is_in_maintenance() {
 }
 
 #[test]
+fn maintenance_of_a_service_waits_for_its_agent() {
+    let trio = Cluster::steady(&[]);
+    let pair = Pair::new("service-confirmed", &trio.servers());
+    let agent = pair.start("a", &["--ttl", "10s"]);
+    pair.expect_runs("a\n");
+    pair.expect(&["running on a"]);
+    agent.signal(Signal::STOP);
+    let words = ["service", "maintenance", "on", "--service", "shop", "--servers", &pair.servers];
+    let mut command = Process::start(&words);
+    command.expect_error("shop: waiting for the agent on a");
+    agent.signal(Signal::CONT);
+    assert!(command.status().success(), "{}", command.errors());
+}
+
+#[test]
 fn add_refuses_what_cannot_work_and_writes_nothing() {
     let pair = Pair::alone("service-refusals");
     for (words, part) in [

@@ -261,6 +261,7 @@ fn a_service_in_maintenance_is_left_alone_but_still_needs_its_lock() {
     let mut bench = Bench::running(json!({}));
     bench.handle(Event::View(View { is_paused: true, ..line(&["b", "a"]) }));
     assert_eq!(bench.crash(), []);
+    assert!(bench.agent.report().paused);
     bench.now += Duration::from_secs(2);
     assert_eq!(bench.settle(), [&STOP[..], &[Release]].concat());
 }
