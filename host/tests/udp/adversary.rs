@@ -181,7 +181,8 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     transfer(&mut operator, old);
     // The new leader may not know yet that the last change is committed.
     let version = awaited(|| operator.members_version(PATIENCE).ok()).unwrap();
-    let term = cluster.status_of(old).term;
+    // Asking every node also flushes its answers to the operator's retransmissions.
+    let term = NODES.map(|place| cluster.status_of(place))[old].term;
     let answers = || NODES.map(|from| cluster.relay.counts_of(Way { from, to: 3 }).forwarded);
     let before = answers();
     for Passed { way, datagram } in iter::repeat_n(&wishes, 3).flatten() {
@@ -191,8 +192,9 @@ fn an_operators_wish_that_is_repeated_has_no_effect_and_no_answer() {
     // What comes behind them is answered, so they were heard.
     let after = NODES.map(|place| cluster.status_of(place));
     let greetings = wishes.iter().filter(|it| is_greeting(&it.datagram)).count() as u64;
-    let answered: u64 = answers().iter().zip(before).map(|(after, before)| after - before).sum();
-    assert_eq!(answered, 3 * greetings, "only copied greetings are answered");
+    let answered = || answers().iter().sum::<u64>() - before.iter().sum::<u64>();
+    assert!(eventually(|| answered() >= 3 * greetings), "{} answers", answered());
+    assert_eq!(answered(), 3 * greetings, "only copied greetings are answered");
     assert_eq!(after[old].term, term);
     assert!(
         after.iter().all(|status| status.leader == Some(NodeId(u32::try_from(old + 1).unwrap())))
