@@ -37,15 +37,17 @@ impl Run {
     fn check_settled(&self) -> Result<(), String> {
         let leader = self.sim.leader().and_then(|id| self.sim.status(id));
         let listed = leader.map(|it| self.sim.members_at(it.member.id.0)).unwrap_or_default();
-        for id in self.members() {
-            let Some(status) = self.sim.status(id) else {
-                return Err(match self.sim.exit(id) {
-                    Some(Exit::Failed(why)) => {
-                        self.sim.fail(format!("node {id} has failed: {why}"))
-                    }
-                    exit => format!("node {id} does not run: {exit:?}"),
-                });
-            };
+        let running = |id| match (self.sim.status(id), self.sim.exit(id)) {
+            (Some(status), _) => Ok((id, status)),
+            (None, Some(Exit::Failed(why))) => {
+                self.sim.fail(format!("node {id} has failed: {why}"))
+            }
+            (None, exit) => Err(format!("node {id} does not run: {exit:?}")),
+        };
+        // An exit is reported first, since under load some member usually lags.
+        for (id, status) in
+            self.members().into_iter().map(running).collect::<Result<Vec<_>, _>>()?
+        {
             let leader = leader.ok_or("nobody leads")?;
             let wanted =
                 if self.sim.spec(id).entry.is_voter() { Part::Voter } else { Part::Learner };
