@@ -259,6 +259,13 @@ impl Run {
         self.client_on(self.sim.add_client_host())
     }
 
+    /// A client whose time limit allows for slow disks.
+    fn patient_client(&self) -> Client {
+        let mut client = self.client();
+        client.session().limit(self.plan.bound() / 2);
+        client
+    }
+
     pub fn client_on(&self, host: usize) -> Client {
         let keys = self.keys.as_ref().map(|(client, _)| client);
         Client::new(self.sim.session_on(host, &self.known(&self.members()), keys))

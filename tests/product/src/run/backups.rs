@@ -15,8 +15,7 @@ pub(super) fn episode(run: &Rc<Run>) {
     }
     let samples = (run.plan.spec.has_disk && run.uses_versions()).then(|| Samples::write(run));
     let (counters, storm) = (Counters::start(run), run.maybe_storm());
-    let mut client = run.client();
-    client.session().limit(run.plan.bound() / 2);
+    let mut client = run.patient_client();
     let backups = [(); 3].map(|()| {
         run.sim.sleep(run.up_to(4 * run.plan.election()));
         run.persist("a backup", || {

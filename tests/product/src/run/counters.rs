@@ -43,8 +43,7 @@ impl Counters {
 
     /// Reads and deletes the keys.
     pub fn take(&self, run: &Run) -> [(&str, Option<Vec<u8>>); 2] {
-        let mut client = run.client();
-        client.session().limit(run.plan.bound() / 2);
+        let mut client = run.patient_client();
         self.keys.each_ref().map(|key| {
             let value = run.persist("reading a counter", || client.value(key));
             let change = Change::new().delete(key.as_str());

@@ -14,7 +14,7 @@ pub(super) struct Samples {
 
 impl Samples {
     pub fn write(run: &Run) -> Self {
-        let (mut client, began) = (client(run), run.sim.now());
+        let (mut client, began) = (run.patient_client(), run.sim.now());
         let lease = run.persist("granting a lease", || client.lease(SPAN));
         let [empty, long, timed, leased] = KEYS;
         let change = Change::new().set(empty, "").set_for(timed, "a", SPAN);
@@ -27,12 +27,15 @@ impl Samples {
 
     /// Compares the keys with those of the restored cluster, and deletes them.
     pub fn check_restored(self, run: &Run) {
-        let mut client = client(run);
+        let mut client = run.patient_client();
         // After an earlier recovery, an id is a bare index, which does not depend on the epoch.
         let is_bare = self.lease.0 < self.records[0].1.version;
         let is_valid = run.persist("renewing an old lease", || client.renew(self.lease)).is_some();
         if is_valid != is_bare {
             run.sim.fail(format!("{:?} is valid after a restore: {is_valid}", self.lease));
+        }
+        if !is_bare && run.persist("revoking an old lease", || client.release(self.lease)) {
+            run.sim.fail(format!("{:?} can be revoked after a restore", self.lease));
         }
         for (key, old) in self.records {
             let new = read(run, &mut client, key);
@@ -52,12 +55,6 @@ impl Samples {
         let change = KEYS.into_iter().fold(Change::new(), Change::delete);
         run.persist("deleting samples", || client.change(&change));
     }
-}
-
-fn client(run: &Run) -> Client {
-    let mut client = run.client();
-    client.session().limit(run.plan.bound() / 2);
-    client
 }
 
 fn read(run: &Run, client: &mut Client, key: &str) -> Found {
