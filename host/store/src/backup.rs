@@ -142,7 +142,7 @@ impl Backup {
     }
 
     /// The term and the applied index just after the state was frozen. A restored cluster continues
-    /// far beyond them.
+    /// far beyond that index.
     #[must_use]
     pub const fn last(&self) -> EntryId {
         self.header.last
