@@ -76,6 +76,13 @@ impl View {
         self.line.iter().any(|it| it == machine)
     }
 
+    /// A machine in the queue that has not confirmed the start or end of the service's maintenance.
+    #[must_use]
+    pub fn unaware_of_maintenance(&self) -> Option<&str> {
+        let is_paused = |machine: &str| self.reports.get(machine).is_some_and(|it| it.paused);
+        self.line.iter().map(String::as_str).find(|machine| is_paused(machine) != self.is_paused)
+    }
+
     /// Whether the machines' definitions differ.
     #[must_use]
     pub fn has_conflict(&self) -> bool {

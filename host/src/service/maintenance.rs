@@ -97,10 +97,7 @@ fn await_agents(client: &mut Client, service: &str) -> Result<(), u8> {
     };
     loop {
         let view = View::read(client, service).map_err(|why| unknown(&why))?;
-        let is_unaware = |machine: &&String| {
-            view.reports.get(*machine).is_some_and(|it| it.paused) != view.is_paused
-        };
-        let Some(machine) = view.line.iter().find(is_unaware) else { return Ok(()) };
+        let Some(machine) = view.unaware_of_maintenance() else { return Ok(()) };
         if begun.elapsed() > PATIENCE {
             return Err(unknown(&format_args!("{machine} has not confirmed it")));
         }

@@ -126,6 +126,30 @@ fn the_service_fails_back_after_the_delay_and_avoids_a_machine_in_maintenance() 
 }
 
 #[test]
+fn a_service_may_be_stopped_by_hand_once_its_agents_have_confirmed_maintenance() {
+    Sim::test(|sim| {
+        let (world, servers) = start(sim, 0, 2, &shop(Some(10_000), true));
+        let holder = &servers[settle(sim, &servers)];
+        let view = || View::read(&mut sim.client(&[1, 2, 3]), SERVICE).unwrap();
+        let (token, starts) = (view().token, world.starts.get());
+        let switch = |is_on| {
+            holder.suspend_agent(Duration::from_secs(2));
+            commit(sim, &changes::pause(SERVICE, is_on));
+            sim.sleep(Duration::from_secs(1));
+            assert_eq!(view().unaware_of_maintenance(), Some(&*holder.name()));
+            sim.until("all have confirmed", || view().unaware_of_maintenance().is_none());
+            assert_eq!(view().token, token);
+        };
+        switch(true);
+        holder.crash_unit();
+        sim.sleep(Duration::from_secs(30));
+        assert_eq!((view().token, world.starts.get()), (token, starts));
+        switch(false);
+        until_serves(sim, holder);
+    });
+}
+
+#[test]
 fn a_service_that_fails_everywhere_is_retried_slowly_until_it_works() {
     Sim::test(|sim| {
         let (world, servers) = start(sim, 0, 2, &shop(None, true));
