@@ -22,7 +22,8 @@ use crate::message::{Admin, AdminAnswer, Refusal};
 use crate::round_trip::RoundTrip;
 use crate::seal::Seal;
 use crate::status::{PeerPage, Status, count};
-use crate::types::{ClientId, EntryId, Epoch, Index, NodeId, SessionId, Term, Ticks, Told};
+use crate::types::{ClientId, EntryId, Epoch, Index, NodeId, SessionId, Ticks, Told};
+use crate::wire::PaddingHint;
 
 /// A sans-IO client of a cluster.
 ///
@@ -137,8 +138,8 @@ enum Kind {
     Status(Option<usize>),
     /// The peer table of this server, or of any, after skipping this many rows.
     Peers(Option<usize>, u8),
-    /// A request to this server or to the leader, optionally bound to a term.
-    Admin(Option<usize>, Admin, Term),
+    /// A request to this server or to the leader, optionally bound to a term or a configuration.
+    Admin(Option<usize>, Admin, PaddingHint),
 }
 
 /// The event that an operation is waiting for.

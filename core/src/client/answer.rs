@@ -5,11 +5,11 @@ use rand_core::Rng;
 use super::request::NextRequest;
 use super::{Active, Client, ClientDropped, Due, Ending, Fate, Finish, Kind, Phase, Session};
 use crate::configuration::Members;
-use crate::message::{AdminAnswer, Answer, Message, Refusal, Reply};
+use crate::message::{Admin, AdminAnswer, Answer, Message, Refusal, Reply};
 use crate::seal::Seal;
 use crate::status::{PeerPage, Status, count};
 use crate::types::{ClientId, Epoch, NodeId, SessionId};
-use crate::wire::{self, Route};
+use crate::wire::{self, PaddingHint, Route};
 
 /// The effect of a reply on the operation.
 #[allow(clippy::large_enum_variant, reason = "it lives no longer than a call")]
@@ -21,6 +21,8 @@ enum Verdict<'a> {
     Busy,
     Deferred,
     LongerRequest(usize),
+    /// The leader wants the change repeated with this hint.
+    Confirm(PaddingHint),
 }
 
 impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize>
@@ -69,9 +71,9 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         Ok(())
     }
 
-    /// Interprets a reply. One that ends the operation counts whichever copy it answers. Any other
-    /// is advice about the latest copy, and is followed once. A command can only have been applied
-    /// in its session's epoch.
+    /// Interprets a reply. One that ends the operation counts whichever copy it answers. Most
+    /// others are advice about the latest copy, and are followed once. A command can only have been
+    /// applied in its session's epoch.
     fn judge<'a>(
         &self,
         active: &Active,
@@ -105,6 +107,15 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 if first == asked && PeerPage::parse(peers).is_some() =>
             {
                 Ok(Verdict::Ended(Ending::Peers { first, total }, peers))
+            }
+            (
+                NextRequest::Admin(Admin::Change(_)),
+                Answer::Admin(AdminAnswer::Members { version, .. }),
+            ) => {
+                let hint = PaddingHint::in_configuration(epoch, version);
+                // A reply to any copy counts: on a slow link, each follows a retransmission.
+                let is_known = matches!(active.kind, Kind::Admin(_, _, bound) if bound == hint);
+                if is_known { Err(ClientDropped::Stale) } else { Ok(Verdict::Confirm(hint)) }
             }
             (NextRequest::Admin(_), Answer::Admin(answer)) => judge_admin(answer),
             (
@@ -229,6 +240,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
                 self.pause(active);
             }
             Verdict::LongerRequest(bytes) => self.lengthen(active, bytes, from, epoch),
+            Verdict::Confirm(hint) => self.confirm(active, hint, place),
         }
     }
 
@@ -285,6 +297,16 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             return self.pause(active);
         }
         active.redirects = active.redirects.saturating_add(1);
+        active.due = Due::Send;
+        self.phase = Phase::Active(active);
+    }
+
+    /// Repeats a change at once, at the server that has named its configuration.
+    fn confirm(&mut self, mut active: Active, hint: PaddingHint, place: Option<usize>) {
+        if let Kind::Admin(_, _, bound) = &mut active.kind {
+            *bound = hint;
+        }
+        self.target = place.unwrap_or(self.target);
         active.due = Due::Send;
         self.phase = Phase::Active(active);
     }

@@ -7,7 +7,7 @@ use super::{Active, Client, Ending, Fate, Finish, Kind, Phase, RetryError, Start
 use crate::message::Admin;
 use crate::seal::Seal;
 use crate::types::Term;
-use crate::wire::MAX_NUMBER;
+use crate::wire::{MAX_NUMBER, PaddingHint};
 
 impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: usize>
     Client<A, S, R, SERVERS, BYTES>
@@ -81,6 +81,10 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// Sends an operator's request to the leader, or to the server at index `server`. If a change
     /// arrives twice, the reply may say that it has already been made.
     ///
+    /// A change takes a second round trip, which binds it to the leader's current member list. A
+    /// delayed copy therefore cannot undo a later change. That needs nine spare bytes in the
+    /// datagram, and a leader newer than 78343af.
+    ///
     /// # Errors
     /// [`StartError`]: nothing has changed.
     pub fn admin(&mut self, server: Option<usize>, admin: Admin) -> Result<(), StartError> {
@@ -108,7 +112,12 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         if server.is_some_and(|at| at >= self.servers.len()) {
             return Err(StartError::NoSuchServer);
         }
-        self.start(Kind::Admin(server, admin, term), 0, |_| Some(0))
+        let hint = match admin {
+            Admin::Change(_) => PaddingHint::InConfiguration(0),
+            _ if term > Term(0) => PaddingHint::InTerm(term),
+            Admin::Transfer(_) | Admin::Members | Admin::FoundAlone(_) => PaddingHint::None,
+        };
+        self.start(Kind::Admin(server, admin, hint), 0, |_| Some(0))
     }
 
     /// Cancels the current operation. Its reply is discarded, even if it has arrived but was not

@@ -6,7 +6,7 @@ use super::{Active, Client, ClientEvent, Due, Kind, Session};
 use crate::message::{Admin, Want};
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{Epoch, Term, Ticks};
+use crate::types::{Epoch, Ticks};
 use crate::wire::body::Kind as Body;
 use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, PaddingHint, Route};
 
@@ -98,8 +98,8 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
         let hint = match kind {
             Kind::Status(_) => PaddingHint::More,
             Kind::Command if self.opens_without_copies => PaddingHint::WithoutCopies,
-            Kind::Admin(_, _, term) if term > Term(0) => PaddingHint::InTerm(term),
-            Kind::Command | Kind::Query | Kind::Peers(..) | Kind::Admin(..) => PaddingHint::None,
+            Kind::Admin(_, _, hint) => hint,
+            Kind::Command | Kind::Query | Kind::Peers(..) => PaddingHint::None,
         };
         write(&header, &want, hint, Room { wanted: room, longest }, &self.seal, buffer)
     }

@@ -57,6 +57,7 @@ struct Asked {
     wanted: Wanted,
     bytes: usize,
     padding: usize,
+    hint: PaddingHint,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -73,9 +74,12 @@ fn understand(to: u8, datagram: &[u8]) -> Asked {
     let (header, message) = wire::decode(datagram, &Checksum).unwrap();
     let Route::Client(route) = header.route else { panic!("not a client's route") };
     let Message::Request(Request { want, padding }) = message else { panic!("not a request") };
-    let (first, rest) = padding.split_first().unwrap_or((&0, &[]));
-    assert_eq!(*first, u8::from(want == Want::Status), "only a status has more than zeros there");
-    assert!(rest.iter().all(|byte| *byte == 0));
+    let (hint, length) = match want {
+        Want::Admin(Admin::Change(_)) => (4, 9),
+        _ => (u8::from(want == Want::Status), 1),
+    };
+    assert_eq!(padding.first().copied().unwrap_or(0), hint);
+    assert!(padding.iter().skip(length).all(|byte| *byte == 0));
     let wanted = match want {
         Want::Open => Wanted::Open,
         Want::Command { session, sequence, command } => {
@@ -86,8 +90,8 @@ fn understand(to: u8, datagram: &[u8]) -> Asked {
         Want::Peers { first } => Wanted::Peers(first),
         Want::Admin(admin) => Wanted::Admin(admin),
     };
-    let (number, bytes, padding) = (header.number, datagram.len(), padding.len());
-    Asked { to, number, route, wanted, bytes, padding }
+    let (number, bytes, hint) = (header.number, datagram.len(), PaddingHint::read(padding));
+    Asked { to, number, route, wanted, bytes, padding: padding.len(), hint }
 }
 
 /// The one request that the client has to send.

@@ -96,6 +96,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 Err(TransferError::NotLeader(leader)) => Work::NotLeader(leader),
                 Err(error) => Work::Admin(AdminAnswer::NotTransferred(error)),
             },
+            Admin::Change(_) if self.needs_confirmation(hint) => {
+                let version = self.raft.configuration().index;
+                Work::Admin(AdminAnswer::Members { version, is_committed: true, members: &[] })
+            }
             Admin::Change(change) => match self.change(change) {
                 Ok(entry) => Work::Change(entry, change),
                 Err(ChangeError::NotLeader(leader)) => Work::NotLeader(leader),
@@ -103,6 +107,16 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 Err(error) => Work::Admin(AdminAnswer::NotChanged(error)),
             },
         }
+    }
+
+    /// Whether a change names another configuration than ours. It may be a delayed copy that would
+    /// undo a later change, so it takes effect only if its client is still there to repeat it.
+    fn needs_confirmation(&self, hint: PaddingHint) -> bool {
+        let raft = &self.raft;
+        let ours =
+            PaddingHint::in_configuration(raft.hard_state().epoch, raft.configuration().index);
+        let may_change = raft.role() == RoleName::Leader && !raft.is_changing();
+        may_change && matches!(hint, PaddingHint::InConfiguration(_)) && hint != ours
     }
 
     /// A retransmitted request gets the same answer as the one that started the transfer.

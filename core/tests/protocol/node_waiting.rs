@@ -34,6 +34,27 @@ fn a_change_that_is_asked_for_again_is_the_same_one_and_is_answered_once() {
 }
 
 #[test]
+fn a_change_takes_effect_only_in_the_configuration_that_it_names() {
+    let (mut cluster, leader) = Cluster::formed(true);
+    let want = Want::Admin(Admin::Change(moved(&cluster)));
+    let raft = cluster.node(leader).raft();
+    let (epoch, old) = (raft.hard_state().epoch.0, raft.configuration().index);
+    let (ours, new) = (epoch ^ old.0, raft.last().index.next());
+    let cases = [(0, Err(old)), (!epoch ^ old.0, Err(old)), (ours, Ok(new)), (ours, Err(new))];
+    for (tag, expected) in cases {
+        let padding = [&[4][..], &tag.to_le_bytes(), &[0; 90]].concat();
+        cluster.request(leader, 5, 1, Request { want, padding: &padding });
+        cluster.pass(HEARTBEAT);
+        let replies = cluster.replies(|answer| match answer {
+            Answer::Admin(AdminAnswer::Changed(version)) => Ok(version),
+            Answer::Admin(AdminAnswer::Members { version, .. }) => Err(version),
+            answer => panic!("{answer:?}"),
+        });
+        assert_eq!(replies, [(5, 1, expected)]);
+    }
+}
+
+#[test]
 fn who_waits_for_a_leader_that_steps_down_is_told_that_nothing_is_known() {
     let (mut cluster, leader) = Cluster::formed(true);
     let session = cluster.open(leader, 6);

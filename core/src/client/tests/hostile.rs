@@ -127,6 +127,7 @@ fn an_answer_to_another_question_is_dropped() {
             wanted: Wanted::Open,
             bytes: 0,
             padding: 0,
+            hint: PaddingHint::None,
         };
         for (_, other) in answers.iter().enumerate().filter(|(at, _)| *at != own) {
             assert_eq!(drops(&mut client, &question, *other), ClientDropped::Unexpected);

@@ -296,6 +296,27 @@ fn a_wish_for_one_term_says_so_where_earlier_versions_do_not_look() {
 }
 
 #[test]
+fn a_change_is_repeated_once_for_each_version_that_the_leader_names() {
+    let mut client = client(2);
+    client.admin(None, Admin::Change(crate::Change::Remove(NodeId(1)))).unwrap();
+    let first = asked(&mut client);
+    assert_eq!(first.hint, PaddingHint::InConfiguration(0));
+    for version in [Index(4), Index(6)] {
+        let named =
+            Answer::Admin(AdminAnswer::Members { version, is_committed: true, members: &[] });
+        answer(&mut client, &first, named);
+        let next = asked(&mut client);
+        assert_eq!((next.to, &next.wanted), (first.to, &first.wanted));
+        assert_eq!(next.hint, PaddingHint::InConfiguration(EPOCH.0 ^ version.0));
+        assert_eq!(drops(&mut client, &first, named), ClientDropped::Stale);
+    }
+    // An older leader ignores the hint.
+    let changed = AdminAnswer::Changed(Index(7));
+    answer(&mut client, &first, Answer::Admin(changed));
+    assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::Admin(changed));
+}
+
+#[test]
 fn a_status_that_nobody_understands_is_no_answer() {
     let mut client = client(1);
     client.status(None).unwrap();

@@ -7,6 +7,7 @@ mod first_start;
 mod founders;
 mod full_disks;
 mod joining;
+mod late_requests;
 mod leaving;
 mod network;
 mod other_cluster;
