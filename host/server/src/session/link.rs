@@ -32,7 +32,8 @@ pub struct Link {
 
 /// The result of a wait.
 pub enum Received<'a> {
-    Datagram(SocketAddr, &'a [u8]),
+    /// The sender, the content and the time of arrival.
+    Datagram(SocketAddr, &'a [u8], Ticks),
     /// Part of a handshake, or a datagram that cannot be opened.
     Other(SocketAddr),
     Timeout,
@@ -116,9 +117,10 @@ impl Link {
         let received = self.transport.receive(&mut self.incoming, timeout.max(SHORTEST_WAIT));
         match received {
             Ok((length, from)) => {
-                let datagram = self.unseal(length, from).and_then(|it| self.incoming.get(..it));
-                datagram
-                    .map_or(Received::Other(from), |datagram| Received::Datagram(from, datagram))
+                let now = self.ticks();
+                let datagram =
+                    self.unseal(length, from, now).and_then(|it| self.incoming.get(..it));
+                datagram.map_or(Received::Other(from), |it| Received::Datagram(from, it, now))
             }
             Err(error) if is_timeout(&error) => Received::Timeout,
             Err(error) => {
@@ -129,9 +131,8 @@ impl Link {
     }
 
     /// Opens the received datagram in place, and returns the length of its content.
-    fn unseal(&mut self, length: usize, from: SocketAddr) -> Option<usize> {
+    fn unseal(&mut self, length: usize, from: SocketAddr, now: Ticks) -> Option<usize> {
         let Some((sealing, _)) = &mut self.sealing else { return Some(length) };
-        let now = ticks(self.transport.now().saturating_sub(self.started));
         let transmit = &mut |to: Endpoint, bytes: &[u8]| self.transport.send(to.remote, bytes);
         let opened = sealing.open(from.into(), self.incoming.get_mut(..length)?, now, transmit);
         opened.inspect_err(|why| debug!("a datagram from {from} is dropped: {why:?}")).ok()?

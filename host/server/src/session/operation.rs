@@ -256,16 +256,16 @@ impl Session {
         let next =
             self.client.next_timeout().map_or(Duration::MAX, |it| Duration::from_micros(it.0));
         let from = match self.link.receive(next.min(longest)) {
-            Received::Datagram(from, datagram)
+            Received::Datagram(from, datagram, _)
                 if self.following.is_foreign_reply(from, datagram) =>
             {
                 debug!("the node at {from} belongs to another cluster");
                 operation.inquiry.survey.receive(from, datagram);
                 return;
             }
-            Received::Datagram(from, datagram) => {
+            Received::Datagram(from, datagram, at) => {
                 let redirects = self.client.counters().redirects;
-                match self.client.receive(from, datagram) {
+                match self.client.receive_after(at.since(self.clock), from, datagram) {
                     Ok(()) => (operation.has_heard, self.answered_at) = (true, Some(from)),
                     Err(_) if operation.inquiry.survey.receive(from, datagram) => {}
                     Err(error) => debug!("a datagram from {from} is of no use: {error:?}"),

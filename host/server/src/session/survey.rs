@@ -85,7 +85,7 @@ impl Link {
             }
             self.send_requests(&inquiries);
             let wait = next_timeout(&inquiries).unwrap_or_default();
-            if let Received::Datagram(from, datagram) = self.receive(wait) {
+            if let Received::Datagram(from, datagram, _) = self.receive(wait) {
                 receive(&inquiries, from, datagram);
             }
         }

@@ -209,6 +209,21 @@ impl LongClient {
         }
     }
 
+    /// Handles a datagram that arrived `waited` after the last tick; the next tick must include that
+    /// time. Ticking first could time the request out, and ignoring the wait would stall a transfer.
+    pub fn receive_after(
+        &mut self,
+        waited: Ticks,
+        from: SocketAddr,
+        datagram: &[u8],
+    ) -> Result<(), ClientDropped> {
+        let ticked_at = self.transfer.now;
+        self.transfer.now = ticked_at.plus(waited);
+        let received = self.receive(from, datagram);
+        self.transfer.now = ticked_at;
+        received
+    }
+
     pub fn receive(&mut self, from: SocketAddr, datagram: &[u8]) -> Result<(), ClientDropped> {
         let transfer = &mut *self.transfer;
         let is_ours = |(echo, _): &(Echo, _)| echo.route.client == self.client.id();

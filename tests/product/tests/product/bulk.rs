@@ -10,7 +10,7 @@ use coracle_sim::network::Weather;
 use coracle_sim::queue::Micros;
 use coracle_store::Change;
 
-use crate::{all, set, until_leader};
+use crate::{all, set, slow_elections, until_leader};
 
 const MIB: usize = 1 << 20;
 
@@ -104,6 +104,22 @@ fn a_download_waits_for_a_server_that_answers_late() {
             assert!(client.read_at("long", 0).unwrap().unwrap().value == [1; 2000]);
             let round_trips = (sim.now() - start).as_secs();
             assert!(round_trips <= 3, "{round_trips}");
+        }
+    });
+}
+
+/// A watch sleeps through the whole wait for an answer, which must not count as a stalled download.
+#[test]
+fn a_watch_downloads_its_backlog_over_a_slow_link() {
+    Sim::test(|sim| {
+        sim.cluster(3, &slow_elections());
+        let mut client = sim.client(&[1, 2, 3]);
+        let mut watch = client.watch("", true, None).unwrap();
+        let keys = || (0..200).map(|number| format!("{number:03}"));
+        client.change(&keys().fold(Change::new(), |change, key| change.set(key, [1; 50]))).unwrap();
+        sim.set_weather(link(200, 0));
+        for key in keys() {
+            assert_eq!(watch.next().unwrap().unwrap().key, key.as_bytes());
         }
     });
 }
