@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::message::{self, Message};
-use coracle::{ClientCounters, ClientEvent, Fate, Outcome, Status, Ticks, wire};
+use coracle::{ClientCounters, ClientEvent, Fate, Outcome, Status, wire};
 use log::debug;
 
 use super::Session;
@@ -265,10 +265,7 @@ impl Session {
             }
             Received::Datagram(from, datagram, at) => {
                 let redirects = self.client.counters().redirects;
-                // Other requests are retried, and so tick, before a transfer would stall.
-                let waited =
-                    if operation.inquiry.is_held() { at.since(self.clock) } else { Ticks(0) };
-                match self.client.receive_after(waited, from, datagram) {
+                match self.client.receive_after(at.since(self.clock), from, datagram) {
                     Ok(()) => (operation.has_heard, self.answered_at) = (true, Some(from)),
                     Err(_) if operation.inquiry.survey.receive(from, datagram) => {}
                     Err(error) => debug!("a datagram from {from} is of no use: {error:?}"),
