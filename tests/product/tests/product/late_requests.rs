@@ -1,10 +1,11 @@
 //! Copies of membership requests that arrive after a later change.
 
 use coracle::{Change, NodeId};
-use coracle_product::{Exit, FAIR, Sim};
+use coracle_product::{FAIR, Sim};
 use coracle_sim::network::Weather;
 use coracle_sim::queue::Micros;
 
+use crate::removal::{remove, until_removed};
 use crate::{SECOND, join, status, trio, until_leader, until_logged, until_voters};
 
 /// Replays every datagram of `first` within a minute, and checks that `second` stays in effect.
@@ -30,8 +31,8 @@ fn add_learner(sim: &Sim) {
 }
 
 fn remove_learner(sim: &Sim) {
-    change(sim, Change::Remove(NodeId(4)));
-    sim.until("it has ended", || sim.exit(4) == Some(Exit::Removed));
+    remove(sim, 4);
+    until_removed(sim, 4);
 }
 
 fn restart_learner_empty(sim: &Sim) {

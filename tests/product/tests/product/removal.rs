@@ -12,11 +12,11 @@ use crate::{join, set, trio, until_leader, until_logged, until_voters};
 const FAREWELL: Duration = Duration::from_secs(2);
 
 #[track_caller]
-fn remove(sim: &Sim, id: u32) {
+pub fn remove(sim: &Sim, id: u32) {
     sim.client(&[1, 2]).session().change_members(Change::Remove(NodeId(id))).unwrap();
 }
 
-fn until_removed(sim: &Sim, id: u32) {
+pub fn until_removed(sim: &Sim, id: u32) {
     sim.until("the removed node ends", || !sim.runs(id));
     assert_eq!(sim.exit(id), Some(Exit::Removed));
 }
