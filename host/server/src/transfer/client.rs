@@ -209,6 +209,10 @@ impl LongClient {
         }
     }
 
+    pub fn receive(&mut self, from: SocketAddr, datagram: &[u8]) -> Result<(), ClientDropped> {
+        self.receive_after(Ticks(0), from, datagram)
+    }
+
     /// Handles a datagram that arrived `waited` after the last tick; the next tick must include that
     /// time. Ticking first could time the request out, and ignoring the wait would stall a transfer.
     pub fn receive_after(
@@ -217,15 +221,8 @@ impl LongClient {
         from: SocketAddr,
         datagram: &[u8],
     ) -> Result<(), ClientDropped> {
-        let ticked_at = self.transfer.now;
-        self.transfer.now = ticked_at.plus(waited);
-        let received = self.receive(from, datagram);
-        self.transfer.now = ticked_at;
-        received
-    }
-
-    pub fn receive(&mut self, from: SocketAddr, datagram: &[u8]) -> Result<(), ClientDropped> {
         let transfer = &mut *self.transfer;
+        let now = transfer.now.plus(waited);
         let is_ours = |(echo, _): &(Echo, _)| echo.route.client == self.client.id();
         let Some((echo, answer)) = Echo::read(datagram).filter(is_ours) else {
             return self.client.receive(from, datagram);
@@ -235,12 +232,12 @@ impl LongClient {
         let answer = match (Report::read(&answer), answer) {
             (Some((Report::Piece { serial, index, bytes }, piece)), _) => {
                 let place = (index as usize, bytes as usize);
-                return self.on_piece((from, echo.number), serial, place, piece, is_current);
+                return self.on_piece((from, echo.number), serial, place, piece, is_current, now);
             }
             (Some(_), _) if !is_current => return Err(ClientDropped::Stale),
             (Some((Report::Refused { limit, by }, _)), _) => transfer.refuse(limit as usize, by),
             (Some((report, bitmap)), _) => {
-                transfer.on_report(from, echo.number, report, bitmap);
+                transfer.on_report(from, echo.number, report, bitmap, now);
                 return Ok(());
             }
             (None, Answer::Opened(_)) if is_offer && is_current => {
@@ -276,9 +273,10 @@ impl LongClient {
         (index, total): (usize, usize),
         piece: &[u8],
         is_current: bool,
+        now: Ticks,
     ) -> Result<(), ClientDropped> {
         let transfer = &mut *self.transfer;
-        let (now, is_wanted) = (transfer.now, is_current && transfer.payload.is_none());
+        let is_wanted = is_current && transfer.payload.is_none();
         // Starting again would never end if stalls are frequent. A member without the reply says `Gone`.
         if let Some(download) = transfer.download.as_mut().filter(|it| it.from == from) {
             download.resume_if_stalled(now);
@@ -388,12 +386,19 @@ impl Transfer {
         Some(ClientEvent::Send { to, datagram: step.write(&header, bytes, &mut self.buffer)? })
     }
 
-    fn on_report(&mut self, from: SocketAddr, echo: u64, report: Report, bitmap: &[u8]) {
+    fn on_report(
+        &mut self,
+        from: SocketAddr,
+        echo: u64,
+        report: Report,
+        bitmap: &[u8],
+        now: Ticks,
+    ) {
         if let Report::Gone { serial } = report {
             self.download.take_if(|download| download.serial == serial);
         }
         if let Some(upload) = &mut self.upload
-            && upload.on_report(from, echo, report, bitmap, self.now)
+            && upload.on_report(from, echo, report, bitmap, now)
         {
             self.progress = Some(upload.progress());
         }
