@@ -16,6 +16,10 @@ pub(super) fn minority(run: &Rc<Run>) {
     run.take_down(failed);
     // Hung disks are noticed only after seconds, so time limits start again.
     run.set_healthy(true);
+    // The change may reach a leader that has not noticed the failure yet.
+    if run.plan.has(Dimension::Roles) && run.plan.spec.has_disk && run.permille(500) {
+        run.add_waiting();
+    }
     run.probe(healthy);
     run.repair();
 }

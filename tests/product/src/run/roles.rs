@@ -31,7 +31,7 @@ pub(super) fn episode(run: &Rc<Run>) {
 
 impl Run {
     /// Starts a node that knows no member, and adds it as a learner.
-    fn add_waiting(&self) {
+    pub(super) fn add_waiting(&self) {
         if self.sim.machines() == NODES {
             return;
         }
