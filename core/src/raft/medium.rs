@@ -121,9 +121,10 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let allowed = patience.plus(self.snapshot_time());
         let has_waited = self.now.since(self.medium.unhealthy_since) >= allowed;
         let (paused, pause) = (self.now.since(self.medium.asked_at), self.medium.pause);
-        if !has_waited || paused < patience.times(pause.into()) || self.is_changing() {
+        if !has_waited || paused < patience.times(pause.into()) {
             return;
         }
+        // Do not wait for a membership change: it may need our storage to complete.
         if !self.is_transferring()
             && let Some(peer) = self.best_successor().filter(|peer| self.has_written_more(*peer))
         {

@@ -53,7 +53,8 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let Role::Leader(leader) = &self.role else {
             return Err(TransferError::NotLeader(self.leader()));
         };
-        if leader.transfer.is_some() || self.is_changing() {
+        // A nomination cannot wait for a membership change, which may be among the stuck entries.
+        if leader.transfer.is_some() || needs_log && self.is_changing() {
             return Err(TransferError::InProgress);
         }
         let peer = match to {

@@ -8,7 +8,8 @@ use coracle_server::Cause;
 use coracle_store::{Change, Client};
 
 use crate::{
-    FOREVER, get, others, set, slow_elections, status, trio, until_leader, until_logged, warns,
+    FOREVER, get, join, others, set, slow_elections, status, trio, until_leader, until_logged,
+    warns,
 };
 
 fn value() -> String {
@@ -110,13 +111,28 @@ fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
 
 #[test]
 fn a_new_leader_whose_followers_are_full_hands_over_so_that_reads_go_on() {
-    Sim::test(|sim| {
+    check_reads_with_full_followers(|_, _| {});
+}
+
+#[test]
+fn a_new_leader_whose_followers_are_full_hands_over_during_a_membership_change() {
+    check_reads_with_full_followers(|sim, leader| {
+        let joiner = join(sim, leader, false);
+        sim.until("the change has begun", || sim.members_at(leader).len() == 4);
+        sim.kill(joiner);
+    });
+}
+
+/// Fills the followers' disks, calls `meanwhile` with the leader's id, and restarts the leader.
+fn check_reads_with_full_followers(meanwhile: fn(&Sim, u32)) {
+    Sim::test(move |sim| {
         trio(sim);
         let leader = until_leader(sim);
         others(leader).into_iter().for_each(|id| sim.limit_disk(id, Some(0)));
         let (_, error) = fill(&mut sim.client(&[1, 2, 3]));
         let is_named = |id| error.contains(&format!("the disk of node {id} is full"));
         assert!(others(leader).into_iter().any(is_named), "{error}");
+        meanwhile(sim, leader);
         // It is elected again, with entries that the others cannot store.
         others(leader).into_iter().for_each(|id| sim.pause(id, Duration::from_millis(400)));
         sim.start(leader);

@@ -8,7 +8,7 @@ use coracle_server::Cause;
 use coracle_store::Change;
 
 use crate::{
-    FOREVER, SECOND, hand_to, others, status, two_and_a_witness, until_leader, until_logged,
+    FOREVER, SECOND, hand_to, join, others, status, two_and_a_witness, until_leader, until_logged,
     until_settled, until_voters,
 };
 
@@ -78,6 +78,26 @@ fn a_slow_server_whose_disk_hangs_is_left_behind() {
         load.wait_for(10);
         load.check(&[leader]);
     });
+}
+
+/// With two servers, the change cannot commit without the leader's copy.
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_during_a_membership_change() {
+    for is_joint in [false, true] {
+        Sim::test(move |sim| {
+            two_and_a_witness(sim, &Spec::default());
+            let (load, leader) = (Load::start(sim, &[1, 2]), until_leader(sim));
+            until_logged(sim, join(sim, leader, false), "has caught up");
+            sim.hang_disk(leader, FOREVER);
+            let change = if is_joint { coracle::Change::Promote } else { coracle::Change::Remove };
+            // The outcome is unknown to a client whose leader changes.
+            _ = sim.client(&[leader]).session().change_members(change(NodeId(4)));
+            load.wait_for(10);
+            assert_ne!(until_leader(sim), leader);
+            until_voters(sim, if is_joint { &[1, 2, 3, 4] } else { &[1, 2, 3] });
+            load.check(&[3 - leader]);
+        });
+    }
 }
 
 #[test]
