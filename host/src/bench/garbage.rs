@@ -71,7 +71,7 @@ impl Flooded {
         seed: u64,
     ) -> io::Result<()> {
         cluster.find_leader()?;
-        let status = cluster.status(cluster.leader)?;
+        let status = cluster.leader_status()?;
         let garbage = match self.name {
             RANDOM => Some(Garbage::Random),
             COPIED => Some(Garbage::Copied(self.load.front())),
@@ -83,7 +83,7 @@ impl Flooded {
         cluster.turn(&mut self.load, span)?;
         self.sent.push(flood.map_or(Ok(0.0), Flood::end)?);
         cluster.find_leader()?;
-        let term = cluster.status(cluster.leader)?.term;
+        let term = cluster.leader_status()?.term;
         self.elections += term.0.saturating_sub(status.term.0);
         Ok(())
     }

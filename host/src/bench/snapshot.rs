@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use coracle::{Change, Index, NodeId, Status};
+use coracle::{Change, Index, NodeId};
 use coracle_machines::MAX_VALUE_BYTES;
 use coracle_machines::store::Command;
 use coracle_server::address::loopback;
@@ -102,7 +102,7 @@ impl<'a> Bench<'a> {
         let mut filling = Filling { sessions: sessions(FILLERS)?, next: 0 };
         // A leader keeps old entries for a lagging follower, and would send those instead of a
         // snapshot.
-        while filling.next < KEYS || leader_status(&cluster)?.base.index == Index::ZERO {
+        while filling.next < KEYS || cluster.leader_status()?.base.index == Index::ZERO {
             load.run(&mut filling, SLICE)?;
         }
         let mut sessions = sessions(arguments.inflight.unwrap_or(1))?;
@@ -137,7 +137,7 @@ impl<'a> Bench<'a> {
     fn transfer(&mut self) -> io::Result<()> {
         let ports = free_ports(1)?;
         let port = *ports.first().ok_or(io::ErrorKind::NotFound)?;
-        let first = leader_status(&self.cluster)?;
+        let first = self.cluster.leader_status()?;
         let start = Instant::now();
         let joined = Processes::start(&[self.joining(port)])?;
         let mut asked = key::session(&servers_on(&ports))?;
@@ -146,7 +146,7 @@ impl<'a> Bench<'a> {
         let (mut before, mut last_chunk) = (first, start);
         loop {
             let slice = self.load.run(&mut self.sessions, SLICE)?;
-            let now = leader_status(&self.cluster)?;
+            let now = self.cluster.leader_status()?;
             if now.term != first.term {
                 return Err(io::Error::other(
                     "another leader was elected during a transfer, so there are no figures: try a \
@@ -214,13 +214,6 @@ impl<'a> Bench<'a> {
             sending,
         }
     }
-}
-
-/// The leader's status, which may be delayed by a snapshot.
-fn leader_status(cluster: &Cluster) -> io::Result<Status> {
-    let mut session = key::session(&cluster.servers())?;
-    session.limit(PATIENCE);
-    session.status(cluster.leader).map_err(|why| io::Error::other(why.to_string()))
 }
 
 impl Sum {

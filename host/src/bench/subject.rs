@@ -171,7 +171,7 @@ impl Cluster {
     /// # Errors
     /// If the leader does not report its status.
     pub fn sizes(&mut self, sessions: &Sessions) -> io::Result<Sizes> {
-        let status = self.status(self.leader)?;
+        let status = self.leader_status()?;
         let entries = status.last.index.0.saturating_sub(status.base.index.0).max(1);
         let entry = u64::from(status.log_bytes).div_ceil(entries);
         let append = Message::Append(Append {
@@ -199,13 +199,14 @@ impl Cluster {
         })
     }
 
-    /// The status of the node at this position.
+    /// The leader's status, which a snapshot or a flood may delay.
     ///
     /// # Errors
     /// If it does not answer.
-    pub fn status(&self, place: usize) -> io::Result<Status> {
+    pub fn leader_status(&self) -> io::Result<Status> {
         let mut session = key::session(&self.servers())?;
-        session.status(place).map_err(|why| io::Error::other(why.to_string()))
+        session.limit(STATUS_LIMIT);
+        session.status(self.leader).map_err(|why| io::Error::other(why.to_string()))
     }
 
     /// Kills and restarts a follower, so that it has since spoken only to the leader.
@@ -213,13 +214,14 @@ impl Cluster {
     /// # Errors
     /// If it does not come back.
     pub fn restart_follower(&mut self) -> io::Result<()> {
-        let leader = self.status(self.leader)?;
+        let leader = self.leader_status()?;
         let place = usize::from(self.leader == 0);
         self.processes.restart(place)?;
         let deadline = Instant::now() + START_LIMIT;
         // On a busy machine the leader may change meanwhile.
         let follows = |status: Status| status.leader.is_some() && status.commit >= leader.commit;
-        while !self.status(place).is_ok_and(follows) {
+        let mut session = key::session(&self.servers())?;
+        while !session.status(place).is_ok_and(follows) {
             if Instant::now() >= deadline {
                 return Err(io::Error::other("a restarted node did not rejoin"));
             }
@@ -387,4 +389,5 @@ impl Measured {
 const SERVED_BY_DEFAULT: u16 = 1024 - 48;
 const WARM_UP: Duration = Duration::from_millis(200);
 const START_LIMIT: Duration = Duration::from_secs(20);
+const STATUS_LIMIT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
