@@ -228,7 +228,8 @@ impl Process {
     #[track_caller]
     fn fail(&self, why: &str) -> ! {
         let (output, errors) = (&self.output, self.errors());
-        panic!("{why}\n-- standard output so far:\n{output}\n-- standard error:\n{errors}");
+        let unread: String = self.lines.try_iter().take(100).collect();
+        panic!("{why}\n-- standard output:\n{output}{unread}\n-- standard error:\n{errors}");
     }
 }
 
