@@ -101,7 +101,7 @@ impl Session {
     }
 
     /// Changes the members, and returns the new version of the list. Such requests are not
-    /// deduplicated, so an uncertain outcome is settled by reading the list. A removal reads it
+    /// deduplicated, so an uncertain outcome is settled by reading the list. It is also read
     /// first, which can add a quarter to the time limit. If another change is in progress, this
     /// waits for up to half the limit.
     ///
@@ -109,9 +109,10 @@ impl Session {
     /// If the request was refused, or its outcome is unknown.
     pub fn change_members(&mut self, change: Change) -> Result<Index, Failure> {
         self.check_key(Admin::Change(change))?;
-        // After a lost answer, a mistyped id would look like a removed member.
-        if matches!(change, Change::Remove(id) if self.is_stranger(id)) {
-            return Err(Failure::Refused(change_error(ChangeError::UnknownMember)));
+        // After a retransmission, a change with a mistyped id would look like a success.
+        let redundant_at = self.redundant_at(change);
+        if redundant_at.is_some() && matches!(change, Change::Remove(_)) {
+            return Err(redundant(change));
         }
         let deadline = self.now().saturating_add(self.limits.write);
         match self.admin(Admin::Change(change)) {
@@ -119,23 +120,27 @@ impl Session {
             Ok(Done::Transferring(_) | Done::Members(_) | Done::Founded(..)) => {
                 Err(beside_the_point())
             }
-            Err(Failure::Unknown(why)) => {
-                let version = self.await_change(change, deadline);
-                version.ok_or(Failure::Unknown(why))
-            }
+            Err(Failure::Unknown(why)) => match self.await_change(change, deadline) {
+                Some(version) if Some(version) == redundant_at => Err(redundant(change)),
+                Some(version) => Ok(version),
+                None => Err(Failure::Unknown(why)),
+            },
             Err(refused @ Failure::Refused(_)) => Err(refused),
         }
     }
 
-    /// Whether the leader is known to have no member with this id.
-    fn is_stranger(&mut self, id: NodeId) -> bool {
-        let lacks = |list: &MemberList| list.members.iter().all(|member| member.member.id != id);
+    /// The version of the leader's list, if that is known to reflect this change already.
+    fn redundant_at(&mut self, change: Change) -> Option<Index> {
+        let reflects = |list: &MemberList| match change {
+            Change::Remove(id) => list.members.iter().all(|it| it.member.id != id),
+            Change::Add { .. } | Change::Promote(_) | Change::Demote(_) => list.is_after(change),
+        };
         let (limits, limit) = (self.limits, self.limits.write / 4);
         self.limits.write = limit;
-        let is_stranger = self.members().is_ok_and(|list| lacks(&list))
-            && self.latest_listing(limit).is_ok_and(|it| it.is_current && lacks(&it.list));
+        let is_likely = self.members().is_ok_and(|list| reflects(&list));
+        let latest = is_likely.then(|| self.latest_listing(limit));
         self.limits = limits;
-        is_stranger
+        latest?.ok().filter(|it| it.is_current && reflects(&it.list)).map(|it| it.list.version)
     }
 
     /// Waits until the list reflects this change, and returns its version.
@@ -408,6 +413,15 @@ pub fn member_list(outcome: &Outcome<'_>) -> Option<MemberList> {
     let members =
         if members.is_empty() { Vec::new() } else { Members::parse(members)?.iter().collect() };
     Some(MemberList { version, is_committed, members })
+}
+
+/// The refusal of a change that leaves the list as it is.
+fn redundant(change: Change) -> Failure {
+    Failure::Refused(change_error(match change {
+        Change::Add { .. } => ChangeError::AlreadyMember,
+        Change::Remove(_) => ChangeError::UnknownMember,
+        Change::Promote(_) | Change::Demote(_) => ChangeError::NothingToDo,
+    }))
 }
 
 fn beside_the_point() -> Failure {

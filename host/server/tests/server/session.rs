@@ -145,7 +145,7 @@ fn a_change_that_may_have_waited_for_its_own_first_copy_is_never_called_refused(
     for deposed_at in [None, Some(SECOND)] {
         let world = World::of(&[1, 2, 3]);
         let mut state = world.state();
-        state.outage.end = SECOND / 100;
+        state.loses_change_reply = true;
         (state.changing_until, state.deposed_at) = (Some(Duration::MAX), deposed_at);
         drop(state);
         let result = world.session(&[1]).change_members(coracle::Change::Demote(NodeId(3)));

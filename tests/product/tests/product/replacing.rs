@@ -1,11 +1,11 @@
 //! An operator changes the members.
 
 use coracle::{Change, NodeId};
-use coracle_product::{Entry, Exit, FAIR, Load, Sim};
+use coracle_product::{Entry, Exit, FAIR, Load, Sim, Spec};
 use coracle_server::Failure;
 use coracle_sim::network::Weather;
 
-use crate::{SECOND, all, join, slow_elections, trio, until_leader, until_voters};
+use crate::{SECOND, all, join, slow_elections, trio, until_leader, until_logged, until_voters};
 
 #[test]
 fn all_members_are_replaced_under_load_and_the_new_ones_restart_from_their_disks_alone() {
@@ -38,6 +38,32 @@ fn all_members_are_replaced_under_load_and_the_new_ones_restart_from_their_disks
         until_leader(sim);
         load.wait_for(6);
         load.check(&[4, 5, 6]);
+    });
+}
+
+#[test]
+fn a_redundant_change_is_refused_even_when_answers_are_lost() {
+    Sim::test(|sim| {
+        sim.cluster(3, &slow_elections());
+        let entry = Entry::Joins { via: vec![1], is_voter: false };
+        sim.start(sim.install(Spec { entry, ..slow_elections() }));
+        until_logged(sim, 4, "has caught up");
+        sim.sleep(10 * SECOND);
+        let coracle::Member { member, sizes, address, .. } = sim.members_at(4)[3];
+        let add = Change::Add { member, sizes, address, is_voter: false };
+        sim.set_weather(Weather { lost: 250, ..FAIR });
+        for (change, why) in [
+            (Change::Promote(NodeId(2)), "the member already has this role"),
+            (Change::Demote(NodeId(4)), "the member already has this role"),
+            (add, "the node is a member already"),
+        ] {
+            for _ in 0..10 {
+                let mut client = sim.client(&[1, 2, 3]);
+                client.session().limit(20 * SECOND);
+                let refusal = Failure::Refused(why.to_owned());
+                assert_eq!(client.session().change_members(change), Err(refusal));
+            }
+        }
     });
 }
 

@@ -30,6 +30,8 @@ pub struct State {
     pub outage: Range<Duration>,
     /// Another membership change is in progress until this time, if the leader accepts changes.
     pub changing_until: Option<Duration>,
+    /// Whether the reply to the next membership change is lost.
+    pub loses_change_reply: bool,
     /// From this time on, no node knows a leader.
     pub deposed_at: Option<Duration>,
     /// Every datagram that was sent.
@@ -105,6 +107,10 @@ impl State {
                 Answer::Applied { entry, response: command }
             }
             Want::Query { .. } => Answer::Answered { index: Index(self.index), answer: &[] },
+            Want::Admin(Admin::Change(_)) if self.loses_change_reply => {
+                self.loses_change_reply = false;
+                return None;
+            }
             Want::Admin(Admin::Change(_)) if self.now < self.changing_until? => {
                 Answer::Admin(AdminAnswer::NotChanged(coracle::ChangeError::InProgress))
             }
