@@ -178,6 +178,8 @@ fn what_a_node_does_not_know_is_told_apart_from_failures() {
     let member = waiting(&ports, 0).0.start().unwrap();
     member.command(&Command::Add(1)).unwrap();
     let mut session = client(ports[0]);
+    // After a retransmission, the outcome of a refused command would rightly be unknown.
+    session.pace(PATIENCE, PATIENCE);
     let read = |answer: &[u8]| postcard::from_bytes::<u64>(answer).ok();
     assert_eq!(session.ask(&Query::Now, read), Ok(Some(1)));
     assert_eq!(session.ask(&9_u8, read), Ok(None));
