@@ -131,7 +131,9 @@ fn metrics_of_a_leader(nodes: &Cluster) -> String {
     assert!(eventually(|| {
         let pages = nodes.web.iter().map(|at| get(*at, "/metrics").text().to_owned());
         let leads = |page: &String| value(page, "coracle_role{role=\"leader\"}") == Some("1");
-        leader = pages.into_iter().filter(leads).find(|page| page.contains("coracle_store_keys"));
+        // These appear only some time after the election.
+        let late = ["coracle_store_keys", "coracle_follower_round_trip_seconds"];
+        leader = pages.filter(leads).find(|page| late.iter().all(|name| page.contains(name)));
         leader.is_some()
     }));
     leader.unwrap()
