@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 use std::{fs, io};
 
@@ -12,6 +12,7 @@ use coracle_http::{Backend, Gateway, Settings};
 use coracle_server::Session;
 use coracle_server::address::server;
 use coracle_store::Backup;
+use log::{LevelFilter, Log, Metadata, Record};
 use serde_json::{Value, json};
 
 use crate::keys::Watcher;
@@ -133,18 +134,38 @@ impl Backend for Remote {
     }
 }
 
+/// Collects the member lists that the sessions of this process log.
+struct LearnedMembers(Mutex<Vec<String>>);
+
+impl Log for LearnedMembers {
+    fn enabled(&self, _: &Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        if let Some(list) = record.args().to_string().strip_prefix("the members are ") {
+            self.0.lock().unwrap().extend(list.split(',').map(str::to_owned));
+        }
+    }
+
+    fn flush(&self) {}
+}
+
 #[test]
 fn a_gateway_follows_the_members_when_its_server_is_removed() {
+    static LEARNED: LearnedMembers = LearnedMembers(Mutex::new(Vec::new()));
     let mut nodes = Cluster::of(3).durable().with(CALM).serve();
     let settings = Settings::new("127.0.0.1:0".parse().unwrap());
     let backend = Arc::new(Remote(nodes.address(0)));
     let gateway = Gateway::start(&settings, backend).unwrap();
     let put = |value: &[u8]| ask(gateway.address(), "PUT /v1/kv/a", &[], value).status;
-    // Sessions refresh the members once a second while the log grows.
-    let begun = Instant::now();
-    while begun.elapsed().as_secs() < 2 {
+    log::set_logger(&LEARNED).unwrap();
+    log::set_max_level(LevelFilter::Debug);
+    // Sessions refresh the members only while the log grows.
+    assert!(eventually(|| {
         assert_eq!(put(b"before"), 200);
-    }
+        LEARNED.0.lock().unwrap().contains(&format!("2={}", nodes.address(1)))
+    }));
     coracle(&["member", "remove", "1", "--servers", &nodes.server(1)]);
     nodes[0].kill();
     assert!(eventually(|| put(b"after") == 200));
