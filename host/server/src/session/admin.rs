@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use coracle::message::{Admin, AdminAnswer};
 use coracle::{
-    Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member, MemberId, Members,
-    NodeId, Outcome, Part, Term, TransferError,
+    Address, Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member, MemberId,
+    Members, NodeId, Outcome, Part, Term, TransferError,
 };
 
 use super::{Failure, Inquiry, STATUS_LIMIT, Session, ended, not_started};
@@ -67,13 +67,27 @@ impl MemberList {
             of_id.map(|member| member.part)
         };
         let (id, is_meant): (NodeId, fn(Part) -> bool) = match change {
-            Change::Add { member, .. } => return self.find(member).is_some(),
+            Change::Add { member, address, .. } => {
+                let is_there = |it: &Member| address == Address::EMPTY || it.address == address;
+                return self.find(member).is_some_and(is_there);
+            }
             Change::Remove(id) => return parts(id).next().is_none(),
             // It stays a recruit until it has caught up.
             Change::Promote(id) => (id, |part| matches!(part, Part::Voter | Part::Recruit)),
             Change::Demote(id) => (id, |part| part == Part::Learner),
         };
         parts(id).next().is_some() && parts(id).all(is_meant)
+    }
+
+    /// Whether this change cannot alter the list.
+    fn is_redundant(&self, change: Change) -> bool {
+        let of_id = |id| self.members.iter().filter(move |it| it.member.id == id);
+        match change {
+            Change::Remove(id) => of_id(id).next().is_none(),
+            // Promoting a recruit that has caught up gives it its vote.
+            Change::Promote(id) if of_id(id).any(|it| it.part == Part::Recruit) => false,
+            Change::Add { .. } | Change::Promote(_) | Change::Demote(_) => self.is_after(change),
+        }
     }
 }
 
@@ -131,16 +145,13 @@ impl Session {
 
     /// The version of the leader's list, if that is known to reflect this change already.
     fn redundant_at(&mut self, change: Change) -> Option<Index> {
-        let reflects = |list: &MemberList| match change {
-            Change::Remove(id) => list.members.iter().all(|it| it.member.id != id),
-            Change::Add { .. } | Change::Promote(_) | Change::Demote(_) => list.is_after(change),
-        };
         let (limits, limit) = (self.limits, self.limits.write / 4);
         self.limits.write = limit;
-        let is_likely = self.members().is_ok_and(|list| reflects(&list));
+        let is_likely = self.members().is_ok_and(|list| list.is_redundant(change));
         let latest = is_likely.then(|| self.latest_listing(limit));
         self.limits = limits;
-        latest?.ok().filter(|it| it.is_current && reflects(&it.list)).map(|it| it.list.version)
+        let latest = latest?.ok()?;
+        (latest.is_current && latest.list.is_redundant(change)).then_some(latest.list.version)
     }
 
     /// Waits until the list reflects this change, and returns its version.
@@ -537,9 +548,27 @@ const LEADER_LIMIT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
-    use coracle::{Address, Incarnation, LogSize, Sizes};
+    use coracle::{Incarnation, LogSize, Sizes};
 
     use super::*;
+    use crate::address::{encode, loopback};
+
+    #[test]
+    fn a_new_address_and_the_promotion_of_a_recruit_are_not_redundant() {
+        let member = MemberId { id: NodeId(1), incarnation: Incarnation(1) };
+        let sizes = Sizes { datagram: 1200, log: LogSize::new(65_536, 1024) };
+        let [old, new] = [7001, 7002].map(|port| encode(loopback(port)));
+        let [voter, recruit] = [Part::Voter, Part::Recruit].map(|part| MemberList {
+            version: Index(7),
+            is_committed: true,
+            members: vec![Member { member, sizes, part, address: old }],
+        });
+        let add = |address| Change::Add { member, sizes, address, is_voter: true };
+        assert!(voter.is_redundant(add(old)) && voter.is_redundant(add(Address::EMPTY)));
+        assert!(!voter.is_redundant(add(new)) && !voter.is_after(add(new)));
+        let promote = Change::Promote(member.id);
+        assert!(voter.is_redundant(promote) && !recruit.is_redundant(promote));
+    }
 
     #[test]
     fn the_members_tell_whether_a_change_was_made_for_good() {
