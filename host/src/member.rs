@@ -106,7 +106,7 @@ struct Asking {
     /// Which servers to ask.
     #[command(flatten)]
     servers: ServersArguments,
-    /// Timeout
+    /// Timeout for each request; a change makes several
     #[arg(long, value_name = "TIME", default_value = "5s")]
     timeout: Span,
 }
