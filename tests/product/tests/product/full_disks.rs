@@ -76,6 +76,24 @@ fn a_leader_without_room_hands_over_to_a_member_that_has_room() {
 }
 
 #[test]
+fn a_membership_change_does_not_keep_a_leader_without_room_from_handing_over() {
+    Sim::test(|sim| {
+        sim.cluster(4, &Spec::default());
+        let leader = until_leader(sim);
+        let followers: Vec<u32> = (1..=4).filter(|id| *id != leader).collect();
+        (1..=4).for_each(|id| sim.limit_disk(id, Some(300_000)));
+        let mut client = sim.client(&[leader]);
+        fill(&mut client);
+        let demote = coracle::Change::Demote(NodeId(followers[0]));
+        client.session().change_members(demote).unwrap();
+        assert_eq!(until_leader(sim), leader);
+        followers.iter().for_each(|id| sim.limit_disk(*id, None));
+        sim.until("another node leads", || sim.leader().is_some_and(|id| id != leader));
+        set(sim, "room", "again");
+    });
+}
+
+#[test]
 fn where_no_member_has_room_the_leader_stays_reads_go_on_and_nothing_is_lost() {
     Sim::test(|sim| {
         trio(sim);
