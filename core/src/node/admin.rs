@@ -35,6 +35,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.transfer(to)
     }
 
+    /// Tells the successor again to campaign, if a transfer is in progress.
+    ///
+    /// Every heartbeat does so too. Use it when the node will stop before its next heartbeat.
+    pub fn repeat_transfer(&mut self) {
+        self.raft.repeat_timeout_now();
+    }
+
     /// Tells a voter to campaign at once, even though it lacks entries of this leader.
     ///
     /// Use it when a majority has no space for the leader's uncommitted entries. The voter wins only

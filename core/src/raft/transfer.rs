@@ -181,7 +181,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Repeats the `TimeoutNow` on each heartbeat, until the successor campaigns.
-    pub(super) fn repeat_timeout_now(&mut self) {
+    pub(crate) fn repeat_timeout_now(&mut self) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(transfer) = &mut leader.transfer
         {

@@ -29,6 +29,21 @@ fn a_nominee_that_lacks_a_committed_entry_does_not_win() {
 }
 
 #[test]
+fn a_lost_order_to_campaign_can_be_repeated_before_the_next_heartbeat() {
+    let (mut cluster, leader, _) = leader_with_entry_for([1, 2]);
+    let nominee = (leader + 1) % 3;
+    cluster.is_cut[leader] = true;
+    nominate(&mut cluster, leader, nominee).unwrap();
+    cluster.is_cut[leader] = false;
+    cluster.pass(HEARTBEAT / 8);
+    assert_eq!(cluster.leader(), leader);
+    cluster.node(leader).repeat_transfer();
+    cluster.settle();
+    cluster.pass(HEARTBEAT / 8);
+    assert_eq!(cluster.leader(), nominee);
+}
+
+#[test]
 fn only_a_leader_nominates_and_only_another_voter() {
     let (mut cluster, leader) = Cluster::formed(true);
     cluster.pass(HEARTBEAT);

@@ -1,6 +1,6 @@
 //! Stops a member on request. A leader first transfers leadership.
 
-use coracle::{NodeId, Part, RoleName, StateMachine, Ticks, Timing, TransferError};
+use coracle::{Part, RoleName, StateMachine, Ticks, Timing, TransferError};
 use log::{info, warn};
 
 use crate::platform::HostNode;
@@ -23,7 +23,8 @@ enum Stage {
         silence: Ticks,
         ends_at: Ticks,
         leads: bool,
-        told: Option<NodeId>,
+        /// When the order to campaign is next repeated, once the transfer has begun.
+        repeat_at: Option<Ticks>,
     },
     /// There is nothing left to wait for.
     Ready,
@@ -46,13 +47,13 @@ impl Leaving {
             let (silence, ends_at) =
                 (ANSWER_PATIENCE.max(least), now.plus(self.patience.max(least)));
             self.stage = if is_needed {
-                Stage::HandingOver { heard_at: now, silence, ends_at, leads: true, told: None }
+                Stage::HandingOver { heard_at: now, silence, ends_at, leads: true, repeat_at: None }
             } else {
                 Stage::Ready
             };
         }
         let id = node.raft().member().id;
-        let Stage::HandingOver { heard_at, silence, leads, told, .. } = &mut self.stage else {
+        let Stage::HandingOver { heard_at, silence, leads, repeat_at, .. } = &mut self.stage else {
             return;
         };
         if std::mem::replace(leads, node.raft().role() == RoleName::Leader) {
@@ -64,13 +65,19 @@ impl Leaving {
             self.stage = Stage::Ready;
             return;
         }
-        if told.is_some() {
+        // With slow heartbeats, a lost order would otherwise look like silence.
+        let next = now.plus(Ticks(silence.0 / ORDERS));
+        if let Some(due) = repeat_at {
+            if now >= *due {
+                node.repeat_transfer();
+                *due = next;
+            }
             return;
         }
         match node.transfer(None) {
             Ok(to) => {
                 info!("Node {id} hands leadership over to node {to}: {}", self.reason);
-                *told = Some(to);
+                *repeat_at = Some(next);
             }
             // That may change before the deadline.
             Err(TransferError::InProgress | TransferError::Unreachable) => {}
@@ -105,8 +112,8 @@ impl Leaving {
     /// When the next check is due.
     pub fn deadline(&self) -> Option<Ticks> {
         match self.stage {
-            Stage::HandingOver { heard_at, silence, ends_at, .. } => {
-                Some(heard_at.plus(silence).min(ends_at))
+            Stage::HandingOver { heard_at, silence, ends_at, repeat_at, .. } => {
+                repeat_at.into_iter().chain([heard_at.plus(silence), ends_at]).min()
             }
             Stage::Asked | Stage::Ready => None,
         }
@@ -127,5 +134,7 @@ fn last_heard<M: StateMachine>(node: &HostNode<M>, now: Ticks) -> Ticks {
 
 /// The time allowed for a running node's answer, unless elections have taken longer.
 const ANSWER_PATIENCE: Ticks = Ticks(100_000);
+/// How many times the successor is told to campaign within that time.
+const ORDERS: u64 = 4;
 /// The limit even with slow elections, since an operator or a service manager is waiting.
 const MOST_PATIENCE: Ticks = Ticks(1_000_000);

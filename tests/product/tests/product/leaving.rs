@@ -33,6 +33,29 @@ fn a_leader_whose_followers_end_too_does_not_wait_for_a_successor() {
 }
 
 #[test]
+fn a_stopping_leader_repeats_a_lost_order_to_campaign() {
+    Sim::test(|sim| {
+        sim.cluster(3, &slow_elections());
+        set(sim, "key", "first");
+        // At different times between two heartbeats.
+        for round in 0..5 {
+            sim.sleep(5 * SECOND + round * SECOND / 10);
+            let (leader, network) = (until_leader(sim), sim.clone());
+            others(leader).into_iter().for_each(|id| sim.cut_one_way(leader, id));
+            sim.spawn(move || {
+                network.sleep(SECOND / 100);
+                network.heal();
+            });
+            let began = sim.now();
+            sim.stop(leader);
+            assert_ne!(until_leader(sim), leader);
+            assert!(sim.now() - began < SECOND, "round {round}: {:?}", sim.now() - began);
+            sim.start(leader);
+        }
+    });
+}
+
+#[test]
 fn transfers_under_load_lose_no_command_and_double_none() {
     Sim::test(|sim| {
         trio(sim);
