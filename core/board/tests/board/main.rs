@@ -2,6 +2,8 @@
 
 mod cluster;
 mod console;
+#[path = "../../../tests/protocol/support/shared.rs"]
+mod kit;
 #[allow(dead_code, reason = "these tests use a part of it")]
 #[path = "../../../flash/tests/storage/nor.rs"]
 mod nor;

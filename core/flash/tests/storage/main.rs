@@ -5,6 +5,8 @@ mod damage;
 mod first_start;
 mod full;
 mod images;
+#[path = "../../../tests/protocol/support/shared.rs"]
+mod kit;
 mod node;
 mod nor;
 mod record;

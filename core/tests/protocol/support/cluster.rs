@@ -1,5 +1,6 @@
 //! Three complete nodes on a network with delay, each with its own clock and optionally a disk.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
 
 use coracle::{
@@ -9,10 +10,11 @@ use coracle::{
 
 use super::board::Board;
 use super::disk::{Disk, Medium};
-use super::network::{CALM, Network};
+use super::network::{CALM, Network, Packet};
 use super::seeded::Random;
 use super::sum::Sum;
 
+const CLUSTER: ClusterId = ClusterId(7);
 /// The heartbeat interval, in microseconds.
 pub const HEARTBEAT: u64 = 50_000;
 /// The one-way delay.
@@ -34,22 +36,27 @@ impl FirstState for Sum {
     }
 }
 
-/// Nodes 1 to 3, some of which are running. Each has a capacity of `ROOM` members.
-pub struct Nodes<P: Platform, const ROOM: usize> {
+/// Nodes 1 to 3, some of which are running. Each has a capacity of `ROOM` members, and of
+/// `CLIENTS` sessions and pending requests. Ids and client addresses are places plus one.
+pub struct Nodes<P: Platform, const ROOM: usize, const CLIENTS: usize = 4> {
+    /// The cluster id of the nodes that `start` creates.
+    pub id: ClusterId,
     pub now: u64,
-    pub nodes: [Option<Node<P, ROOM, 4, 4>>; 3],
+    pub nodes: [Option<Node<P, ROOM, CLIENTS, CLIENTS>>; 3],
     pub disks: [Disk; 3],
     /// The rate of each node's clock, in thousandths; initially 1,000.
     pub speeds: [u64; 3],
     /// The nodes that are cut off in both directions, even from datagrams in flight.
     pub is_cut: [bool; 3],
-    /// The replies sent to clients.
+    /// What has arrived at the endpoints that the test drives itself, by place.
+    pub(super) inboxes: BTreeMap<usize, VecDeque<Packet>>,
+    /// The replies to clients that are not attached.
     pub answers: Vec<Vec<u8>>,
     /// How many commands were applied by a leader.
     pub applied: usize,
     pub network: Network,
     /// Inspects a node between a datagram and its next poll.
-    pub on_receive: fn(&mut Node<P, ROOM, 4, 4>),
+    pub on_receive: fn(&mut Node<P, ROOM, CLIENTS, CLIENTS>),
     /// The rounding remainder of each clock.
     remainders: [u64; 3],
     random: Random,
@@ -61,10 +68,12 @@ pub type Stopped<P> = (usize, NodeError<<<P as Platform>::Storage as Storage>::E
 /// The options of the node at this place, and its peers.
 pub fn options(place: usize) -> (Options, Vec<NodeId>) {
     let mut ids = vec![NodeId(1), NodeId(2), NodeId(3)];
-    (Options::new(ClusterId(7), ids.remove(place), Timing::from_heartbeat(Ticks(HEARTBEAT))), ids)
+    (Options::new(CLUSTER, ids.remove(place), Timing::from_heartbeat(Ticks(HEARTBEAT))), ids)
 }
 
-impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
+impl<M: FirstState, const ROOM: usize, const BYTES: usize, const SLOTS: usize>
+    Nodes<Board<M, Medium, BYTES, SLOTS>, ROOM>
+{
     /// Starts all three nodes, and returns the cluster with the place of its first leader.
     pub fn formed(has_disk: bool) -> (Self, usize) {
         let mut cluster = Self::new(1);
@@ -75,10 +84,11 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
 
     /// Restarts a node from its disk, or without storage.
     pub fn start(&mut self, place: usize, has_disk: bool) {
-        let (options, others) = options(place);
+        let (mut options, others) = options(place);
+        options.cluster = self.id;
         let (random, memory) = (Random::new(self.random.next()), Array::zeroed());
         let disk = self.disks[place].clone();
-        let stored = disk.0.borrow();
+        let stored = disk.0.lock().unwrap();
         let raft = match stored.hard.filter(|_| has_disk) {
             None => Raft::new(&options, &others, memory, random, Checksum).unwrap(),
             Some(hard) => {
@@ -98,15 +108,22 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
     }
 }
 
-impl<P: Platform<Address = u32, Storage: Storage<Error: Debug>>, const ROOM: usize> Nodes<P, ROOM> {
+impl<
+    P: Platform<Address = u32, Storage: Storage<Error: Debug>>,
+    const ROOM: usize,
+    const CLIENTS: usize,
+> Nodes<P, ROOM, CLIENTS>
+{
     /// No node is running, and all disks are empty.
     pub fn new(seed: u64) -> Self {
         Self {
+            id: CLUSTER,
             now: 0,
             nodes: [None, None, None],
             disks: Default::default(),
             speeds: [1000; 3],
             is_cut: [false; 3],
+            inboxes: BTreeMap::new(),
             answers: Vec::new(),
             remainders: [0; 3],
             applied: 0,
@@ -125,7 +142,7 @@ impl<P: Platform<Address = u32, Storage: Storage<Error: Debug>>, const ROOM: usi
         self.nodes[place] = None;
     }
 
-    pub fn node(&mut self, place: usize) -> &mut Node<P, ROOM, 4, 4> {
+    pub fn node(&mut self, place: usize) -> &mut Node<P, ROOM, CLIENTS, CLIENTS> {
         self.nodes[place].as_mut().expect("it runs")
     }
 
@@ -133,13 +150,13 @@ impl<P: Platform<Address = u32, Storage: Storage<Error: Debug>>, const ROOM: usi
         self.nodes[place].as_ref().expect("it runs").raft().member()
     }
 
-    pub fn running(&self) -> impl Iterator<Item = &Node<P, ROOM, 4, 4>> {
+    pub fn running(&self) -> impl Iterator<Item = &Node<P, ROOM, CLIENTS, CLIENTS>> {
         self.nodes.iter().flatten()
     }
 
     /// Runs until a node leads, and returns it.
     pub fn leader(&mut self) -> usize {
-        let leads = |node: &Node<P, ROOM, 4, 4>| {
+        let leads = |node: &Node<P, ROOM, CLIENTS, CLIENTS>| {
             let raft = node.raft();
             raft.role() == RoleName::Leader && raft.commit() > Index(0) && !raft.is_changing()
         };
@@ -180,10 +197,12 @@ impl<P: Platform<Address = u32, Storage: Storage<Error: Debug>>, const ROOM: usi
             self.remainders[place] = counted % 1000;
             node.iter_mut().for_each(|node| node.tick(Ticks(counted / 1000)));
         }
-        while let Some((to, datagram)) = self.network.receive(next) {
-            if let Some(node) = self.nodes[to].as_mut().filter(|_| !self.is_cut[to]) {
+        while let Some(packet @ Packet { from, to, .. }) = self.network.receive(next) {
+            if let Some(inbox) = self.inboxes.get_mut(&to) {
+                inbox.push_back(packet);
+            } else if let Some(node) = self.nodes[to].as_mut().filter(|_| !self.is_cut[to]) {
                 // It may be for an earlier incarnation.
-                let _dropped = node.receive(0, &datagram);
+                let _dropped = node.receive(u32::try_from(from + 1).unwrap(), &packet.datagram);
                 (self.on_receive)(node);
             }
         }
@@ -205,6 +224,11 @@ impl<P: Platform<Address = u32, Storage: Storage<Error: Debug>>, const ROOM: usi
                         if !self.is_cut[place] =>
                     {
                         self.network.send(self.now, place, id, datagram);
+                    }
+                    Event::Send { to: Destination::Client(address), datagram }
+                        if self.inboxes.keys().any(|place| place + 1 == address as usize) =>
+                    {
+                        self.network.send(self.now, place, NodeId(address), datagram);
                     }
                     Event::Send { to: Destination::Client(_), datagram } => {
                         self.answers.push(datagram.to_vec());

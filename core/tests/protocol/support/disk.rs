@@ -1,8 +1,7 @@
 //! Storage in memory that survives a node's restart.
 
-use std::cell::RefCell;
 use std::convert::Infallible;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 
 use coracle::{
     Contents, HardState, Index, Persisted, Place, Receipt, SaveOutcome, Saving, Snapshot,
@@ -11,7 +10,7 @@ use coracle::{
 
 /// The state that survives a restart.
 #[derive(Clone, Default)]
-pub struct Disk(pub(super) Rc<RefCell<Stored>>);
+pub struct Disk(pub(super) Arc<Mutex<Stored>>);
 
 #[derive(Default)]
 pub(super) struct Stored {
@@ -32,7 +31,7 @@ impl Storage for Medium {
 
     fn persist(&mut self, write: &Write<'_>, _: Receipt) -> Result<Persisted, Infallible> {
         let Some(disk) = &self.0 else { return Ok(Persisted::Done) };
-        let mut stored = disk.0.borrow_mut();
+        let mut stored = disk.0.lock().unwrap();
         stored.hard = write.hard.or(stored.hard);
         if write.has_entries() {
             stored.runs.retain(|(first, _)| *first < write.first);

@@ -1,4 +1,4 @@
-//! The datagrams in flight between three nodes.
+//! The datagrams in flight between nodes and their clients.
 
 use std::collections::BTreeMap;
 
@@ -27,6 +27,13 @@ pub const FAR: Weather = Weather { latency: 25_000, ..CALM };
 pub const SHUFFLED: Weather = Weather { latency: 1000, jitter: 3000, ..CALM };
 pub const NARROW: Weather = Weather { mtu: 700, ..CALM };
 
+/// A datagram, with the places of its sender and receiver.
+pub struct Packet {
+    pub from: usize,
+    pub to: usize,
+    pub datagram: Vec<u8>,
+}
+
 pub struct Network {
     pub weather: Weather,
     /// A node whose new datagrams are lost, in both directions. Those in flight still arrive.
@@ -35,8 +42,8 @@ pub struct Network {
     pub datagrams: u64,
     pub bytes: u64,
     pub random: Random,
-    /// Receivers and datagrams, by arrival time and sequence number.
-    in_flight: BTreeMap<(u64, u64), (usize, Vec<u8>)>,
+    /// By arrival time and sequence number.
+    in_flight: BTreeMap<(u64, u64), Packet>,
     sequence: u64,
 }
 
@@ -55,7 +62,8 @@ impl Network {
         let is_lost = self.random.below(1000) < loss || datagram.len() > mtu;
         if !is_lost && ![from, to].map(Some).contains(&self.isolated) {
             let arrival = now + latency + self.random.below(jitter + 1);
-            self.in_flight.insert((arrival, self.sequence), (to, datagram.to_vec()));
+            let packet = Packet { from, to, datagram: datagram.to_vec() };
+            self.in_flight.insert((arrival, self.sequence), packet);
         }
     }
 
@@ -63,8 +71,8 @@ impl Network {
         self.in_flight.keys().next().map(|(arrival, _)| *arrival)
     }
 
-    /// Takes the next datagram that has arrived by `now`, with its receiver.
-    pub fn receive(&mut self, now: u64) -> Option<(usize, Vec<u8>)> {
+    /// Takes the next datagram that has arrived by `now`.
+    pub fn receive(&mut self, now: u64) -> Option<Packet> {
         Some(self.in_flight.first_entry().filter(|it| it.key().0 <= now)?.remove())
     }
 }

@@ -5,7 +5,7 @@ use coracle::{
     Received, RoleName, Seal, Slot, Summary, Ticks, Timing,
 };
 
-use super::network::{CALM, Network};
+use super::network::{CALM, Network, Packet};
 use super::seeded::Random;
 
 const MEMBERS: usize = 4;
@@ -106,7 +106,7 @@ impl Trio {
 
     pub fn settle(&mut self) {
         (0..3).for_each(|at| self.poll(at));
-        while let Some((to, datagram)) = self.network.receive(u64::MAX) {
+        while let Some(Packet { to, datagram, .. }) = self.network.receive(u64::MAX) {
             if self.deaf == Some(to) {
                 continue;
             }

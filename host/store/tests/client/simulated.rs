@@ -19,6 +19,8 @@ macro_rules! with_both_stores {
 
 mod copies;
 mod expiry;
+#[path = "../../../../core/tests/protocol/support/shared.rs"]
+mod kit;
 mod large;
 mod reserve;
 mod world;

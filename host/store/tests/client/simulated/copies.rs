@@ -19,7 +19,7 @@ fn locks_fail_over_with_one_copy_while_other_writes_wait<M: Machine>() {
         let earlier = token(&first).unwrap();
 
         // The holder dies with its server.
-        cluster.world().nodes[victim] = None;
+        cluster.world().nodes.stop(victim);
         while token(&first).is_some() {
             assert_eq!(token(&second), None);
             drive(&cluster, &mut [&mut second], SECOND / 100);

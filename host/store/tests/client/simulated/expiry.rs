@@ -95,7 +95,7 @@ fn no_renewal_is_answered_that_would_outlast_the_limit<M: Machine>() {
     // By the time of the answer, the next leader must have the confirmation: this one dies.
     assert!(client.renew(lease).unwrap().is_some());
     let leader = cluster.world().leader();
-    cluster.world().nodes[leader] = None;
+    cluster.world().nodes.stop(leader);
     let lifetime = lifetime(&cluster, || cluster.world().pass(SECOND / 10));
     assert!(lifetime >= SPAN, "{lifetime:?}");
 }
