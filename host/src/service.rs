@@ -10,6 +10,7 @@ mod interfaces;
 mod list;
 mod maintenance;
 mod moving;
+mod netlink;
 mod options;
 mod run;
 mod shell;

@@ -7,20 +7,12 @@ use std::time::Duration;
 
 use coracle_service::{Address, Deadlines};
 use coracle_store::lock::now;
-use netlink_packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
-};
-use netlink_packet_route::RouteNetlinkMessage;
-use netlink_packet_route::address::{
-    AddressAttribute, AddressHeaderFlags, AddressMessage, CacheInfo,
-};
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
-use nix::sys::socket::{
-    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, sendto, socket,
-};
+use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, sendto, socket};
 
 use super::interfaces::{self, Interface};
+use super::netlink;
 use crate::hold::guard::Fuse;
 
 /// The virtual addresses that this machine has.
@@ -76,7 +68,8 @@ impl Addresses {
             }
             let named = |error| Error::other(format!("{address} cannot be added: {error}"));
             Fuse::before(grant.before, || {
-                set(address, active.index, grant.seconds).map_err(named)?;
+                netlink::set(address.ip(), address.prefix(), active.index, grant.seconds)
+                    .map_err(named)?;
                 active.expires = now + lifetime;
                 let due = ANNOUNCE_AFTER.get(active.announcements);
                 if due.is_some_and(|seconds| active.since + Duration::from_secs(*seconds) <= now) {
@@ -100,21 +93,6 @@ pub fn clear(address: Address) -> io::Result<()> {
     Ok(())
 }
 
-fn set(address: Address, index: u32, seconds: u32) -> io::Result<()> {
-    let mut message = message(address.ip(), address.prefix(), index);
-    let mut lifetimes = CacheInfo::default();
-    lifetimes.ifa_valid = seconds;
-    if address.ip().is_ipv6() {
-        // The lock rules out duplicates. The address stays deprecated, so that the machine's own
-        // connections do not use it as their source.
-        message.header.flags = AddressHeaderFlags::Nodad;
-    } else {
-        lifetimes.ifa_preferred = seconds;
-    }
-    message.attributes.push(AddressAttribute::CacheInfo(lifetimes));
-    request(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE)
-}
-
 fn delete(ip: IpAddr, prefix: u8, index: u32) -> io::Result<()> {
     let is_gone = |error: &Error| {
         matches!(
@@ -122,39 +100,11 @@ fn delete(ip: IpAddr, prefix: u8, index: u32) -> io::Result<()> {
             Some(Errno::EADDRNOTAVAIL | Errno::ENODEV | Errno::ENXIO)
         )
     };
-    match request(RouteNetlinkMessage::DelAddress(message(ip, prefix, index)), 0) {
+    match netlink::delete(ip, prefix, index) {
         Err(error) if !is_gone(&error) => {
             Err(Error::other(format!("{ip} cannot be removed: {error}")))
         }
         Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-fn message(ip: IpAddr, prefix: u8, index: u32) -> AddressMessage {
-    use netlink_packet_route::AddressFamily::{Inet, Inet6};
-    let mut message = AddressMessage::default();
-    message.header.family = if ip.is_ipv4() { Inet } else { Inet6 };
-    (message.header.prefix_len, message.header.index) = (prefix, index);
-    message.attributes = vec![AddressAttribute::Local(ip), AddressAttribute::Address(ip)];
-    message
-}
-
-/// Sends a request to the kernel, which carries it out before the call returns.
-fn request(body: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
-    let mut message = NetlinkMessage::from(body);
-    message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-    message.finalize();
-    let mut bytes = vec![0; message.buffer_len()];
-    message.serialize(&mut bytes);
-    let protocol = SockProtocol::NetlinkRoute;
-    let netlink = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
-    send(netlink.as_raw_fd(), &bytes, MsgFlags::empty())?;
-    let mut answer = [0; 4096];
-    let length = recv(netlink.as_raw_fd(), &mut answer, MsgFlags::empty())?;
-    let answer = NetlinkMessage::<RouteNetlinkMessage>::deserialize(&answer[..length]);
-    match answer.map_err(Error::other)?.payload {
-        NetlinkPayload::Error(error) => error.code.map_or(Ok(()), |_| Err(error.to_io())),
-        _ => Err(Error::other("the kernel has not acknowledged the request")),
     }
 }
 

@@ -1,0 +1,73 @@
+//! The two rtnetlink(7) requests that add and delete an address.
+
+use std::io::{self, Error};
+use std::net::IpAddr;
+use std::os::fd::AsRawFd;
+
+use netlink_packet_core::{
+    DefaultNla, Emitable, ErrorBuffer, NLM_F_ACK, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST,
+    NLMSG_ERROR, NetlinkBuffer, NetlinkHeader,
+};
+use nix::libc::{
+    AF_INET, AF_INET6, IFA_ADDRESS, IFA_CACHEINFO, IFA_F_NODAD, IFA_LOCAL, RT_SCOPE_UNIVERSE,
+    RTM_DELADDR, RTM_NEWADDR,
+};
+use nix::sys::socket::{
+    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket,
+};
+
+/// Adds an address to the interface with this index, or replaces its lifetime.
+pub fn set(ip: IpAddr, prefix: u8, index: u32, seconds: u32) -> io::Result<()> {
+    // The lock rules out duplicates. An IPv6 address stays deprecated, so that the machine's own
+    // connections do not use it as their source.
+    let (flags, preferred) = if ip.is_ipv6() { (IFA_F_NODAD, 0) } else { (0, seconds) };
+    let mut body = message(ip, prefix, index, flags);
+    let lifetimes = [preferred, seconds, 0, 0].map(u32::to_ne_bytes).concat();
+    append(&mut body, &DefaultNla::new(IFA_CACHEINFO, lifetimes));
+    request(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE, &body)
+}
+
+pub fn delete(ip: IpAddr, prefix: u8, index: u32) -> io::Result<()> {
+    request(RTM_DELADDR, 0, &message(ip, prefix, index, 0))
+}
+
+/// Encodes an `ifaddrmsg` and the address.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the constants fit")]
+fn message(ip: IpAddr, prefix: u8, index: u32, flags: u32) -> Vec<u8> {
+    let (family, octets) = match ip {
+        IpAddr::V4(ip) => (AF_INET, ip.octets().to_vec()),
+        IpAddr::V6(ip) => (AF_INET6, ip.octets().to_vec()),
+    };
+    let mut body = vec![family as u8, prefix, flags as u8, RT_SCOPE_UNIVERSE];
+    body.extend(index.to_ne_bytes());
+    append(&mut body, &DefaultNla::new(IFA_LOCAL, octets.clone()));
+    append(&mut body, &DefaultNla::new(IFA_ADDRESS, octets));
+    body
+}
+
+fn append(bytes: &mut Vec<u8>, part: &impl Emitable) {
+    let start = bytes.len();
+    bytes.resize(start + part.buffer_len(), 0);
+    part.emit(&mut bytes[start..]);
+}
+
+/// Sends a request to the kernel, which carries it out before the call returns.
+fn request(kind: u16, flags: u16, body: &[u8]) -> io::Result<()> {
+    let mut header = NetlinkHeader::default();
+    (header.message_type, header.flags) = (kind, NLM_F_REQUEST | NLM_F_ACK | flags);
+    header.length = u32::try_from(header.buffer_len() + body.len()).map_err(Error::other)?;
+    let mut bytes = Vec::new();
+    append(&mut bytes, &header);
+    bytes.extend(body);
+    let protocol = SockProtocol::NetlinkRoute;
+    let netlink = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;
+    send(netlink.as_raw_fd(), &bytes, MsgFlags::empty())?;
+    let mut answer = [0; 4096];
+    let length = recv(netlink.as_raw_fd(), &mut answer, MsgFlags::empty())?;
+    let answer = NetlinkBuffer::new_checked(&answer[..length]).map_err(Error::other)?;
+    if answer.message_type() != NLMSG_ERROR {
+        return Err(Error::other("the kernel has not acknowledged the request"));
+    }
+    let code = ErrorBuffer::new_checked(answer.payload()).map_err(Error::other)?.code();
+    code.map_or(Ok(()), |code| Err(Error::from_raw_os_error(-code.get())))
+}
