@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::panic;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use env_logger::{Builder, Env, Target};
 use log::LevelFilter;
@@ -28,8 +28,8 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
         None => Builder::from_env(Env::default().default_filter_or(usual.as_str())),
     };
     let builder = builder.target(Target::Pipe(Box::new(Log))).format(|out, record| {
-        let (time, message) = (out.timestamp_millis().to_string(), record.args().to_string());
-        writeln!(out, "[{}] - {} - {}", readable(&time), record.level(), inert(&message))
+        let (time, message) = (SystemTime::now(), record.args().to_string());
+        writeln!(out, "[{}] - {} - {}", readable(time), record.level(), inert(&message))
     });
     builder.init();
     // The default hook writes directly, and could block forever on a stalled reader.
@@ -98,17 +98,19 @@ static HURRIES: AtomicBool = AtomicBool::new(false);
 /// How long a process waits for the reader of its standard error.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// Turns `2026-01-31T23:59:59.123Z` into `2026-01-31 23:59:59,123`.
-fn readable(time: &str) -> String {
+/// Formats a time as `2026-01-31 23:59:59,123`.
+fn readable(time: SystemTime) -> String {
+    let time = humantime::format_rfc3339_millis(time.max(UNIX_EPOCH)).to_string();
     time.trim_end_matches('Z').replace('T', " ").replace('.', ",")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::readable;
+    use super::*;
 
     #[test]
     fn a_time_has_a_space_and_a_comma() {
-        assert_eq!(readable("2026-01-31T23:59:59.123Z"), "2026-01-31 23:59:59,123");
+        let time = UNIX_EPOCH + Duration::from_millis(1_769_903_999_123);
+        assert_eq!(readable(time), "2026-01-31 23:59:59,123");
     }
 }

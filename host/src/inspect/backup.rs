@@ -4,6 +4,7 @@ use std::fmt;
 use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use coracle_store::{Backup, BackupError, STANDARD_CAPACITY, Store};
 use num_bigint::BigInt;
@@ -73,9 +74,11 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { backup, bytes, created, epoch, level, version, keys, store_bytes } = self;
         writeln!(f, "backup        {backup}, {bytes} bytes, its checksum is right")?;
-        match i64::try_from(*created).map(jiff::Timestamp::from_second) {
-            Ok(Ok(date)) => writeln!(f, "taken         {date}")?,
-            Ok(Err(_)) | Err(_) => writeln!(f, "taken         {created} seconds after 1970")?,
+        if *created < YEAR_10000 {
+            let date = humantime::format_rfc3339(UNIX_EPOCH + Duration::from_secs(*created));
+            writeln!(f, "taken         {date}")?;
+        } else {
+            writeln!(f, "taken         {created} seconds after 1970")?;
         }
         writeln!(f, "epoch         {epoch}")?;
         writeln!(f, "level         {level}")?;
@@ -85,3 +88,6 @@ impl fmt::Display for Report {
         write!(f, "keys          {keys}, in {store_bytes} bytes")
     }
 }
+
+/// The first second that RFC 3339 cannot express.
+const YEAR_10000: u64 = 253_402_300_800;
