@@ -12,6 +12,7 @@ readonly ISOLATE=$PWD/tests/isolate
 build_suites() {
     aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics >"$work/quick.json"
     aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics --test '*' >"$work/all.json"
+    aside cargo build "${WHOLE[@]}" --examples
     list_programs "$work/quick.json" >"$work/quick"
     list_programs "$work/all.json" | comm -13 "$work/quick" - >"$work/suites"
     [ -s "$work/quick" ] || fail 'cargo names no program of tests'

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-/// Returns the path of an example. Plain `cargo test` builds the examples, but
-/// `cargo test --test NAME` does not, so this refuses one that is missing or out of date.
+/// Returns the path of an example. `cargo test` does not build the program, so this refuses one
+/// that is missing or out of date.
 pub fn example(name: &str) -> PathBuf {
     let test = env::current_exe().expect("a path");
     let path = test.ancestors().nth(2).expect("a folder").join("examples").join(name);
