@@ -57,35 +57,35 @@ impl MemberList {
         self.is_committed && !self.members.iter().any(|member| member.part.is_joint())
     }
 
+    /// The parts of all incarnations of a node.
+    fn parts(&self, id: NodeId) -> impl Iterator<Item = Part> {
+        self.members.iter().filter(move |it| it.member.id == id).map(|it| it.part)
+    }
+
     /// Whether the list reflects this change, and is settled.
     fn is_after(&self, change: Change) -> bool {
         if !self.is_settled() || self.members.is_empty() {
             return false;
         }
-        let parts = |id: NodeId| {
-            let of_id = self.members.iter().filter(move |member| member.member.id == id);
-            of_id.map(|member| member.part)
-        };
         let (id, is_meant): (NodeId, fn(Part) -> bool) = match change {
             Change::Add { member, address, .. } => {
                 let is_there = |it: &Member| address == Address::EMPTY || it.address == address;
                 return self.find(member).is_some_and(is_there);
             }
-            Change::Remove(id) => return parts(id).next().is_none(),
+            Change::Remove(id) => return self.parts(id).next().is_none(),
             // It stays a recruit until it has caught up.
             Change::Promote(id) => (id, |part| matches!(part, Part::Voter | Part::Recruit)),
             Change::Demote(id) => (id, |part| part == Part::Learner),
         };
-        parts(id).next().is_some() && parts(id).all(is_meant)
+        self.parts(id).next().is_some() && self.parts(id).all(is_meant)
     }
 
     /// Whether this change cannot alter the list.
     fn is_redundant(&self, change: Change) -> bool {
-        let of_id = |id| self.members.iter().filter(move |it| it.member.id == id);
         match change {
-            Change::Remove(id) => of_id(id).next().is_none(),
+            Change::Remove(id) => self.parts(id).next().is_none(),
             // Promoting a recruit that has caught up gives it its vote.
-            Change::Promote(id) if of_id(id).any(|it| it.part == Part::Recruit) => false,
+            Change::Promote(id) if self.parts(id).any(|part| part == Part::Recruit) => false,
             Change::Add { .. } | Change::Promote(_) | Change::Demote(_) => self.is_after(change),
         }
     }
