@@ -44,21 +44,20 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
         .route("/v1/members", get(members))
         .route("/v1/health", get(cluster_health))
         .route("/v1/failovers", get(async move || object(Ok(Arc::new(failovers.recent())))))
-        .share(queries)
+        .share(Arc::new(queries))
 }
 
 /// The queries that requests share.
-#[derive(Clone)]
 struct Queries {
-    report: Arc<CachedQuery<Report>>,
-    listing: Arc<CachedQuery<Listing>>,
-    health: Arc<CachedQuery<Health>>,
-    contents: Arc<CachedQuery<Contents>>,
+    report: CachedQuery<Report>,
+    listing: CachedQuery<Listing>,
+    health: CachedQuery<Health>,
+    contents: CachedQuery<Contents>,
 }
 
 async fn health(
     State(clients): State<Arc<Clients>>,
-    Extension(queries): Extension<Queries>,
+    Extension(queries): Extension<Arc<Queries>>,
 ) -> Response {
     let result = queries.report.get(clients).await;
     probe_response(result.map(|report| format!("node {} answers", report.status.member.id)))
@@ -66,7 +65,7 @@ async fn health(
 
 async fn ready(
     State(clients): State<Arc<Clients>>,
-    Extension(queries): Extension<Queries>,
+    Extension(queries): Extension<Arc<Queries>>,
 ) -> Response {
     let result = queries.report.get(clients).await;
     probe_response(result.and_then(|report| readiness(&report.status)))
@@ -102,7 +101,7 @@ fn readiness(status: &Status) -> Result<String, String> {
 
 async fn metrics(
     State(clients): State<Arc<Clients>>,
-    Extension(queries): Extension<Queries>,
+    Extension(queries): Extension<Arc<Queries>>,
     expiry: Option<Extension<Expiry>>,
 ) -> Response {
     let traffic = clients.backend().traffic();
@@ -117,14 +116,14 @@ async fn metrics(
 
 async fn status(
     State(clients): State<Arc<Clients>>,
-    Extension(queries): Extension<Queries>,
+    Extension(queries): Extension<Arc<Queries>>,
 ) -> Response {
     object(queries.report.get(clients).await)
 }
 
 async fn members(
     State(clients): State<Arc<Clients>>,
-    Extension(queries): Extension<Queries>,
+    Extension(queries): Extension<Arc<Queries>>,
 ) -> Response {
     object(queries.listing.get(clients).await)
 }
@@ -132,7 +131,7 @@ async fn members(
 /// The status is 200 whatever the verdict: a probe of this would take all nodes out of service at once.
 async fn cluster_health(
     State(clients): State<Arc<Clients>>,
-    Extension(queries): Extension<Queries>,
+    Extension(queries): Extension<Arc<Queries>>,
 ) -> Response {
     object(queries.health.get(clients).await)
 }

@@ -13,7 +13,7 @@ use crate::clients::Clients;
 /// nothing. It has its own session, and never queues behind other requests.
 pub struct CachedQuery<T> {
     ask: fn(&mut Client) -> Result<T, StoreError>,
-    latest: Mutex<Latest<T>>,
+    latest: Arc<Mutex<Latest<T>>>,
 }
 
 /// The last result and when it arrived, and the client for the next query.
@@ -27,48 +27,38 @@ type Cached<T> = Result<Arc<T>, String>;
 
 impl<T: Send + Sync + 'static> CachedQuery<T> {
     /// Creates a cache for this query.
-    pub fn new(ask: fn(&mut Client) -> Result<T, StoreError>) -> Arc<Self> {
-        Arc::new(Self { ask, latest: Mutex::new(Latest { seen: None, client: None }) })
+    pub fn new(ask: fn(&mut Client) -> Result<T, StoreError>) -> Self {
+        Self { ask, latest: Arc::new(Mutex::new(Latest { seen: None, client: None })) }
     }
 
     /// Returns a fresh or very recent result.
     ///
     /// # Errors
     /// If the query fails. A stuck node takes at most [`TIMEOUT`].
-    pub async fn get(self: &Arc<Self>, clients: Arc<Clients>) -> Cached<T> {
-        // A separate task survives a disconnect, so that abandoned queries do not pile up.
-        let task = tokio::spawn(Arc::clone(self).refresh(clients, Instant::now()));
-        task.await.unwrap_or_else(|error| Err(error.to_string()))
-    }
-
-    async fn refresh(self: Arc<Self>, clients: Arc<Clients>, since: Instant) -> Cached<T> {
-        let mut latest = self.latest.lock().await;
+    pub async fn get(&self, clients: Arc<Clients>) -> Cached<T> {
+        let since = Instant::now();
+        let mut latest = Arc::clone(&self.latest).lock_owned().await;
         if let Some((ended, seen)) = &latest.seen
             && (*ended >= since || ended.elapsed() < MAX_AGE)
         {
             return seen.clone();
         }
-        let (ask, client) = (self.ask, latest.client.take());
-        let result = spawn_blocking(move || {
-            let mut client = match client {
-                Some(client) => client,
-                None => open(&clients)?,
-            };
-            let seen = ask(&mut client).map_err(|error| match error {
-                StoreError::Failure(failure) => failure.why(),
-                other => other.to_string(),
-            })?;
-            Ok((Arc::new(seen), client))
-        });
-        let seen = match result.await.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok((seen, client)) => {
+        let ask = self.ask;
+        // The task keeps the lock after a disconnect, so that abandoned queries do not pile up.
+        let task = spawn_blocking(move || {
+            let client = latest.client.take().map_or_else(|| open(&clients), Ok);
+            let seen = client.and_then(|mut client| {
+                let seen = ask(&mut client).map_err(|error| match error {
+                    StoreError::Failure(failure) => failure.why(),
+                    other => other.to_string(),
+                })?;
                 latest.client = Some(client);
-                Ok(seen)
-            }
-            Err(why) => Err(why),
-        };
-        latest.seen = Some((Instant::now(), seen.clone()));
-        seen
+                Ok(Arc::new(seen))
+            });
+            latest.seen = Some((Instant::now(), seen.clone()));
+            seen
+        });
+        task.await.unwrap_or_else(|error| Err(error.to_string()))
     }
 }
 
