@@ -50,6 +50,7 @@ mod signals;
 mod sizes;
 mod status;
 mod systemd;
+mod threads;
 mod timing;
 mod toml_file;
 

@@ -41,6 +41,7 @@ use crate::machines::cache;
 use crate::notify::Notifier;
 use crate::print::complain;
 use crate::signals;
+use crate::threads;
 
 type Member = Handle<Store>;
 
@@ -241,9 +242,8 @@ fn run_controlled<M: ThreadMachine>(
     (orders, mut control): (Orders, Control),
 ) -> io::Result<()> {
     let member = steps.handle();
-    let console = thread::Builder::new().name("console".to_owned());
     let reader = member.clone();
-    console.spawn(move || orders.read(|| reader.wake()))?;
+    threads::spawn("console", move || orders.read(|| reader.wake()))?;
     while control.follow(|| member.leave("an order asks for it"))?.is_continue() {
         if let Some(end) = steps.turn()? {
             if end == End::Removed {
@@ -313,7 +313,7 @@ fn in_console(
     console: impl FnOnce(&Member) -> io::Result<()> + Send + 'static,
 ) -> io::Result<Receiver<io::Result<()>>> {
     let (tell, told) = channel();
-    thread::Builder::new().name("console".to_owned()).spawn(move || {
+    threads::spawn("console", move || {
         let _ends = Ends(&member);
         // A console that panics drops it, which says so, before the node learns of the end.
         let tell = tell;
@@ -346,7 +346,7 @@ fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
     let (sender, lines) = sync_channel(MOST_AHEAD);
     let (is_open, closed) = channel::<()>();
     let reader = member.clone();
-    thread::Builder::new().name("input".to_owned()).spawn(move || {
+    threads::spawn("input", move || {
         let patience = read_ahead(&sender, is_terminal);
         drop(sender);
         if closed.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {

@@ -3,10 +3,11 @@
 use std::io;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
+
+use crate::threads;
 
 /// Catches termination signals on a thread. Calls `first` at the first one. At the second, calls
 /// `second` and exits with [`ENDED_BY_SIGNAL`].
@@ -22,7 +23,7 @@ pub fn heed(
 ) -> io::Result<()> {
     let hang_up = (!ignores_hang_up()).then_some(SIGHUP);
     let mut signals = Signals::new([SIGINT, SIGTERM].into_iter().chain(hang_up))?;
-    thread::Builder::new().name("signals".to_owned()).spawn(move || {
+    threads::spawn("signals", move || {
         for signal in signals.forever() {
             if !IS_WANTED.swap(true, Ordering::Relaxed) {
                 first();

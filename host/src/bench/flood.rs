@@ -14,6 +14,7 @@ use rand_core::{Rng, SeedableRng};
 
 use super::load::Front;
 use super::statistics::per_second;
+use crate::threads;
 
 /// A kind of junk datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +44,7 @@ impl Flood {
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
         let datagrams = datagrams(garbage, seed);
-        let thread = thread::Builder::new().name("flood".to_owned());
-        let thread = thread.spawn(move || send(&socket, &datagrams, rate, &ends))?;
+        let thread = threads::spawn("flood", move || send(&socket, &datagrams, rate, &ends))?;
         Ok(Self { is_over, thread: Some(thread) })
     }
 

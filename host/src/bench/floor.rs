@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 
 use coracle_server::Traffic;
 use coracle_server::address::loopback;
@@ -22,6 +21,7 @@ use super::FloorArguments;
 use super::load::{Flow, Wire, large_buffer_socket};
 
 use crate::counters;
+use crate::threads;
 
 /// Runs one process of the floor until its input ends.
 ///
@@ -37,7 +37,7 @@ pub fn run(arguments: &FloorArguments) -> io::Result<()> {
     let counted = traffic.clone();
     let is_over = Arc::new(AtomicBool::new(false));
     let (ends, wakes) = (Arc::clone(&is_over), Arc::clone(&waker));
-    thread::Builder::new().name("console".to_owned()).spawn(move || {
+    threads::spawn("console", move || {
         let result = counters::serve(&counted, io::stdin().lock(), io::stdout().lock());
         ends.store(true, Ordering::Release);
         result.and(wakes.wake())

@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use coracle::wire::client_of;
@@ -23,6 +23,7 @@ use super::subject::{Cluster, Driven};
 use super::{BenchArguments, TURNS, progress};
 use crate::key;
 use crate::print::print;
+use crate::threads;
 
 /// The result for one number of watchers.
 #[derive(Serialize)]
@@ -105,7 +106,7 @@ impl Watching {
         let mut watchers = Watchers::new(&servers, count)?;
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
-        let thread = thread::Builder::new().name("watchers".to_owned()).spawn(move || {
+        let thread = threads::spawn("watchers", move || {
             let mut load = Load::new()?;
             while !ends.load(Ordering::Relaxed) {
                 load.run(&mut watchers, ROUND)?;

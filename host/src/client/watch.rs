@@ -3,7 +3,6 @@
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::{Command, ExitCode, Stdio};
-use std::thread;
 
 use coracle::Epoch;
 use coracle_store::{Client, Content, Event, StoreError, Version, What, json};
@@ -13,6 +12,7 @@ use super::ClientArguments;
 use super::error::ClientError;
 use crate::commands::printable;
 use crate::print::{complain, print};
+use crate::threads;
 
 /// Prints the changes to a key or a prefix until standard output is closed.
 ///
@@ -80,17 +80,15 @@ fn end_with_output() -> Result<(), ClientError> {
     let failed = |error| {
         ClientError::Message(format!("error: cannot start a thread to monitor the output: {error}"))
     };
-    thread::Builder::new()
-        .name("output".to_owned())
-        .spawn(|| {
-            let output = io::stdout();
-            // Without flags, `poll` reports only errors and hang-ups.
-            let mut ends = [PollFd::new(&output, PollFlags::empty())];
-            while let Ok(0) | Err(rustix::io::Errno::INTR) = poll(&mut ends, None) {}
-            std::process::exit(0);
-        })
-        .map(drop)
-        .map_err(failed)
+    threads::spawn("output", || {
+        let output = io::stdout();
+        // Without flags, `poll` reports only errors and hang-ups.
+        let mut ends = [PollFd::new(&output, PollFlags::empty())];
+        while let Ok(0) | Err(rustix::io::Errno::INTR) = poll(&mut ends, None) {}
+        std::process::exit(0);
+    })
+    .map(drop)
+    .map_err(failed)
 }
 
 fn line(event: &Event, is_json: bool, epoch: Epoch) -> String {

@@ -37,7 +37,6 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::thread;
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
@@ -48,6 +47,8 @@ use nix::unistd::mkfifo;
 use serde::{Deserialize, Serialize};
 
 use cgroup::Cgroup;
+
+use crate::threads;
 
 pub use account::Account;
 pub use fuse::Fuse;
@@ -151,7 +152,7 @@ impl Guarded {
         let guarded = Self { orders: Arc::new(orders) };
         let (tell, told) = channel();
         let (killer, tell_end) = (guarded.clone(), tell.clone());
-        let reader = thread::Builder::new().name("reports".to_owned()).spawn(move || {
+        let reader = threads::spawn("reports", move || {
             let (mut byte, mut is_gone) = ([0], false);
             while reports.read_exact(&mut byte).is_ok() {
                 is_gone |= byte[0] == GONE;
@@ -162,7 +163,7 @@ impl Guarded {
             }
             is_gone
         })?;
-        thread::Builder::new().name("reaper".to_owned()).spawn(move || {
+        threads::spawn("reaper", move || {
             let status = reaper.wait().ok().filter(|status| status.code().is_some());
             // If the reaper was killed, the command must not go on without it.
             killer.kill();

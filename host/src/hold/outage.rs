@@ -1,10 +1,11 @@
 //! Explains an outage in which some nodes still answer.
 
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle_server::{Cause, Failure, Session};
+
+use crate::threads;
 
 /// Asks the nodes in the background, so that the lock is taken as soon as it can be.
 #[derive(Default)]
@@ -38,7 +39,7 @@ impl Outage {
 fn inquire(session: &Session) -> std::io::Result<Receiver<Cause>> {
     let mut session = session.with_servers(session.servers())?;
     let (tell, told) = channel();
-    thread::Builder::new().name("outage".to_owned()).spawn(move || match cause(&mut session) {
+    threads::spawn("outage", move || match cause(&mut session) {
         // The outage may be over.
         Ok(cause) => drop(cause.map(|cause| tell.send(cause))),
         // The silence itself was reported.

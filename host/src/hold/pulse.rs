@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use coracle_store::lock::Place;
 
+use crate::threads;
+
 /// The main loop's sign of life.
 #[derive(Default)]
 pub struct Pulse {
@@ -38,7 +40,7 @@ impl Pulse {
                 place.abandon();
             }
         };
-        thread::Builder::new().name("pulse".to_owned()).spawn(watch).map(drop)
+        threads::spawn("pulse", watch).map(drop)
     }
 }
 

@@ -27,6 +27,7 @@ use crate::logging;
 use crate::notify::Notifier;
 use crate::print::failed;
 use crate::signals::is_ignored;
+use crate::threads;
 
 /// Holds the named lock while the task runs, and returns the command's status.
 pub fn run(name: &str, arguments: &HoldArguments, client: Client) -> ExitCode {
@@ -386,7 +387,7 @@ fn heed() -> io::Result<Receiver<i32>> {
     let status = fs::read_to_string("/proc/self/status")?;
     let mut signals = Signals::new(SIGNALS.iter().filter(|signal| !is_ignored(&status, **signal)))?;
     let (tell, told) = channel();
-    thread::Builder::new().name("signals".to_owned()).spawn(move || {
+    threads::spawn("signals", move || {
         for signal in signals.forever() {
             if HAS_ENDED.load(Ordering::Relaxed) && !is_message(signal) {
                 std::process::exit(128 + signal);

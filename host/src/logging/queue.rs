@@ -4,8 +4,9 @@
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Duration;
+
+use crate::threads;
 
 /// A bounded queue, and the thread that drains it.
 pub struct Queue(Arc<Shared>);
@@ -46,7 +47,7 @@ impl Queue {
     pub fn new(output: impl Write + Send + 'static) -> io::Result<Self> {
         let shared = Arc::<Shared>::default();
         let emptied = Arc::clone(&shared);
-        thread::Builder::new().name("log".to_owned()).spawn(move || emptied.write_to(output))?;
+        threads::spawn("log", move || emptied.write_to(output))?;
         Ok(Self(shared))
     }
 

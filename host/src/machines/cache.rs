@@ -6,7 +6,6 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
-use std::thread;
 use std::time::Duration;
 
 use coracle::Index;
@@ -19,6 +18,7 @@ use super::{Machine, Registry};
 use crate::config_file::ConfigFile;
 use crate::files::{self, Owner};
 use crate::key;
+use crate::threads;
 
 /// Reads the cache, if there is one that this user may read. A damaged one is reported.
 pub fn read(data_dir: &Path) -> Option<Vec<Machine>> {
@@ -72,7 +72,7 @@ pub fn follow<M: ThreadMachine>(
             let _either = woken.recv_timeout(beats * heartbeat);
         }
     };
-    thread::Builder::new().name("machines".to_owned()).spawn(follow).map(drop)
+    threads::spawn("machines", follow).map(drop)
 }
 
 struct Follower {

@@ -22,6 +22,7 @@ use super::site::Site;
 use super::units::Units;
 use super::watchdog::Watchdog;
 use crate::servers::ServersArguments;
+use crate::threads::spawn;
 use crate::{logging, signals};
 use announcer::Announcer;
 use cluster::{Cluster, Publisher};
@@ -190,10 +191,6 @@ impl Runner {
         }
         closed
     }
-}
-
-fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-    thread::Builder::new().name(name.to_owned()).spawn(work)
 }
 
 /// Logs a line about a service, without blocking for long.

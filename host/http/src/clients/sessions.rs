@@ -85,7 +85,7 @@ impl Sessions {
             // The HTTP client may have disconnected.
             let _sent = sender.send(outcome);
         };
-        self.threads.run(job).map_err(RequestError::NoClient)?;
+        self.threads.run(Box::new(job)).map_err(RequestError::NoClient)?;
         outcome.await.unwrap_or_else(|_| {
             let why = "the request has failed".to_owned();
             Err(RequestError::Store(Failure::Unknown(why).into(), None))

@@ -18,8 +18,7 @@ impl Threads {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub fn run(&self, job: impl FnOnce() + Send + 'static) -> io::Result<()> {
-        let mut job: Job = Box::new(job);
+    pub fn run(&self, mut job: Job) -> io::Result<()> {
         while let Some(idle) = self.take() {
             match idle.send(job) {
                 Ok(()) => return Ok(()),

@@ -88,6 +88,20 @@ impl Session {
         inquiry: Inquiry,
         take: impl FnOnce(Outcome<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
+        let (mut take, mut result) = (Some(take), None);
+        self.drive_with(limit, inquiry, &mut |outcome| {
+            result = take.take().map(|take| take(outcome));
+        })?;
+        result.expect("an operation has one outcome")
+    }
+
+    /// The loop of `drive`, which is compiled only once. It calls `take` unless it fails.
+    fn drive_with(
+        &mut self,
+        limit: Duration,
+        inquiry: Inquiry,
+        take: &mut dyn FnMut(Outcome<'_>),
+    ) -> Result<(), Failure> {
         let mut deadline = self.now().saturating_add(limit);
         (self.refused_since, self.timeout, self.refused_length) = (None, None, None);
         let counters = *self.client.counters();
@@ -132,7 +146,8 @@ impl Session {
                             fate,
                         } => {
                             self.check_refusal(fate)?;
-                            return take(Outcome::Refused { refusal, fate });
+                            take(Outcome::Refused { refusal, fate });
+                            return Ok(());
                         }
                         _ => {
                             let is_refused = matches!(
@@ -140,16 +155,17 @@ impl Session {
                                 Outcome::Refused { fate: Fate::NothingHappened, .. }
                             );
                             let Some(refusal) = refusal.filter(|_| is_refused) else {
-                                return take(outcome);
+                                take(outcome);
+                                return Ok(());
                             };
                             self.refused_length = Some(refusal.limit);
                             return Err(Failure::Refused(refusal.to_string()));
                         }
                     };
-                    let result = take(outcome);
+                    take(outcome);
                     self.epoch = Some(epoch);
                     self.refresh_members(index, deadline);
-                    return result;
+                    return Ok(());
                 }
                 None if is_refused => {
                     return Err(self.give_up(operation, self.refusal_limit.min(limit)));
