@@ -1,14 +1,16 @@
-//! `coracle service` with real nodes and commands. `tests/failover/services` has units and addresses.
+//! `coracle service` with real nodes and commands. `tests/failover/services` adds systemd.
 #![cfg(target_os = "linux")]
 
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 
+use nix::sched::{CloneFlags, unshare};
 use serde_json::Value;
 
 use crate::kit::{Cluster, Ended, Folder, Process, Signal, awaited, eventually, run_in};
@@ -267,4 +269,51 @@ fn a_definition_that_is_wrong_or_writable_by_others_is_not_run() {
     fs::write(&path, text).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(0o666)).unwrap();
     pair.refused("a", &["run", "shop"], "other users may write to it");
+}
+
+#[test]
+#[ignore = "needs root and ip: run tests/run namespaces"]
+fn in_a_namespace_addresses_are_added_with_a_lifetime_renewed_and_removed() {
+    let test = || {
+        unshare(CloneFlags::CLONE_NEWNET).unwrap();
+        ip("link add shop0 type veth peer name shop1");
+        for name in ["lo", "shop0", "shop1"] {
+            ip(&format!("link set {name} up"));
+        }
+        let trio = Cluster::steady(&[]);
+        let pair = Pair::new("service-addresses", &trio.servers());
+        let options = "--ttl 10s --interface shop0 --address 192.0.2.9/24 --address fd00::9/64";
+        let mut agent = pair.start("a", &options.split(' ').collect::<Vec<_>>());
+        let both = || Some([address("192.0.2.9")?, address("fd00::9")?]);
+        let [v4, v6] = awaited(both).unwrap_or_else(|| panic!("{}", agent.errors()));
+        assert_eq!([&v4["prefixlen"], &v6["prefixlen"]], [24, 64]);
+        assert_eq!([&v6["nodad"], &v6["deprecated"]], [true, true]);
+        assert_eq!(v4["preferred_life_time"], v4["valid_life_time"]);
+        for name in ["192.0.2.9", "fd00::9"] {
+            let mut last = 10;
+            let is_renewed = eventually(|| {
+                let left = address(name).expect("it stays")["valid_life_time"].as_u64().unwrap();
+                assert!(left <= 10, "{name} outlasts the lock");
+                left > std::mem::replace(&mut last, left)
+            });
+            assert!(is_renewed, "{name}");
+        }
+        agent.signal(Signal::TERM);
+        assert!(eventually(|| !agent.is_running()));
+        assert_eq!([address("192.0.2.9"), address("fd00::9")], [None, None]);
+    };
+    // Only this thread and its children enter the namespace.
+    thread::spawn(test).join().unwrap();
+}
+
+fn ip(words: &str) -> Vec<u8> {
+    let output = Command::new("ip").args(words.split(' ')).output().unwrap();
+    assert!(output.status.success(), "ip {words}: {output:?}");
+    output.stdout
+}
+
+/// The kernel's view of an address on `shop0`.
+fn address(name: &str) -> Option<Value> {
+    let links: Value = serde_json::from_slice(&ip("-json address show shop0")).unwrap();
+    links[0]["addr_info"].as_array()?.iter().find(|it| it["local"] == name).cloned()
 }
