@@ -124,6 +124,11 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !has_waited || paused < patience.times(pause.into()) {
             return;
         }
+        // A successor could not win while our vote cannot be stored, and reads would end too.
+        // A silent voter is no reason to stay: the successor may reach it.
+        if is_unwritten && !self.is_medium_full() && self.quorums.needs_us() {
+            return;
+        }
         // Do not wait for a membership change: it may need our storage to complete.
         if !self.is_transferring()
             && let Some(peer) = self.best_successor().filter(|peer| self.has_written_more(*peer))

@@ -53,6 +53,12 @@ impl Quorums {
         self.new.has_quorum(peers) && (!self.is_joint || self.old.has_quorum(peers))
     }
 
+    /// Whether no majority is possible without our vote.
+    pub(crate) fn needs_us(&self) -> bool {
+        let needs_us = |half: Half| half.has_us && half.voters <= half.quorum();
+        needs_us(self.new) || needs_us(self.old)
+    }
+
     /// Whether we vote in either half.
     #[cfg_attr(target_pointer_width = "64", inline)]
     pub(crate) const fn has_us(&self) -> bool {

@@ -8,8 +8,8 @@ use coracle_server::Cause;
 use coracle_store::Change;
 
 use crate::{
-    FOREVER, SECOND, hand_to, join, others, status, two_and_a_witness, until_leader, until_logged,
-    until_settled, until_voters,
+    FOREVER, SECOND, get, hand_to, join, others, set, status, trio, two_and_a_witness,
+    until_leader, until_logged, until_settled, until_voters,
 };
 
 fn slow() -> Spec {
@@ -213,5 +213,48 @@ fn a_disk_that_hangs_during_a_snapshot_is_named() {
         assert_eq!(status(sim, 1).durable, status(sim, 1).last.index);
         let hung = Cause::Disk { node: NodeId(1), is_full: false };
         assert_eq!(client.session().cause(), Some(&hung));
+    });
+}
+
+/// No successor could win without the vote that the leader cannot store.
+#[test]
+fn a_leader_whose_disk_hangs_keeps_serving_reads_if_a_pending_change_needs_its_vote() {
+    for change in [coracle::Change::Remove, coracle::Change::Demote] {
+        Sim::test(move |sim| {
+            trio(sim);
+            let leader = until_leader(sim);
+            sim.hang_disk(leader, FOREVER);
+            _ = sim.client(&[leader]).session().change_members(change(NodeId(others(leader)[0])));
+            sim.sleep(30 * SECOND);
+            assert_eq!(get(sim, leader, "key").as_deref(), Some("first"));
+        });
+    }
+}
+
+#[test]
+fn a_leader_of_two_serves_reads_while_its_disk_hangs_and_writes_afterwards() {
+    Sim::test(|sim| {
+        sim.cluster(2, &Spec::default());
+        set(sim, "key", "first");
+        let leader = until_leader(sim);
+        sim.hang_disk(leader, 40 * SECOND);
+        sim.client(&[leader]).change(&Change::new().set("other", "")).unwrap_err();
+        assert_eq!(get(sim, leader, "key").as_deref(), Some("first"));
+        sim.sleep(40 * SECOND);
+        set(sim, "key", "second");
+    });
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_although_it_reaches_only_one_follower() {
+    Sim::test(|sim| {
+        trio(sim);
+        let leader = until_leader(sim);
+        let [near, far] = others(leader);
+        sim.cut_one_way(leader, far);
+        sim.cut_one_way(far, leader);
+        sim.hang_disk(leader, FOREVER);
+        set(sim, "key", "second");
+        assert_eq!(until_leader(sim), near);
     });
 }
