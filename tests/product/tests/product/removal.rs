@@ -106,3 +106,17 @@ fn a_node_that_was_removed_and_hears_nobody_is_told_what_to_do() {
         until_logged(sim, 4, "if it was removed, start it with an empty directory");
     });
 }
+
+#[test]
+fn a_node_that_is_removed_while_it_restarts_ends_after_its_first_check() {
+    Sim::test(|sim| {
+        trio(sim);
+        join(sim, 1, true);
+        until_voters(sim, &[1, 2, 3, 4]);
+        sim.sleep(FAREWELL);
+        sim.start(4);
+        remove(sim, 4);
+        sim.sleep(Duration::from_secs(5));
+        assert_eq!(sim.exit(4), Some(Exit::Removed));
+    });
+}
