@@ -91,6 +91,15 @@ impl MemberList {
     }
 }
 
+/// What the member list says about a change before it is requested.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prior {
+    Needed,
+    /// This version of the leader's list reflects it already.
+    RedundantAt(Index),
+    Unknown,
+}
+
 /// A successful answer.
 enum Done {
     Changed(Index),
@@ -124,8 +133,8 @@ impl Session {
     pub fn change_members(&mut self, change: Change) -> Result<Index, Failure> {
         self.check_key(Admin::Change(change))?;
         // After a retransmission, a change with a mistyped id would look like a success.
-        let redundant_at = self.redundant_at(change);
-        if redundant_at.is_some() && matches!(change, Change::Remove(_)) {
+        let (prior, is_removal) = (self.prior(change), matches!(change, Change::Remove(_)));
+        if is_removal && matches!(prior, Prior::RedundantAt(_)) {
             return Err(redundant(change));
         }
         let deadline = self.now().saturating_add(self.limits.write);
@@ -134,8 +143,10 @@ impl Session {
             Ok(Done::Transferring(_) | Done::Members(_) | Done::Founded(..)) => {
                 Err(beside_the_point())
             }
+            // That the id is absent now proves nothing.
+            Err(failure) if is_removal && prior == Prior::Unknown => Err(failure),
             Err(Failure::Unknown(why)) => match self.await_change(change, deadline) {
-                Some(version) if Some(version) == redundant_at => Err(redundant(change)),
+                Some(version) if prior == Prior::RedundantAt(version) => Err(redundant(change)),
                 Some(version) => Ok(version),
                 None => Err(Failure::Unknown(why)),
             },
@@ -143,15 +154,21 @@ impl Session {
         }
     }
 
-    /// The version of the leader's list, if that is known to reflect this change already.
-    fn redundant_at(&mut self, change: Change) -> Option<Index> {
+    /// Reads the list before a change. Only the leader's can show that it is redundant.
+    fn prior(&mut self, change: Change) -> Prior {
         let (limits, limit) = (self.limits, self.limits.write / 4);
         self.limits.write = limit;
-        let is_likely = self.members().is_ok_and(|list| list.is_redundant(change));
-        let latest = is_likely.then(|| self.latest_listing(limit));
+        let prior = match self.members() {
+            Ok(list) if !list.is_redundant(change) => Prior::Needed,
+            Ok(_) => match self.latest_listing(limit) {
+                Ok(latest) if !latest.list.is_redundant(change) => Prior::Needed,
+                Ok(latest) if latest.is_current => Prior::RedundantAt(latest.list.version),
+                Ok(_) | Err(_) => Prior::Unknown,
+            },
+            Err(_) => Prior::Unknown,
+        };
         self.limits = limits;
-        let latest = latest?.ok()?;
-        (latest.is_current && latest.list.is_redundant(change)).then_some(latest.list.version)
+        prior
     }
 
     /// Waits until the list reflects this change, and returns its version.

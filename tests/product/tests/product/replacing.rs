@@ -83,3 +83,16 @@ fn nothing_is_said_to_have_happened_to_a_stranger_when_answers_are_lost() {
         }
     });
 }
+
+/// The outage outlasts the client's first look at the members.
+#[test]
+fn a_stranger_is_not_reported_as_removed_after_an_outage() {
+    Sim::test(|sim| {
+        sim.cluster(3, &slow_elections());
+        let mut client = sim.client(&[1, 2, 3]);
+        client.session().limit(4 * SECOND);
+        (1..=3).for_each(|id| sim.pause(id, 2 * SECOND));
+        let result = client.session().change_members(Change::Remove(NodeId(7)));
+        assert!(result.is_err(), "{result:?}");
+    });
+}
