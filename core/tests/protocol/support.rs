@@ -4,6 +4,7 @@
 //! - `trio` runs three bare `Raft`s on the same `network`.
 //! - `harness` has one node among scripted peers. It never allocates, so that the rules can run on
 //!   microcontrollers.
+//! - Other packages include `shared`, whose `attached` connects a witness or a real client.
 
 pub mod board;
 pub mod client;
