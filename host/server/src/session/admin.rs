@@ -126,7 +126,8 @@ impl Session {
     /// Changes the members, and returns the new version of the list. Such requests are not
     /// deduplicated, so an uncertain outcome is settled by reading the list. It is also read
     /// first, which can add a quarter to the time limit. If another change is in progress, this
-    /// waits for up to half the limit.
+    /// waits for up to half the limit. An uncertain removal stays unknown unless the first read
+    /// showed the member.
     ///
     /// # Errors
     /// If the request was refused, or its outcome is unknown.
