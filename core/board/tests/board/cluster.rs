@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use coracle::{ClusterId, NodeId, Ticks};
+use coracle::{ClusterId, NodeId, RoleName, Ticks};
 use coracle_board::{Link, Network};
 
 use crate::kit;
@@ -98,6 +98,8 @@ impl Cluster {
 
     /// Kills the leader, and waits until the other server is elected.
     pub fn elect_another(&mut self) {
+        let leaders = self.servers.running().filter(|it| it.raft().role() == RoleName::Leader);
+        assert_eq!(leaders.count(), 1);
         let leader = self.servers.leader();
         self.servers.stop(leader);
         self.run_until(|it| field(&mut it.board, "leader") == ["2", "1"][leader]);

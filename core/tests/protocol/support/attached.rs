@@ -7,7 +7,9 @@ use coracle::{NodeId, Platform};
 use super::cluster::Nodes;
 use super::network::Packet;
 
-impl<P: Platform, const ROOM: usize, const CLIENTS: usize> Nodes<P, ROOM, CLIENTS> {
+impl<P: Platform, const ROOM: usize, const SESSIONS: usize, const PENDING: usize>
+    Nodes<P, ROOM, SESSIONS, PENDING>
+{
     /// Attaches an endpoint that the test drives itself: a witness in a node's place, or a client.
     pub fn attach(&mut self, place: usize) {
         self.inboxes.insert(place, VecDeque::new());

@@ -2,7 +2,7 @@
 
 use coracle::message::{Answer, Message, Reply, Request, Want};
 use coracle::wire::{self, ClientRoute, Header, Route};
-use coracle::{Checksum, ClientId, ClusterId, SessionId};
+use coracle::{Checksum, ClientId, SessionId};
 
 use super::cluster::{ClusterOf, FirstState, HEARTBEAT};
 
@@ -16,7 +16,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         request: Request<'_>,
     ) -> usize {
         let epoch = self.node(place).raft().hard_state().epoch;
-        let route = ClientRoute { cluster: ClusterId(7), epoch, client: ClientId(client) };
+        let route = ClientRoute { cluster: self.id, epoch, client: ClientId(client) };
         let (mut buffer, header) = ([0; 1200], Header { number, route: Route::Client(route) });
         let message = Message::Request(request);
         let length = wire::encode(&header, &message, &Checksum, &mut buffer).unwrap();

@@ -37,12 +37,17 @@ impl FirstState for Sum {
 }
 
 /// Nodes 1 to 3, some of which are running. Each has a capacity of `ROOM` members, and of
-/// `CLIENTS` sessions and pending requests. Ids and client addresses are places plus one.
-pub struct Nodes<P: Platform, const ROOM: usize, const CLIENTS: usize = 4> {
+/// `SESSIONS` sessions and `PENDING` requests. Ids and client addresses are places plus one.
+pub struct Nodes<
+    P: Platform,
+    const ROOM: usize,
+    const SESSIONS: usize = 4,
+    const PENDING: usize = 4,
+> {
     /// The cluster id of the nodes that `start` creates.
     pub id: ClusterId,
     pub now: u64,
-    pub nodes: [Option<Node<P, ROOM, CLIENTS, CLIENTS>>; 3],
+    pub nodes: [Option<Node<P, ROOM, SESSIONS, PENDING>>; 3],
     pub disks: [Disk; 3],
     /// The rate of each node's clock, in thousandths; initially 1,000.
     pub speeds: [u64; 3],
@@ -56,7 +61,7 @@ pub struct Nodes<P: Platform, const ROOM: usize, const CLIENTS: usize = 4> {
     pub applied: usize,
     pub network: Network,
     /// Inspects a node between a datagram and its next poll.
-    pub on_receive: fn(&mut Node<P, ROOM, CLIENTS, CLIENTS>),
+    pub on_receive: fn(&mut Node<P, ROOM, SESSIONS, PENDING>),
     /// The rounding remainder of each clock.
     remainders: [u64; 3],
     random: Random,
@@ -111,8 +116,9 @@ impl<M: FirstState, const ROOM: usize, const BYTES: usize, const SLOTS: usize>
 impl<
     P: Platform<Address = u32, Storage: Storage<Error: Debug>>,
     const ROOM: usize,
-    const CLIENTS: usize,
-> Nodes<P, ROOM, CLIENTS>
+    const SESSIONS: usize,
+    const PENDING: usize,
+> Nodes<P, ROOM, SESSIONS, PENDING>
 {
     /// No node is running, and all disks are empty.
     pub fn new(seed: u64) -> Self {
@@ -142,7 +148,7 @@ impl<
         self.nodes[place] = None;
     }
 
-    pub fn node(&mut self, place: usize) -> &mut Node<P, ROOM, CLIENTS, CLIENTS> {
+    pub fn node(&mut self, place: usize) -> &mut Node<P, ROOM, SESSIONS, PENDING> {
         self.nodes[place].as_mut().expect("it runs")
     }
 
@@ -150,13 +156,13 @@ impl<
         self.nodes[place].as_ref().expect("it runs").raft().member()
     }
 
-    pub fn running(&self) -> impl Iterator<Item = &Node<P, ROOM, CLIENTS, CLIENTS>> {
+    pub fn running(&self) -> impl Iterator<Item = &Node<P, ROOM, SESSIONS, PENDING>> {
         self.nodes.iter().flatten()
     }
 
     /// Runs until a node leads, and returns it.
     pub fn leader(&mut self) -> usize {
-        let leads = |node: &Node<P, ROOM, CLIENTS, CLIENTS>| {
+        let leads = |node: &Node<P, ROOM, SESSIONS, PENDING>| {
             let raft = node.raft();
             raft.role() == RoleName::Leader && raft.commit() > Index(0) && !raft.is_changing()
         };

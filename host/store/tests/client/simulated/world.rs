@@ -52,10 +52,10 @@ impl<M: Machine> Platform for Virtual<M> {
     type Address = u32;
 }
 
-type Member<M> = Node<Virtual<M>, 4, 32, 32>;
+type Member<M> = Node<Virtual<M>, 4, 32, 8>;
 
 pub struct World<M: Machine> {
-    pub nodes: Nodes<Virtual<M>, 4, 32>,
+    pub nodes: Nodes<Virtual<M>, 4, 32, 8>,
     /// The level that each node supports from its next start on.
     pub levels: [u8; 3],
     /// Whether node 3 is a witness, beside two servers that require two copies.
@@ -200,5 +200,6 @@ fn micros(duration: Duration) -> u64 {
     duration.as_nanos().div_ceil(1000).try_into().unwrap()
 }
 
-/// The one-way delay, in microseconds.
+/// The one-way delay, in microseconds. Cluster time falls behind by about this much at each
+/// leader change, which the bounds in `expiry` must cover.
 const LATENCY: u64 = 1333;
