@@ -180,11 +180,20 @@ impl Inquiries {
     }
 
     /// Like [`statuses`](Self::statuses), but ignores another node that answers at a member's address.
-    pub async fn statuses_of(&self, members: &[(NodeId, SocketAddr)], limit: Ticks) -> Statuses {
+    pub async fn locate(
+        &self,
+        members: &[(NodeId, SocketAddr)],
+        limit: Ticks,
+    ) -> Vec<(SocketAddr, Status)> {
         let nodes: Vec<SocketAddr> = members.iter().map(|(_, address)| *address).collect();
-        let told = self.statuses(&nodes, limit).await.into_iter();
-        let told = told.filter(|(address, status)| members.contains(&(status.member.id, *address)));
-        told.map(|(_, status)| (status.member.id, status)).collect()
+        let mut told = self.statuses(&nodes, limit).await;
+        told.retain(|(address, status)| members.contains(&(status.member.id, *address)));
+        told
+    }
+
+    /// Like [`locate`](Self::locate), but by id.
+    pub async fn statuses_of(&self, members: &[(NodeId, SocketAddr)], limit: Ticks) -> Statuses {
+        self.locate(members, limit).await.into_iter().map(|(_, it)| (it.member.id, it)).collect()
     }
 
     /// Returns the member list of any of these servers. An empty list, as a blank node has, counts

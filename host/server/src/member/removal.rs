@@ -100,7 +100,7 @@ impl Removal {
                 // Another cluster has a member's address, and may always answer first.
                 listed = inquiries.find_list(&others, ANSWER_LIMIT, |it| it.epoch == epoch).await?;
             }
-            let listing = Listing::follow(listed, &[], &inquiries, ANSWER_LIMIT).await;
+            let listing = Listing::follow(listed, &[], &others, &inquiries, ANSWER_LIMIT).await;
             if !known.is_removed_by(&listing) {
                 return Some(Finding::NotRemoved(listing));
             }

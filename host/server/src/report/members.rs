@@ -48,18 +48,20 @@ impl Listing {
     /// Follows a node's list to the leader's own, and asks its members for their status.
     ///
     /// Nodes of another epoch count only at the `given` addresses, and only if the list's epoch has
-    /// no leader, as after a recovery.
+    /// no leader, as after a recovery. Members without an address are looked for at `known`.
     pub(crate) async fn follow(
         listed: Listed,
         given: &[SocketAddr],
+        known: &[SocketAddr],
         inquiries: &Inquiries,
         limit: Ticks,
     ) -> Self {
         let Listed { mut source, mut epoch, list } = listed;
         let mut listing = Self::new(list);
         for _ in 0..MOST_LISTS {
-            let places = listing.list.places();
-            let mut told = inquiries.statuses_of(&places, limit).await;
+            let located = inquiries.locate(&listing.list.places_or(known), limit).await;
+            let places: Vec<_> = located.iter().map(|(at, it)| (it.member.id, *at)).collect();
+            let mut told: Statuses = located.iter().map(|(_, it)| (it.member.id, *it)).collect();
             let is_led = told.values().any(|it| it.epoch == epoch && it.leader.is_some());
             let is_given = |id| given.iter().any(|at| places.contains(&(id, *at)));
             told.retain(|id, it| [epoch, Epoch(0)].contains(&it.epoch) || !is_led && is_given(*id));
@@ -110,7 +112,7 @@ impl Session {
         let latest = self.answered_by().and_then(|source| {
             let listed = Listed { source, epoch: self.heard_in, list };
             self.inquire_aside(limit, async |it, limit| {
-                Listing::follow(listed, given, it, limit).await
+                Listing::follow(listed, given, given, it, limit).await
             })
         });
         Ok(latest.unwrap_or(first))

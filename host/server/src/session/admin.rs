@@ -38,6 +38,14 @@ impl MemberList {
         self.members.iter().filter_map(|it| Some((it.member.id, place(&it.address)?))).collect()
     }
 
+    /// Like `places`, but looks for members without an address at the servers in `known`. A lone
+    /// server that listens on all interfaces has none.
+    pub(crate) fn places_or(&self, known: &[SocketAddr]) -> Vec<(NodeId, SocketAddr)> {
+        let unplaced = self.members.iter().filter(|it| place(&it.address).is_none());
+        let guesses = unplaced.flat_map(|it| known.iter().map(|at| (it.member.id, *at)));
+        self.places().into_iter().chain(guesses).collect()
+    }
+
     /// Checks that this id is not a member at another address, where other nodes would keep looking
     /// for it.
     ///

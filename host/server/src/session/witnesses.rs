@@ -15,8 +15,9 @@ impl Session {
             return Ok(());
         }
         let limit = self.limits.status.min(PATIENCE);
-        let told = self
-            .inquire_aside(limit, async |it, limit| it.statuses_of(&list.places(), limit).await);
+        let places = list.places_or(self.given_servers());
+        let told =
+            self.inquire_aside(limit, async |it, limit| it.statuses_of(&places, limit).await);
         check_knows_witnesses(list, &told.unwrap_or_default()).map_err(Failure::Refused)
     }
 }

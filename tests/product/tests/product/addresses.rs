@@ -1,9 +1,10 @@
 //! Several members change their addresses, and their options go stale.
 
-use coracle::Key;
+use coracle::{Address, Key};
 use coracle_product::{Entry, Naming, Program, Sim, Spec};
 use coracle_server::Keyring;
 
+use crate::removal::{remove, until_removed};
 use crate::{SECOND, hand_to, set, slow_elections, status, until_leader, until_voters};
 
 /// Runs a scenario with plain and with sealed datagrams.
@@ -60,5 +61,46 @@ fn a_follower_with_stale_options_wins_a_transfer() {
         let term = status(sim, 1).term.0;
         hand_to(sim, 4);
         assert_eq!(status(sim, 4).term.0, term + 1);
+    });
+}
+
+/// Runs a scenario with one server that listens on all interfaces, and so does not know its address.
+fn without_an_address(script: fn(&Sim, Spec)) {
+    for naming in [Naming::Wildcard, Naming::Debian] {
+        Sim::test(move |sim| {
+            let spec = Spec { naming, ..Spec::default() };
+            sim.cluster(1, &spec);
+            script(sim, spec);
+            assert_eq!(sim.members_at(1)[0].address, Address::EMPTY);
+        });
+    }
+}
+
+#[test]
+fn the_list_of_a_server_without_an_address_is_current() {
+    without_an_address(|sim, _| {
+        assert!(sim.client(&[1]).session().listing(SECOND).unwrap().is_current);
+    });
+}
+
+#[test]
+fn a_witness_may_be_added_to_a_server_without_an_address() {
+    without_an_address(|sim, _| {
+        let mut client = sim.client(&[1]);
+        let list = client.session().members().unwrap();
+        client.session().check_knows_witnesses(&list).unwrap();
+    });
+}
+
+#[test]
+fn a_removed_node_ends_although_its_leader_has_no_address() {
+    without_an_address(|sim, spec| {
+        let entry = Entry::Joins { via: vec![1], is_voter: true };
+        sim.start(sim.install(Spec { program: Program::Witness, entry, ..spec }));
+        until_voters(sim, &[1, 2]);
+        remove(sim, 2);
+        // The restart makes the server forget the witness, and so its route to it.
+        (1..=2).for_each(|id| sim.start(id));
+        until_removed(sim, 2);
     });
 }
