@@ -126,6 +126,14 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         })
     }
 
+    /// Whether the next action is a write. A host that batches datagrams should flush them first,
+    /// so that the followers' writes do not wait for the leader's.
+    #[inline]
+    #[must_use]
+    pub fn is_write_next(&self) -> bool {
+        matches!(self.next(), Some(Next::Persist))
+    }
+
     #[inline]
     fn next(&self) -> Option<Next> {
         match self.fault {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use coracle::{Destination, Epoch, Event, Index, RoleName};
+use coracle::{Destination, Epoch, Event, Index, RoleName, Storage};
 use log::{info, warn};
 
 use super::Member;
@@ -65,9 +65,14 @@ impl<M: ThreadMachine> Member<M> {
                         self.journal.on_sent(&self.node, &self.roster, id, datagram, now);
                         self.port.send(Addressee { id: Some(id), at }, datagram, now, out);
                     }
-                    // A follower's answer does not wait while its state machine applies earlier commands.
+                    // Peers wait neither for a follower's state machine, nor for a leader's writer
+                    // thread, which often preempts this one.
                     let raft = self.node.raft();
-                    if raft.applied() < raft.commit() && raft.role() == RoleName::Follower {
+                    let is_urgent = match raft.role() {
+                        RoleName::Follower => raft.applied() < raft.commit(),
+                        _ => self.node.storage().is_durable() && raft.is_write_next(),
+                    };
+                    if is_urgent {
                         out.flush();
                     }
                 }
