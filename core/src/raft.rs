@@ -22,6 +22,7 @@ mod path;
 mod progress;
 mod propose;
 mod witness;
+mod write_delay;
 
 // Linearizable reads (section 8; thesis 6.4).
 mod lease;

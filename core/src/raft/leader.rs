@@ -151,6 +151,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         match reply.outcome {
             AppendOutcome::Matched(matched) | AppendOutcome::Committed { matched, .. } => {
                 let has_log = matches!(progress.catch_up, CatchUp::Log);
+                if progress.write_delay.is_pending() {
+                    progress.adapt_to_writes(reply.echo, matched, &self.options.timing);
+                }
                 let is_news = progress.acknowledge(matched);
                 if is_news {
                     progress.taken_at = now;
@@ -373,6 +376,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         for (peer, (progress, link)) in peers.filter(|(peer, _)| followers.contains(*peer)) {
             if is_beat {
                 progress.beat = true;
+                progress.write_delay.on_heartbeat();
                 self.sends.insert(peer);
                 let full = link.sizes.datagram.min(self.options.datagram);
                 if progress.path.on_beat(full, progress.catch_up.patience()) {

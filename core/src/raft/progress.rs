@@ -4,6 +4,7 @@ use super::compaction::Wait;
 use super::path::Path;
 use super::rollback::Suspicion;
 use super::send_snapshot::CatchUp;
+use super::write_delay::WriteDelay;
 use crate::options::Timing;
 use crate::peer_set::PeerSet;
 use crate::round_trip::RoundTrip;
@@ -38,6 +39,7 @@ pub(crate) struct Progress {
     /// The last datagram before a timeout, if that timeout is the only sign of loss; otherwise
     /// zero. A reply to it shows that the timeout was spurious.
     pub(crate) doubted: u64,
+    pub(crate) write_delay: WriteDelay,
     /// When it was last heard in this term.
     pub(crate) heard_at: Ticks,
     /// When it last accepted entries.
@@ -93,6 +95,7 @@ impl Progress {
             timer: RetransmissionTimer::new(),
             lossy_until: Ticks(0),
             doubted: 0,
+            write_delay: WriteDelay::NONE,
             heard_at: now,
             taken_at: now,
             promised_until: Ticks(0),
@@ -112,6 +115,17 @@ impl Progress {
             self.doubted = number;
         }
         self.lossy_until = until;
+        self.write_delay.on_retransmission(number.saturating_add(1));
+    }
+
+    /// Handles an acknowledgement after a retransmission, which may show that its writes are slow.
+    #[cold]
+    pub(crate) fn adapt_to_writes(&mut self, echo: u64, matched: Index, timing: &Timing) {
+        if matched <= self.matched {
+            return self.write_delay.on_repeated_reply(echo);
+        }
+        let timeout = self.timer.timeout(Limits::new(timing, Ticks(0)));
+        self.write_delay.on_progress(echo, matched.next() == self.next, timeout, timing.heartbeat);
     }
 
     /// Handles a reply to datagram `echo`, which may show that a timeout was spurious.
@@ -129,7 +143,7 @@ impl Progress {
     #[inline]
     pub(crate) fn patience(&self, now: Ticks, limits: Limits) -> Limits {
         let floor = if now < self.lossy_until { limits.floor } else { limits.calm_floor };
-        Limits { floor, ..limits }
+        Limits { floor: floor.max(self.write_delay.allowance), ..limits }
     }
 
     /// Whether any entries are unacknowledged.

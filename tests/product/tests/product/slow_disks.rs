@@ -258,3 +258,23 @@ fn a_leader_whose_disk_hangs_hands_over_although_it_reaches_only_one_follower() 
         assert_eq!(until_leader(sim), near);
     });
 }
+
+/// A follower acknowledges entries only after its sync, but answers read rounds at once.
+#[test]
+fn a_leader_learns_not_to_retransmit_while_its_followers_sync() {
+    for (sync, reads) in [(2, 0), (2, 10), (10, 0), (10, 10)] {
+        Sim::test(move |sim| {
+            sim.cluster(3, &Spec { sync: Duration::from_millis(sync), ..Spec::default() });
+            let leader = until_leader(sim);
+            let mut client = sim.client(&[leader]);
+            let [before, after] = [20, 100].map(|commands| {
+                for _ in 0..commands {
+                    client.change(&Change::new().set("key", "value")).unwrap();
+                    (0..reads).for_each(|_| drop(client.value("key").unwrap()));
+                }
+                status(sim, leader).counters.retransmissions
+            });
+            assert!(after - before <= 10, "{} with syncs of {sync} ms", after - before);
+        });
+    }
+}
