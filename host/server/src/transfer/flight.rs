@@ -98,8 +98,9 @@ impl Flight {
 
     /// The next item to send.
     pub fn poll(&mut self, now: Ticks) -> Option<usize> {
-        let timeout = self.timeout();
-        while let Some(sent) = self.sent.pop_front_if(|sent| sent.at.plus(timeout) <= now) {
+        while self.times_out_at() <= now
+            && let Some(sent) = self.sent.pop_front()
+        {
             self.lost.push_back(sent.item);
         }
         while self.lost.pop_front_if(|item| self.confirmed[*item]).is_some() {}
@@ -121,13 +122,19 @@ impl Flight {
 
     /// When to poll next.
     pub fn deadline(&self, now: Ticks) -> Ticks {
-        let timeout = self.sent.front().map_or(Ticks::NEVER, |sent| sent.at.plus(self.timeout()));
-        if self.may_send() { now } else { timeout.min(self.stalls_at()) }
+        if self.may_send() { now } else { self.times_out_at().min(self.stalls_at()) }
     }
 
     /// When to give up on this peer, unless it confirms something.
     pub fn stalls_at(&self) -> Ticks {
         self.news_at.plus(self.timeout().times(4).max(SHORTEST_STALL))
+    }
+
+    /// When the oldest item counts as lost. It waits as long as the peer had been silent when it
+    /// was sent, which backs off exponentially.
+    fn times_out_at(&self) -> Ticks {
+        let timeout = |sent: &Sent| self.timeout().max(sent.at.since(self.news_at));
+        self.sent.front().map_or(Ticks::NEVER, |sent| sent.at.plus(timeout(sent)))
     }
 
     fn timeout(&self) -> Ticks {
@@ -137,3 +144,18 @@ impl Flight {
 
 const SHORTEST_TIMEOUT: Ticks = Ticks(20_000);
 const SHORTEST_STALL: Ticks = Ticks(250_000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retransmissions_back_off_until_something_is_confirmed() {
+        let mut flight = Flight::new(2, 1, Ticks(100), Ticks(0));
+        for start in [0, 200] {
+            let is_sent = |ms: &u64| flight.poll(Ticks((start + ms) * 1000)).is_some();
+            assert_eq!((0..200).filter(is_sent).collect::<Vec<_>>(), [0, 20, 40, 80, 160]);
+            flight.confirm([0], Ticks(200_000));
+        }
+    }
+}
