@@ -28,8 +28,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::faults::Probability;
 use crate::timing::TimingArguments;
 use durable::SyncFloor;
-use report::{Durable, Report};
-use subject::{Cluster, Floor};
+use report::{Durable, DurableFloor, Report};
+use subject::{Cluster, Driven, Floor};
 
 /// `coracle bench`.
 #[derive(Args)]
@@ -76,6 +76,9 @@ pub struct BenchArguments {
     /// loop; the files are removed afterwards
     #[arg(long, value_name = "DIR", conflicts_with_all = ["failover", "loss_curve"])]
     data_dir: Option<PathBuf>,
+    /// With --data-dir, also compare with a floor whose processes sync every batch
+    #[arg(long, requires = "data_dir", conflicts_with_all = ["beside", "failover", "loss_curve", "garbage", "snapshot", "watchers"])]
+    durable_floor: bool,
     /// Measure failover: kill the leaders of this many clusters, and time the next write
     #[arg(long, value_name = "KILLS", conflicts_with_all = ["loss", "loss_curve"])]
     failover: Option<u16>,
@@ -134,6 +137,9 @@ pub struct FloorArguments {
     /// Datagram sizes
     #[arg(long)]
     sizes: floor::Sizes,
+    /// Sync every batch to a file in this directory
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
 }
 
 impl BenchArguments {
@@ -198,9 +204,13 @@ fn measure(
 ) -> io::Result<Report> {
     let mut ours = cluster.load(arguments, inflight)?;
     let sizes = cluster.sizes(&ours.flow)?;
-    let mut floor = Floor::start(arguments.nodes, sizes)?;
+    let mut floor = Floor::start(arguments.nodes, sizes, None)?;
     let mut theirs = floor.load(inflight, sizes)?;
-    let other = arguments.beside.as_deref().map(|program| Floor::other(program, arguments, sizes));
+    let other = if arguments.durable_floor {
+        Some(Floor::start(arguments.nodes, sizes, arguments.data_dir.as_deref()))
+    } else {
+        arguments.beside.as_deref().map(|program| Floor::other(program, arguments, sizes))
+    };
     let mut other = other.transpose()?;
     let beside = other.as_mut().map(|other| other.load(inflight, sizes));
     let mut beside = beside.transpose()?;
@@ -222,9 +232,13 @@ fn measure(
     }
     let repeated = ours.flow.repeated() - repeated;
     let (ours, theirs) = (&ours.measured, &theirs.measured);
-    let durable = syncs.map(|syncs| Durable::new(ours, theirs, &syncs));
-    let report = Report::new(arguments, inflight, ours, theirs, repeated).with_durable(durable);
+    let durable = |subject| syncs.as_ref().map(|syncs| Durable::new(subject, theirs, syncs));
+    let report =
+        Report::new(arguments, inflight, ours, theirs, repeated).with_durable(durable(ours));
     Ok(match &beside {
+        Some(Driven { measured, .. }) if arguments.durable_floor => report.with_durable_floor(
+            durable(measured).map(|it| DurableFloor::new(ours, theirs, measured, &it)),
+        ),
         Some(beside) => report.beside(ours, &beside.measured),
         None => report,
     })

@@ -1,6 +1,6 @@
 //! Support for durable benchmarks: the nodes' directories, and a baseline of syncs.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Error};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -21,11 +21,16 @@ pub struct Folder {
     is_cleared: bool,
 }
 
-/// A baseline loop that appends and syncs to a preallocated file.
-pub struct SyncFloor {
+/// An unnamed, preallocated file that is synced after each append.
+pub struct BareLog {
     file: File,
-    bytes: Vec<u8>,
     offset: u64,
+}
+
+/// A baseline loop that appends to a [`BareLog`].
+pub struct SyncFloor {
+    log: BareLog,
+    bytes: Vec<u8>,
     /// Syncs per second in each turn.
     pub rates: Vec<f64>,
     /// The latency of each write and sync, in nanoseconds.
@@ -106,23 +111,43 @@ impl Drop for Folder {
     }
 }
 
+impl BareLog {
+    /// Creates the file in this directory.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn new(directory: &Path) -> io::Result<Self> {
+        let file = tempfile::tempfile_in(directory)?;
+        let zeros = vec![0; 1 << 16];
+        for offset in (0..FILE_BYTES).step_by(zeros.len()) {
+            file.write_all_at(&zeros, offset)?;
+        }
+        file.sync_all()?;
+        Ok(Self { file, offset: 0 })
+    }
+
+    /// Writes and syncs a record. It wraps around at the end, so that the file never grows.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn append(&mut self, record: &[u8]) -> io::Result<()> {
+        if self.offset + record.len() as u64 > FILE_BYTES {
+            self.offset = 0;
+        }
+        self.file.write_all_at(record, self.offset)?;
+        self.offset += record.len() as u64;
+        self.file.sync_data()
+    }
+}
+
 impl SyncFloor {
     /// Creates an unnamed file in this directory, for records of `bytes` bytes.
     ///
     /// # Errors
     /// If the file cannot be created.
     pub fn new(directory: &Path, bytes: usize) -> io::Result<Self> {
-        let path = directory.join("floor");
-        let mut how = OpenOptions::new();
-        let file = how.create_new(true).read(true).write(true).open(&path)?;
-        fs::remove_file(&path)?;
-        let zeros = vec![0; 1 << 16];
-        for offset in (0..FILE_BYTES).step_by(zeros.len()) {
-            file.write_all_at(&zeros, offset)?;
-        }
-        file.sync_all()?;
         let (rates, latencies) = (Vec::new(), histogram()?);
-        Ok(Self { file, bytes: vec![b'v'; bytes], offset: 0, rates, latencies })
+        Ok(Self { log: BareLog::new(directory)?, bytes: vec![b'v'; bytes], rates, latencies })
     }
 
     /// Appends and syncs for `span`.
@@ -134,18 +159,12 @@ impl SyncFloor {
         let (mut begun, mut count) = (start, 0);
         while begun - start < span {
             interrupt::check()?;
-            self.file.write_all_at(&self.bytes, self.offset)?;
-            self.file.sync_data()?;
+            self.log.append(&self.bytes)?;
             let ended = Instant::now();
             let took = u64::try_from((ended - begun).as_nanos()).unwrap_or(u64::MAX);
             self.latencies.saturating_record(took);
             begun = ended;
             count += 1;
-            // Wrap around at the end, so that the file never grows.
-            self.offset += self.bytes.len() as u64;
-            if self.offset + self.bytes.len() as u64 > FILE_BYTES {
-                self.offset = 0;
-            }
         }
         self.rates.push(per_second(count, begun - start));
         Ok(())

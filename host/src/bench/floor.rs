@@ -2,7 +2,8 @@
 //! but none of its logic.
 //!
 //! The leader only counts the first answers to each datagram, and followers only answer. Requests
-//! are batched as in a cluster.
+//! are batched as in a cluster. In the durable floor each process also syncs each batch, on its
+//! only thread.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,8 +18,9 @@ use coracle_server::address::loopback;
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
 
-use super::FloorArguments;
+use super::durable::BareLog;
 use super::load::{Flow, Wire, large_buffer_socket};
+use super::{FloorArguments, RECORD_BYTES};
 
 use crate::counters;
 use crate::threads;
@@ -26,8 +28,9 @@ use crate::threads;
 /// Runs one process of the floor until its input ends.
 ///
 /// # Errors
-/// If its socket or console fails.
+/// If its socket, file or console fails.
 pub fn run(arguments: &FloorArguments) -> io::Result<()> {
+    let log = arguments.data_dir.as_deref().map(BareLog::new).transpose()?;
     let mut poll = Poll::new()?;
     let mut socket = UdpSocket::from_std(large_buffer_socket(arguments.port)?);
     poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
@@ -45,6 +48,7 @@ pub fn run(arguments: &FloorArguments) -> io::Result<()> {
     let followers = arguments.followers.iter().copied().map(loopback).collect();
     let mut node = FloorNode {
         wire: CountedSocket { socket, traffic },
+        log,
         sizes: arguments.sizes,
         followers,
         waiting: VecDeque::new(),
@@ -109,6 +113,7 @@ const HEAD_BYTES: usize = 16;
 
 struct FloorNode {
     wire: CountedSocket,
+    log: Option<BareLog>,
     sizes: Sizes,
     followers: Vec<SocketAddr>,
     waiting: VecDeque<Asked>,
@@ -151,23 +156,29 @@ impl CountedSocket {
 impl FloorNode {
     /// Handles all received datagrams and sends the responses.
     fn turn(&mut self, incoming: &mut [u8]) -> io::Result<()> {
-        let mut newest = None;
+        let (mut newest, mut appended) = (None, 0);
         while let Some((length, from)) = self.wire.receive(incoming) {
             let head = incoming.get(..length).and_then(<[u8]>::first_chunk).copied();
             let head: [u8; HEAD_BYTES] = head.ok_or(ErrorKind::InvalidData)?;
             if self.followers.is_empty() {
                 newest = Some((head, from));
+                appended += length.saturating_sub(self.sizes.append);
             } else if self.followers.contains(&from) {
                 self.on_answer(number(&head));
             } else {
                 self.waiting.push_back(Asked { from, head, batch: 0, answers: 0 });
                 self.fresh += 1;
+                appended += self.sizes.entry;
             }
+        }
+        self.send_fresh();
+        if let Some(log) = self.log.as_mut().filter(|_| appended > 0) {
+            self.wire.traffic.synced();
+            log.append(&vec![b'v'; RECORD_BYTES + appended])?;
         }
         if let Some((head, from)) = newest {
             self.write(self.sizes.answer, &head, from);
         }
-        self.send_fresh();
         Ok(())
     }
 

@@ -29,6 +29,8 @@ pub struct Report {
     repeated: u64,
     /// Storage costs, for a durable cluster.
     durable: Option<Durable>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    durable_floor: Option<DurableFloor>,
     /// Another system, if one was measured.
     #[serde(flatten)]
     beside: Option<Beside>,
@@ -57,6 +59,19 @@ pub struct Durable {
     latency_ratio: f64,
     /// The cluster's median latency above the floor's, as a multiple of the loop's.
     latency_above_floor: f64,
+}
+
+/// What the device allows when all processes sync to it, without Raft.
+#[derive(Serialize)]
+pub struct DurableFloor {
+    /// Summed over all its processes.
+    syncs_per_command: f64,
+    /// Its median latency above the floor's, as a multiple of the loop's.
+    latency_above_floor: f64,
+    /// The median ratio of its rate to the floor's.
+    rate_ratio: f64,
+    /// The median ratio of the cluster's rate to its own.
+    cluster_rate_ratio: f64,
 }
 
 /// The results of one subject.
@@ -100,6 +115,7 @@ impl Report {
             floor,
             repeated,
             durable: None,
+            durable_floor: None,
             beside: None,
         }
     }
@@ -107,6 +123,11 @@ impl Report {
     /// Adds the storage costs of a durable cluster.
     pub fn with_durable(self, durable: Option<Durable>) -> Self {
         Self { durable, ..self }
+    }
+
+    /// Adds the results of the durable floor.
+    pub fn with_durable_floor(self, durable_floor: Option<DurableFloor>) -> Self {
+        Self { durable_floor, ..self }
     }
 
     /// Adds another system's results.
@@ -199,6 +220,18 @@ impl Durable {
     }
 }
 
+impl DurableFloor {
+    /// Builds the comparison from its `own` results, and their comparison with the loop.
+    pub fn new(cluster: &Measured, floor: &Measured, own: &Measured, costs: &Durable) -> Self {
+        Self {
+            syncs_per_command: costs.syncs_per_command,
+            latency_above_floor: costs.latency_above_floor,
+            rate_ratio: ratio(&own.rates, &floor.rates),
+            cluster_rate_ratio: ratio(&cluster.rates, &own.rates),
+        }
+    }
+}
+
 /// Prints the reports as JSON: an object, or an array for a durable cluster.
 ///
 /// # Errors
@@ -229,7 +262,26 @@ pub fn print_tables(reports: &[Report]) -> io::Result<()> {
         &"| in flight | rate / loop's rate | p50 / loop's p50 | p50 above the floor's / loop's p50 | rate / floor's rate | p50 / floor's p50 |",
     )?;
     print(&"|---:|---:|---:|---:|---:|---:|")?;
-    reports.iter().try_for_each(Report::print_ratios)
+    reports.iter().try_for_each(Report::print_ratios)?;
+    print_durable_floor(reports)
+}
+
+/// Prints the table of the durable floor, if that was measured.
+fn print_durable_floor(reports: &[Report]) -> io::Result<()> {
+    let rows = reports.iter().filter_map(|it| Some((it.inflight, it.durable_floor.as_ref()?)));
+    for (place, (inflight, it)) in rows.enumerate() {
+        if place == 0 {
+            print(
+                &"\n| in flight | durable floor: all syncs/command | its p50 above the floor's / loop's p50 | its rate / floor's rate | cluster's rate / its rate |",
+            )?;
+            print(&"|---:|---:|---:|---:|---:|")?;
+        }
+        print(&format_args!(
+            "| {inflight} | {:.3} | {:.2} | {:.2} | {:.2} |",
+            it.syncs_per_command, it.latency_above_floor, it.rate_ratio, it.cluster_rate_ratio
+        ))?;
+    }
+    Ok(())
 }
 
 /// The median of the ratios of neighbouring turns.

@@ -252,15 +252,16 @@ impl Cluster {
 }
 
 impl Floor {
-    /// Starts one process for each node of a cluster.
+    /// Starts one process for each node of a cluster, durable if a directory is given.
     ///
     /// # Errors
     /// If they do not start.
-    pub fn start(nodes: u8, sizes: Sizes) -> io::Result<Self> {
+    pub fn start(nodes: u8, sizes: Sizes, directory: Option<&Path>) -> io::Result<Self> {
         let ports = free_ports(usize::from(nodes))?;
         let followers: Vec<String> = ports.iter().skip(1).map(u16::to_string).collect();
         let process = |(place, port): (usize, &u16)| {
             let mut line = vec!["floor".to_owned(), "--port".to_owned(), port.to_string()];
+            line.extend(directory.map(|path| format!("--data-dir={}", path.display())));
             line.extend(["--sizes".to_owned(), sizes.to_string(), "--followers".to_owned()]);
             line.extend(followers.iter().filter(|_| place == 0).cloned());
             line

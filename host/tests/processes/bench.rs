@@ -47,8 +47,10 @@ fn names(directory: &str) -> Vec<String> {
 #[test]
 fn each_node_of_a_durable_bench_syncs_a_lone_command_once() {
     let folder = Folder::new("durable-bench");
-    let arguments = ["--seconds", "1", "--inflight", "1", "--data-dir", folder.path()];
+    let arguments =
+        ["--seconds", "1", "--inflight", "1", "--data-dir", folder.path(), "--durable-floor"];
     let report = measured(&arguments)[0].clone();
+    assert!(number(&report, "/durable_floor/syncs_per_command") >= 2.0, "{report}");
     assert!(number(&report, "/cluster/operations") > 0.0, "{report}");
     assert!(number(&report, "/durable/sync_p50_us") > 0.0, "{report}");
     assert!(number(&report, "/durable/latency_ratio") > 0.0, "{report}");
