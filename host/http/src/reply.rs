@@ -23,7 +23,8 @@ pub fn json_line(status: StatusCode, line: String) -> Response {
 pub fn respond_with(status: StatusCode, kind: &'static str, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    response.headers_mut().reserve(8);
+    // A larger map would miss the allocator's cache for small blocks.
+    response.headers_mut().reserve(6);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
