@@ -15,6 +15,7 @@ pub struct Submission {
     pub(crate) epoch: Option<Epoch>,
     pub(crate) substitute: Option<Vec<u8>>,
     pub(crate) limit: Option<Duration>,
+    pub(crate) needs_copies: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +72,14 @@ impl Submission {
     }
 
     pub(crate) const fn of(kind: Kind, bytes: Vec<u8>) -> Self {
-        Self { kind, bytes, epoch: None, substitute: None, limit: None }
+        Self { kind, bytes, epoch: None, substitute: None, limit: None, needs_copies: true }
+    }
+
+    /// Marks a command that [needs no copies](coracle::StateMachine::needs_copies), so that a
+    /// session can be opened for it while the cluster has too few.
+    pub const fn without_copies(mut self) -> Self {
+        self.needs_copies = false;
+        self
     }
 
     /// Lets the command take effect in this epoch only.

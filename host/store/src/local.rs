@@ -44,7 +44,7 @@ pub use watch::LocalWatch;
 /// ```
 #[derive(Clone, Debug)]
 pub struct LocalClient {
-    member: Handle<Store>,
+    pub(crate) member: Handle<Store>,
     timeout: Duration,
     cluster: Arc<Mutex<Option<Cluster>>>,
     /// Exists while there are watches.
@@ -221,15 +221,20 @@ impl LocalClient {
     /// If no leader answers; retry then.
     pub async fn renew(&self, lease: LeaseId) -> Result<Option<Duration>, StoreError> {
         let (assumed, sent) = (self.epoch().await?, system_clock());
-        let query = direct::encode_renewal(lease, assumed);
-        let (bytes, pending) = (query.len(), self.member.begin_renewal_within(self.timeout, query));
-        let submitted = pending.await.map_err(Failure::unnoticed)?;
-        let (epoch, _, answer) = self.outcome(bytes, submitted).map_err(CommandError::unnoticed)?;
+        let (answer, epoch) = self.ask_leader(direct::encode_renewal(lease, assumed)).await?;
         if epoch != assumed {
             return Err(StoreError::FormedAnew);
         }
         let elapsed = system_clock().saturating_sub(sent);
         Ok(direct::renewed(&answer)?.map(|span| span.saturating_sub(elapsed)))
+    }
+
+    /// Sends an encoded renewal, and returns the encoded answer.
+    pub(crate) async fn ask_leader(&self, query: Vec<u8>) -> Result<(Vec<u8>, Epoch), StoreError> {
+        let (bytes, pending) = (query.len(), self.member.begin_renewal_within(self.timeout, query));
+        let submitted = pending.await.map_err(Failure::unnoticed)?;
+        let (epoch, _, answer) = self.outcome(bytes, submitted).map_err(CommandError::unnoticed)?;
+        Ok((answer, epoch))
     }
 
     /// Revokes a lease and deletes its keys. Returns whether it still existed.
@@ -268,7 +273,7 @@ impl LocalClient {
         self.submit(ticket.len(), Submission::resume(ticket)).await
     }
 
-    async fn submit(
+    pub(crate) async fn submit(
         &self,
         bytes: usize,
         submission: Submission,

@@ -14,6 +14,7 @@ mod driver;
 mod in_line;
 mod keys;
 mod lines;
+mod local;
 mod opening;
 mod question;
 mod state;
@@ -38,6 +39,7 @@ pub use contender::{
 pub use date::agreed_date;
 pub use driver::Driver;
 pub use lines::{Line, Standing};
+pub use local::LocalDriver;
 pub use question::{Ask, Question, Reply, Trouble};
 pub use watcher::Watcher;
 
@@ -105,6 +107,12 @@ impl Wish {
     pub fn any_span(self, span: Duration) -> Self {
         Self { span: span.clamp(SHORTEST_HOLD, LONGEST_HOLD), ..self }
     }
+
+    fn contender(&self, name: &str, random: u64) -> Result<Contender, Failure> {
+        let invalid = "the name of a lock has 1 to 128 bytes, and none of them is zero";
+        let contender = Contender::new(name, &self.who, random, self.span);
+        Ok(contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))?.with_any_span(self.span))
+    }
 }
 
 impl Default for Wish {
@@ -142,10 +150,7 @@ impl Client {
         name: &str,
         wish: &Wish,
     ) -> Result<(Driver, Option<Watcher>), StoreError> {
-        let contender = Contender::new(name, &wish.who, self.session().random(), wish.span)
-            .map(|contender| contender.with_any_span(wish.span));
-        let invalid = "the name of a lock has 1 to 128 bytes, and none of them is zero";
-        let contender = contender.ok_or_else(|| Failure::Refused(invalid.to_owned()))?;
+        let contender = wish.contender(name, self.session().random())?;
         self.need_versions()?;
         let mut session = self.another()?;
         if wish.span > MAX_HOLD {

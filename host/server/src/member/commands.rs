@@ -190,7 +190,7 @@ impl Commands {
 
     fn start(&mut self, queue: usize, mut submission: Submission, caller: Caller) {
         let bytes = std::mem::take(&mut submission.bytes);
-        match self.start_client(submission.kind, bytes) {
+        match self.start_client(&submission, bytes) {
             Ok(client) => {
                 let caller = Some(caller);
                 self.running.push(Running { client, submission, caller, queue, is_blocked: false });
@@ -199,13 +199,21 @@ impl Commands {
         }
     }
 
-    fn start_client(&mut self, kind: Kind, bytes: Vec<u8>) -> Result<LongClient, Failure> {
+    fn start_client(
+        &mut self,
+        submission: &Submission,
+        bytes: Vec<u8>,
+    ) -> Result<LongClient, Failure> {
+        let kind = submission.kind;
         let mut client = match self.idle.pop_if(|_| kind != Kind::Ticket) {
             Some(client) => client,
             None => forked_client(&[server(self.own)], &mut self.random)
                 .map(LongClient::new)
                 .map_err(|error| Failure::Refused(error.to_string()))?,
         };
+        if !submission.needs_copies {
+            client.open_without_copies();
+        }
         let started = match kind {
             Kind::Ordered | Kind::Unordered => client.command(bytes),
             Kind::Renewal => client.query(&bytes),

@@ -2,12 +2,15 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use coracle::Epoch;
-use coracle_machines::store::Life;
+use coracle_machines::store::{Command, Life};
+use coracle_server::Submission;
 
 use super::{Place, keys, now};
-use crate::{Change, Client, StoreError, Until};
+use crate::client::encode;
+use crate::{Change, Client, CommandError, LocalClient, StoreError, Until, direct};
 
 /// The proof that lets a holder renew and release its lock from any client, as 32 hexadecimal digits.
 ///
@@ -32,7 +35,7 @@ impl Place {
     #[must_use]
     pub fn detach(&self, epoch: Epoch) -> Option<Claim> {
         let (key, _) = self.shared.lock().held_place(now())?;
-        let claim = Claim { epoch, number: keys::number_of(&key)? };
+        let claim = Claim::of(&key, epoch)?;
         self.abandon();
         Some(claim)
     }
@@ -65,7 +68,44 @@ impl Client {
     }
 }
 
+impl LocalClient {
+    /// Like [`Client::renew_claim`], and returns how long the lock remains held.
+    ///
+    /// # Errors
+    /// When no leader answers: retry.
+    pub async fn renew_claim(
+        &self,
+        name: &str,
+        claim: Claim,
+    ) -> Result<Option<Duration>, StoreError> {
+        let Some(key) = claim.key(name) else { return Ok(None) };
+        let (place, epoch) = self.get(&key).await?;
+        let life = place.filter(|_| epoch == claim.epoch).map(|place| place.life);
+        let Some(Life::Lease(lease)) = life else { return Ok(None) };
+        let sent = now();
+        let (answer, epoch) = self.ask_leader(direct::encode_renewal(lease, epoch)).await?;
+        let span = direct::renewed(&answer)?.filter(|_| epoch == claim.epoch);
+        Ok(span.map(|span| span.saturating_sub(now().saturating_sub(sent))))
+    }
+
+    /// Like [`Client::release_claim`].
+    ///
+    /// # Errors
+    /// As [`change`](Self::change). Repeating it is safe.
+    pub async fn release_claim(&self, name: &str, claim: Claim) -> Result<bool, CommandError> {
+        let Some(key) = claim.key(name) else { return Ok(false) };
+        let command = encode(&Command::Delete { key: &key });
+        let done = self.submit(command.len(), Submission::new(command).without_copies()).await?;
+        Ok(direct::applied(done.entry, done.response)?.was_set == Some(true))
+    }
+}
+
 impl Claim {
+    /// The claim to the place with this key.
+    pub(super) fn of(key: &[u8], epoch: Epoch) -> Option<Self> {
+        Some(Self { epoch, number: keys::number_of(key)? })
+    }
+
     fn key(self, name: &str) -> Option<Vec<u8>> {
         Some(keys::place(&keys::line(name)?, self.number))
     }

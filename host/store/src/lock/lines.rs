@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use coracle::Epoch;
+
 use super::keys::{LOCKS, MARKER, Marker, line, name_of};
-use crate::{Change, Client, StoreError};
+use crate::{Change, Client, LocalClient, StoreError};
 
 /// The queue of one lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,22 +40,11 @@ impl Client {
         let Some(prefix) = prefix else { return Ok(Vec::new()) };
         let places = self.list(prefix, |_| {})?;
         let marker = self.read(MARKER)?.map(|found| Marker::decode(&found.value));
-        let marker = marker.unwrap_or_default();
-        let is_open = self.session().world() == Some(marker.epoch);
-        let mut lines: BTreeMap<String, Vec<(u64, Standing)>> = BTreeMap::new();
-        for place in places.items {
-            let Some(name) = name_of(&place.key) else { continue };
-            let who = String::from_utf8_lossy(place.value.whole().unwrap_or_default()).into_owned();
-            let token = marker.base.saturating_add(place.version);
-            let line = lines.entry(name.to_owned()).or_default();
-            line.push((place.version, Standing { who, token }));
-        }
-        let sorted = lines.into_iter().map(|(name, mut places)| {
-            places.sort_unstable_by_key(|(version, _)| *version);
-            let places = places.into_iter().map(|(_, standing)| standing).collect();
-            Line { name, is_open, places }
-        });
-        Ok(sorted.collect())
+        let places = places
+            .items
+            .iter()
+            .map(|it| (&*it.key, it.value.whole().unwrap_or_default(), it.version));
+        Ok(group(places, marker.unwrap_or_default(), self.session().world()))
     }
 
     /// Releases the places that a dead contender has left in a lock's queue, before they expire.
@@ -72,4 +63,41 @@ impl Client {
         }
         Ok(())
     }
+}
+
+impl LocalClient {
+    /// Like [`Client::lines`], but never raises the cluster's level.
+    ///
+    /// # Errors
+    /// If no majority answers in time.
+    pub async fn lines(&self, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
+        let prefix = name.map_or_else(|| Some(LOCKS.to_vec()), line);
+        let Some(prefix) = prefix else { return Ok(Vec::new()) };
+        let read =
+            self.read(move |store| (store.page(&prefix, None, usize::MAX).0, Marker::of(store)));
+        let ((places, marker), epoch) = read.await?;
+        Ok(group(places.iter().map(|it| (&*it.key, &*it.value, it.version)), marker, Some(epoch)))
+    }
+}
+
+/// Sorts places, given as key, value and version, into their queues.
+fn group<'a>(
+    places: impl Iterator<Item = (&'a [u8], &'a [u8], u64)>,
+    marker: Marker,
+    epoch: Option<Epoch>,
+) -> Vec<Line> {
+    let mut lines: BTreeMap<&str, BTreeMap<_, Standing>> = BTreeMap::new();
+    for (key, who, version) in places {
+        let Some(name) = name_of(key) else { continue };
+        let (who, token) =
+            (String::from_utf8_lossy(who).into(), marker.base.saturating_add(version));
+        lines.entry(name).or_default().insert((version, key), Standing { who, token });
+    }
+    let is_open = epoch == Some(marker.epoch);
+    let lines = lines.into_iter().map(|(name, places)| Line {
+        name: name.to_owned(),
+        is_open,
+        places: places.into_values().collect(),
+    });
+    lines.collect()
 }
