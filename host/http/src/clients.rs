@@ -1,9 +1,10 @@
 //! The gateway's access to the cluster.
 //!
 //! The store's requests go to the member in this process, if there is one. Blocking sessions serve
-//! everything else: backends without a member, locks, backups and monitoring, and all requests
-//! during an outage, because a session can find out and report the cause.
+//! everything else: backends without a member, an epoch's first lock, backups and monitoring, and
+//! all requests during an outage, because a session can find out and report the cause.
 
+mod locks;
 mod member;
 mod sessions;
 mod store;
@@ -18,6 +19,7 @@ use coracle_store::{Client, CommandError, LocalClient, StoreError};
 use crate::backend::Backend;
 use crate::batcher::Batcher;
 use crate::budget::{BUFFER_BYTES, Budget, SHORT_BYTES};
+pub use locks::{Waiter, lines};
 use member::Member;
 use sessions::{Purpose, Sessions};
 pub use store::{Done, Listed, Outcome};

@@ -24,6 +24,10 @@ pub use cluster::Failovers;
 pub use dispatch::Dispatcher;
 use keys::Watches;
 
+/// An extension of `POST` requests, which becomes true when the gateway begins to shut down.
+#[derive(Clone)]
+pub struct Stopping(pub tokio::sync::watch::Receiver<bool>);
+
 /// All routes, for a gateway with this many connections.
 pub fn all(clients: Arc<Clients>, failovers: Arc<Failovers>, connections: usize) -> Router {
     let watches = Watches::new(clients.local().is_some(), connections);

@@ -23,7 +23,7 @@ fn put(nodes: &Cluster, path: &str, value: &[u8]) -> Answer {
 }
 
 /// The names of a process's threads.
-fn threads(process: &Process) -> Vec<String> {
+pub fn threads(process: &Process) -> Vec<String> {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", process.id())).unwrap();
     let names =
         tasks.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());

@@ -2,12 +2,15 @@
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::kit::{Cluster, Process, awaited, eventually};
+use crate::keys::threads;
+use crate::kit::{Cluster, Process, STEADY, awaited, eventually};
 use crate::web::{Answer, ask, get};
 
 fn send(at: SocketAddr, request: &str) -> Answer {
@@ -139,6 +142,8 @@ fn waiting_requests_are_limited_and_leave_the_line_with_their_clients() {
     // One more than the limit, in case the last request has not returned its permit yet.
     let waiters: Vec<_> = (0..65).map(queue).collect();
     assert!(eventually(|| count() == 64), "{}", count());
+    let names = threads(&nodes[0]);
+    assert!(names.len() < 32, "waiters take threads: {names:?}");
     let refused = send(at, "POST /v1/locks/b");
     assert!(refused.status == 503 && refused.text().contains("64 requests"), "{refused:?}");
     assert_eq!(ask(at, "PUT /v1/kv/served", &[], b"1").status, 200);
@@ -150,6 +155,59 @@ fn waiting_requests_are_limited_and_leave_the_line_with_their_clients() {
     let mut foreign = held.clone();
     foreign["claim"] = json!(format!("{}{:016x}", &held["claim"].as_str().unwrap()[..16], 1));
     assert_eq!(with_claim(at, "PUT", &foreign).status, 404);
+}
+
+#[test]
+fn waiters_at_all_nodes_hold_a_lock_one_at_a_time() {
+    let nodes = Cluster::of(3).with(STEADY).serve();
+    with_claim(nodes.web[0], "DELETE", &take(nodes.web[0], "a?who=first"));
+    let last_token = Mutex::new(None);
+    let contend = |at| {
+        let held = take(at, "a?who=next");
+        let mut last = last_token.try_lock().expect("two holders at once");
+        assert!(held["token"].as_u64() > *last);
+        *last = held["token"].as_u64();
+        assert_eq!(with_claim(nodes.web[1], "PUT", &held).status, 200);
+        drop(last);
+        assert_eq!(with_claim(nodes.web[2], "DELETE", &held).json()["was_held"], true);
+    };
+    // If waiters only polled, the last ones would time out.
+    thread::scope(|scope| {
+        for at in nodes.web.iter().cycle().take(90) {
+            scope.spawn(|| contend(*at));
+        }
+    });
+}
+
+#[test]
+fn a_lone_server_grants_and_releases_locks_although_it_needs_two_copies() {
+    let mut nodes = Cluster::of(3).witness().durable().with(&["--copies", "2"]).serve();
+    // Taken at the other server, so that this one has no session yet.
+    let held = take(nodes.web[1], "a?who=first");
+    nodes[1].kill();
+    let at = nodes.web[0];
+    nodes.until(0, "it leads alone", |it| it["role"] == "leader" && it["copies"] == 1);
+    assert_ne!(send(at, "PUT /v1/kv/key").status, 200);
+    assert_eq!(with_claim(at, "DELETE", &held).status, 200);
+    assert!(take(at, "a?who=next")["token"].as_u64() > held["token"].as_u64());
+}
+
+#[test]
+fn a_node_that_stops_takes_its_waiters_out_of_the_line() {
+    let nodes = Cluster::of(3).with(STEADY).serve();
+    let leader = nodes.leader();
+    let (at, follower) = (nodes.web[leader], (leader + 1) % 3);
+    let held = take(at, "a?who=first");
+    let stopping = nodes.web[follower];
+    let waiter = thread::spawn(move || send(stopping, "POST /v1/locks/a?who=next&wait=1h"));
+    assert!(eventually(|| {
+        assert_eq!(with_claim(at, "PUT", &held).status, 200);
+        waiting(at, "a") == json!(["next"])
+    }));
+    nodes.signal(&[follower], Signal::TERM);
+    let answer = waiter.join().unwrap();
+    assert!(answer.status == 503 && answer.text().contains("is stopping"), "{answer:?}");
+    assert_eq!(waiting(at, "a"), json!([]));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use super::certificate::Encryption;
 use super::protocol::Protocol;
 use super::settings::{Limits, MAX_BODY_BYTES, MAX_TRANSACTION_BYTES};
 use super::slots::Slot;
-use crate::routes::Dispatcher;
+use crate::routes::{Dispatcher, Stopping};
 
 /// The state that all connections share.
 pub struct Frontend {
@@ -82,6 +82,9 @@ impl Frontend {
         let (mut parts, body) = request.into_parts();
         if let Some(expiry) = self.certificate.as_ref().and_then(|it| it.files.value().expiry) {
             parts.extensions.insert(expiry);
+        }
+        if parts.method == Method::POST {
+            parts.extensions.insert(Stopping(self.ending.clone()));
         }
         let limit =
             if parts.uri.path() == "/v1/txn" { MAX_TRANSACTION_BYTES } else { MAX_BODY_BYTES };

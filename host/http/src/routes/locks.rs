@@ -4,27 +4,25 @@
 //! the holder renews at any node, so the lock ends with the holder and survives the gateway.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
-use coracle::Epoch;
-use coracle_machines::store::{Answer, LOCK_PREFIX, Query};
+use coracle_store::StoreError;
 use coracle_store::lock::{
-    self, Claim, Contender, Line, MAX_HOLD, MIN_HOLD, Place, Stand, Standing, Wish,
+    self, Claim, Contender, Line, MAX_HOLD, MIN_HOLD, Stand, Standing, Wish,
 };
-use coracle_store::{Client, StoreError, Until};
 use serde_json::{Value, json};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::select;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{Instant, timeout_at};
 
-use super::Routes;
 use super::parameters::{Parameters, decode};
-use crate::clients::Clients;
+use super::{Routes, Stopping};
+use crate::clients::{Clients, Waiter};
 use crate::reply::{Problem, object};
 
 pub(super) fn routes() -> Routes {
@@ -32,18 +30,6 @@ pub(super) fn routes() -> Routes {
         .route("/v1/locks", get(list))
         .route("/v1/locks/{*name}", get(show).post(take).put(renew).delete(release))
         .share(Arc::new(Semaphore::new(MAX_WAITING)))
-}
-
-/// All locks, or one. Unlike [`Client::lines`] this never raises the cluster's level, so monitoring
-/// may call it.
-pub fn lines(client: &mut Client, name: Option<&str>) -> Result<Vec<Line>, StoreError> {
-    let any = Query::List { prefix: LOCK_PREFIX, after: None };
-    let has_places =
-        client.session().ask(&any, |bytes| match postcard::from_bytes(bytes).ok()? {
-            Answer::Keys { keys, .. } => Some(!keys.is_empty()),
-            _ => None,
-        })?;
-    if has_places == Some(true) { client.lines(name) } else { Ok(Vec::new()) }
 }
 
 pub fn holder(line: &Line) -> Option<&Standing> {
@@ -56,16 +42,14 @@ pub fn waiting(line: &Line) -> impl Iterator<Item = &Standing> {
 
 async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     Parameters::of(&uri)?.end()?;
-    let lines = clients.with(|client| lines(client, None)).await?;
+    let lines = clients.lines(None).await?;
     Ok(object(StatusCode::OK, &lines.iter().map(|line| describe(&line.name, Some(line))).collect()))
 }
 
 async fn show(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let name = name(&uri)?;
     Parameters::of(&uri)?.end()?;
-    let found =
-        clients.with(move |client| Ok(describe(&name, lines(client, Some(&name))?.first())));
-    Ok(object(StatusCode::OK, &found.await?))
+    Ok(object(StatusCode::OK, &describe(&name, clients.lines(Some(&name)).await?.first())))
 }
 
 /// The form of `coracle hold --list --json`.
@@ -78,6 +62,7 @@ fn describe(name: &str, line: Option<&Line>) -> Value {
 async fn take(
     State(clients): State<Arc<Clients>>,
     Extension(permits): Extension<Arc<Semaphore>>,
+    Extension(stopping): Extension<Stopping>,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let arrived = lock::now();
@@ -86,18 +71,21 @@ async fn take(
     let permit = permits.try_acquire_owned().map_err(|_| {
         unavailable(format!("{MAX_WAITING} requests already wait for locks at this node"))
     })?;
-    let asked = name.clone();
-    let joined = clients.with(move |client| {
-        // This also tells the epoch, and saves a client that polls from writing to the log.
-        let is_taken = client.lines(Some(&asked))?.first().and_then(holder).is_some();
-        let Some(epoch) = client.epoch() else { return Err(StoreError::FormedAnew) };
-        if is_taken && wait.is_zero() {
-            return Ok(None);
+    // This saves a client that polls from writing to the log.
+    if wait.is_zero() && clients.lines(Some(&name)).await?.first().and_then(holder).is_some() {
+        return Err(not_free());
+    }
+    let (asked, (sender, outcome)) = (name.clone(), oneshot::channel());
+    // The task outlives a client that disconnects, to give up its place.
+    tokio::spawn(async move {
+        match clients.stand_in_line(&asked, wish).await {
+            Ok(waiter) => queue(waiter, wait, sender, stopping).await,
+            Err(error) => _ = sender.send(Err(error.into())),
         }
-        Ok(Some((Waiter(Some((client.stand_in_line(&asked, &wish)?, permit))), epoch)))
+        drop(permit);
     });
-    let Some((waiter, epoch)) = joined.await? else { return Err(not_free()) };
-    let (claim, held) = waiter.wait(epoch, wait).await?;
+    let (claim, held) =
+        outcome.await.map_err(|_| unavailable("the node is stopping".to_owned()))??;
     // The client counts from before its request, on a clock that may run slower than ours.
     let waited = held.since.saturating_sub(arrived);
     let valid = held.until.saturating_sub(arrived).saturating_sub(waited / 50);
@@ -108,9 +96,7 @@ async fn take(
 
 async fn renew(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let (name, claim) = (name(&uri)?, claim(&uri)?);
-    let asked = name.clone();
-    let until = clients.with(move |client| client.renew_claim(&asked, claim)).await?;
-    let valid = milliseconds(until.map_or(Duration::ZERO, Until::left));
+    let valid = milliseconds(clients.renew_claim(&name, claim).await?.unwrap_or_default());
     if valid == 0 {
         return Err(Problem::new(StatusCode::NOT_FOUND, "the lock is lost: stop using it"));
     }
@@ -119,49 +105,56 @@ async fn renew(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response
 
 async fn release(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Response, Problem> {
     let (name, claim) = (name(&uri)?, claim(&uri)?);
-    let asked = name.clone();
-    let was_held = clients.change(move |client| client.release_claim(&asked, claim)).await?;
+    let was_held = clients.release_claim(&name, claim).await?;
     Ok(object(StatusCode::OK, &json!({ "lock": name, "was_held": was_held })))
 }
 
-/// A place in line, which is given up when its request ends or its client disconnects.
-struct Waiter(Option<(Place, OwnedSemaphorePermit)>);
+type Grant = Result<(Claim, lock::Held), Problem>;
 
-impl Waiter {
-    async fn wait(self, epoch: Epoch, wait: Duration) -> Result<(Claim, lock::Held), Problem> {
-        let started = Instant::now();
-        while let Some((place, _)) = &self.0 {
-            let is_over = started.elapsed() >= wait;
-            match place.stand() {
-                Stand::Held(held) => {
-                    if let Some(claim) = place.detach(epoch) {
-                        return Ok((claim, held));
-                    }
-                }
-                Stand::Refused(refusal) => return Err(StoreError::Refused(refusal).into()),
-                Stand::Waiting { .. } if is_over => return Err(not_free()),
-                Stand::Closed { longest } if is_over => {
-                    let seconds = longest.as_secs() + 1;
-                    return Err(unavailable(format!(
-                        "a new cluster grants no lock for another {seconds}s"
-                    )));
-                }
-                Stand::Coming if started.elapsed() >= wait + JOIN_TIMEOUT => break,
-                Stand::Lost(_) | Stand::Left => break,
-                Stand::Coming | Stand::Waiting { .. } | Stand::Closed { .. } => {}
-            }
-            sleep(POLL_INTERVAL).await;
+/// Keeps a place until it holds the lock, the wait is over, or the client or the gateway ends.
+async fn queue(
+    mut waiter: Waiter,
+    wait: Duration,
+    mut sender: oneshot::Sender<Grant>,
+    mut stopping: Stopping,
+) {
+    let is_granted = select! {
+        grant = until_held(&mut waiter, wait) => {
+            let is_held = grant.is_ok();
+            sender.send(grant).is_ok() && is_held
         }
-        Err(unavailable("the cluster did not answer in time".to_owned()))
-    }
+        () = sender.closed() => false,
+        // The response waits until the sender is dropped, and the shutdown for the response.
+        _ = stopping.0.wait_for(|is_stopping| *is_stopping) => false,
+    };
+    waiter.end(is_granted).await;
 }
 
-impl Drop for Waiter {
-    fn drop(&mut self) {
-        // Dropping a place waits for the cluster, which the thread that serves connections must not.
-        let place = self.0.take();
-        if tokio::runtime::Handle::try_current().is_ok() {
-            spawn_blocking(move || drop(place));
+async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
+    let end = Instant::now() + wait;
+    loop {
+        let stand = waiter.stand();
+        let deadline = if stand == Stand::Coming { end + JOIN_TIMEOUT } else { end };
+        let is_over = Instant::now() >= deadline;
+        match stand {
+            Stand::Held(held) => {
+                if let Some(claim) = waiter.detach() {
+                    return Ok((claim, held));
+                }
+            }
+            Stand::Refused(refusal) => return Err(StoreError::Refused(refusal).into()),
+            Stand::Waiting { .. } if is_over => return Err(not_free()),
+            Stand::Closed { longest } if is_over => {
+                let seconds = longest.as_secs() + 1;
+                return Err(unavailable(format!(
+                    "a new cluster grants no lock for another {seconds}s"
+                )));
+            }
+            Stand::Left => return Err(unavailable("the cluster has formed anew".to_owned())),
+            Stand::Coming | Stand::Waiting { .. } | Stand::Closed { .. } if !is_over => {
+                let _elapsed = timeout_at(deadline, waiter.advance()).await;
+            }
+            _ => return Err(unavailable("the cluster did not answer in time".to_owned())),
         }
     }
 }
@@ -210,9 +203,8 @@ fn milliseconds(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Each takes two threads and two sockets.
+/// Each costs the member a lookup after every commit, or two threads if it uses sessions.
 const MAX_WAITING: usize = 64;
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 /// How long the cluster may take to tell a place where it stands.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);

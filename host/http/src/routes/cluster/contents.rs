@@ -4,7 +4,8 @@ use coracle_store::lock::Line;
 use coracle_store::{Client, StoreError, Usage};
 
 use super::exposition::Page;
-use crate::routes::locks::{holder, lines, waiting};
+use crate::clients::lines;
+use crate::routes::locks::{holder, waiting};
 
 /// A summary of the replicated state.
 pub struct Contents {

@@ -13,8 +13,8 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::cached::CachedQuery;
-use crate::clients::Clients;
-use crate::routes::locks::{holder, lines};
+use crate::clients::{Clients, lines};
+use crate::routes::locks::holder;
 
 /// The recent failovers.
 #[derive(Default)]
