@@ -233,9 +233,8 @@ impl<M: ThreadMachine> Member<M> {
     /// When the storage has failed.
     pub fn tick(&mut self, now: Ticks) -> io::Result<()> {
         self.set_time(now);
-        let leader = self.node.raft().leader();
-        self.commands.tick(now, leader);
-        self.reads.tick(now, leader);
+        self.commands.tick(now, self.node.raft().leader());
+        self.reads.tick(now, &self.node);
         let News { durable, saved, .. } = self.node.storage_mut().take_news()?;
         if let Some(receipt) = durable {
             self.node.durable(receipt);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use coracle::{NodeId, ReadId, Ticks};
+use coracle::{ReadId, Ticks};
 
 use super::commands::no_answer;
 use crate::failure::Failure;
@@ -54,9 +54,13 @@ impl<M: ThreadMachine> Reads<M> {
 
     /// Fails the reads that have taken too long.
     #[inline]
-    pub fn tick(&mut self, now: Ticks, leader: Option<NodeId>) {
+    pub fn tick(&mut self, now: Ticks, node: &HostNode<M>) {
         if self.check_at <= now {
-            self.give_up(now, &|limit| no_answer(limit, leader));
+            let raft = node.raft();
+            self.give_up(now, &|limit| match raft.leader() {
+                Some(_) if raft.is_receiving_snapshot() => CATCHING_UP.to_owned(),
+                leader => no_answer(limit, leader),
+            });
         }
     }
 
@@ -130,3 +134,4 @@ impl<M: ThreadMachine> Reads<M> {
 
 /// How long a read waits before it looks for a leader again.
 const PAUSE: Ticks = Ticks(5000);
+const CATCHING_UP: &str = "this node is still receiving a snapshot: retry, or ask another";

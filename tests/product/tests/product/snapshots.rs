@@ -40,6 +40,25 @@ fn a_learner_comes_by_a_snapshot_and_goes_while_commands_run() {
     });
 }
 
+#[test]
+fn a_read_that_waits_for_a_snapshot_says_so() {
+    Sim::test(|sim| {
+        let spec = Spec { log: (64 << 10, 64), snapshot_chunks: Some(1), ..Spec::default() };
+        sim.cluster(3, &spec);
+        let mut client = sim.client(&[1, 2, 3]);
+        for key in 0..150 {
+            client.change(&coracle_store::Change::new().set(key.to_string(), [b'v'; 900])).unwrap();
+        }
+        add_learner(sim, spec);
+        sim.until("the transfer has begun", || status(sim, 4).counters.chunks_taken > 0);
+        let read = sim.handle(4).unwrap().begin_read_node_within(SECOND, |_| ());
+        sim.serve_handles(4);
+        sim.sleep(2 * SECOND);
+        let failure = read.wait().unwrap_err().to_string();
+        assert!(failure.contains("still receiving a snapshot"), "{failure}");
+    });
+}
+
 fn add_learner(sim: &Sim, spec: Spec) {
     let entry = Entry::Joins { via: vec![1, 2, 3], is_voter: false };
     sim.start(sim.install(Spec { entry, ..spec }));
