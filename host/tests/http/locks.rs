@@ -144,12 +144,13 @@ fn waiting_requests_are_limited_and_leave_the_line_with_their_clients() {
     assert!(eventually(|| count() == 64), "{}", count());
     let names = threads(&nodes[0]);
     assert!(names.len() < 32, "waiters take threads: {names:?}");
-    let refused = send(at, "POST /v1/locks/b");
+    assert_eq!(send(at, "POST /v1/locks/free").status, 200);
+    let refused = send(at, "POST /v1/locks/b?wait=1s");
     assert!(refused.status == 503 && refused.text().contains("64 requests"), "{refused:?}");
     assert_eq!(ask(at, "PUT /v1/kv/served", &[], b"1").status, 200);
     drop(waiters);
     assert!(eventually(|| count() == 0), "{}", count());
-    assert!(eventually(|| send(at, "POST /v1/locks/b").status == 200));
+    assert!(eventually(|| send(at, "POST /v1/locks/b?wait=1s").status == 200));
 
     // A claim of another epoch renews nothing, even if a recovery has kept its place.
     let mut foreign = held.clone();
@@ -208,6 +209,19 @@ fn a_node_that_stops_takes_its_waiters_out_of_the_line() {
     let answer = waiter.join().unwrap();
     assert!(answer.status == 503 && answer.text().contains("is stopping"), "{answer:?}");
     assert_eq!(waiting(at, "a"), json!([]));
+}
+
+#[test]
+fn a_wait_ends_in_a_conflict_only_if_a_majority_answers() {
+    let mut nodes = Cluster::of(2).with(STEADY).serve();
+    let at = nodes.web[0];
+    take(at, "a?who=first");
+    let busy = send(at, "POST /v1/locks/a?wait=100ms");
+    assert!(busy.status == 409 && busy.text().contains("after 100ms"), "{busy:?}");
+    let waiter = thread::spawn(move || send(at, "POST /v1/locks/a?who=next&wait=6s"));
+    assert!(eventually(|| waiting(at, "a") == json!(["next"])));
+    nodes[1].kill();
+    assert_eq!(waiter.join().unwrap().status, 503);
 }
 
 #[test]

@@ -17,8 +17,8 @@ use coracle_store::lock::{
 };
 use serde_json::{Value, json};
 use tokio::select;
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::parameters::{Parameters, decode};
 use super::{Routes, Stopping};
@@ -26,10 +26,31 @@ use crate::clients::{Clients, Waiter};
 use crate::reply::{Problem, object};
 
 pub(super) fn routes() -> Routes {
+    let permits = || Arc::new(Semaphore::new(MAX_WAITING));
     Routes::default()
         .route("/v1/locks", get(list))
         .route("/v1/locks/{*name}", get(show).post(take).put(renew).delete(release))
-        .share(Arc::new(Semaphore::new(MAX_WAITING)))
+        .share(Permits { waiting: permits(), trying: permits() })
+}
+
+/// Limits the places in line. Requests that wait cannot crowd out those that only try.
+#[derive(Clone)]
+struct Permits {
+    waiting: Arc<Semaphore>,
+    trying: Arc<Semaphore>,
+}
+
+impl Permits {
+    async fn acquire(self, wait: Duration) -> Result<OwnedSemaphorePermit, Problem> {
+        let permit = if wait.is_zero() {
+            timeout(JOIN_TIMEOUT, self.trying.acquire_owned()).await.ok().and_then(Result::ok)
+        } else {
+            self.waiting.try_acquire_owned().ok()
+        };
+        permit.ok_or_else(|| {
+            unavailable(format!("{MAX_WAITING} requests already wait for locks at this node"))
+        })
+    }
 }
 
 pub fn holder(line: &Line) -> Option<&Standing> {
@@ -61,31 +82,34 @@ fn describe(name: &str, line: Option<&Line>) -> Value {
 
 async fn take(
     State(clients): State<Arc<Clients>>,
-    Extension(permits): Extension<Arc<Semaphore>>,
+    Extension(permits): Extension<Permits>,
     Extension(stopping): Extension<Stopping>,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let arrived = lock::now();
     let name = name(&uri)?;
     let (wish, wait) = wish(&uri)?;
-    let permit = permits.try_acquire_owned().map_err(|_| {
-        unavailable(format!("{MAX_WAITING} requests already wait for locks at this node"))
-    })?;
+    let permit = permits.acquire(wait).await?;
     // This saves a client that polls from writing to the log.
     if wait.is_zero() && clients.lines(Some(&name)).await?.first().and_then(holder).is_some() {
-        return Err(not_free());
+        return Err(not_free(wait));
     }
-    let (asked, (sender, outcome)) = (name.clone(), oneshot::channel());
+    let (shared, asked) = (Arc::clone(&clients), name.clone());
+    let (sender, outcome) = oneshot::channel();
     // The task outlives a client that disconnects, to give up its place.
     tokio::spawn(async move {
-        match clients.stand_in_line(&asked, wish).await {
+        match shared.stand_in_line(&asked, wish).await {
             Ok(waiter) => queue(waiter, wait, sender, stopping).await,
             Err(error) => _ = sender.send(Err(error.into())),
         }
         drop(permit);
     });
-    let (claim, held) =
-        outcome.await.map_err(|_| unavailable("the node is stopping".to_owned()))??;
+    let grant = outcome.await.map_err(|_| unavailable("the node is stopping".to_owned()))??;
+    let Some((claim, held)) = grant else {
+        // Without a majority, the position in line is stale. This then fails with the cause.
+        clients.lines(Some(&name)).await?;
+        return Err(not_free(wait));
+    };
     // The client counts from before its request, on a clock that may run slower than ours.
     let waited = held.since.saturating_sub(arrived);
     let valid = held.until.saturating_sub(arrived).saturating_sub(waited / 50);
@@ -109,7 +133,8 @@ async fn release(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respon
     Ok(object(StatusCode::OK, &json!({ "lock": name, "was_held": was_held })))
 }
 
-type Grant = Result<(Claim, lock::Held), Problem>;
+/// `None` if others are still ahead when the wait is over.
+type Grant = Result<Option<(Claim, lock::Held)>, Problem>;
 
 /// Keeps a place until it holds the lock, the wait is over, or the client or the gateway ends.
 async fn queue(
@@ -120,7 +145,7 @@ async fn queue(
 ) {
     let is_granted = select! {
         grant = until_held(&mut waiter, wait) => {
-            let is_held = grant.is_ok();
+            let is_held = matches!(grant, Ok(Some(_)));
             sender.send(grant).is_ok() && is_held
         }
         () = sender.closed() => false,
@@ -139,11 +164,11 @@ async fn until_held(waiter: &mut Waiter, wait: Duration) -> Grant {
         match stand {
             Stand::Held(held) => {
                 if let Some(claim) = waiter.detach() {
-                    return Ok((claim, held));
+                    return Ok(Some((claim, held)));
                 }
             }
             Stand::Refused(refusal) => return Err(StoreError::Refused(refusal).into()),
-            Stand::Waiting { .. } if is_over => return Err(not_free()),
+            Stand::Waiting { .. } if is_over => return Ok(None),
             Stand::Closed { longest } if is_over => {
                 let seconds = longest.as_secs() + 1;
                 return Err(unavailable(format!(
@@ -191,8 +216,13 @@ fn claim(uri: &Uri) -> Result<Claim, Problem> {
     })
 }
 
-fn not_free() -> Problem {
-    Problem::new(StatusCode::CONFLICT, "the lock is not free: retry, or queue with ?wait=30s")
+fn not_free(wait: Duration) -> Problem {
+    let why = if wait.is_zero() {
+        "the lock is not free: retry, or queue with ?wait=30s".to_owned()
+    } else {
+        format!("the lock is not free after {wait:?}: retry, or wait longer")
+    };
+    Problem::new(StatusCode::CONFLICT, why)
 }
 
 fn unavailable(why: String) -> Problem {
