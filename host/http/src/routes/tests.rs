@@ -13,6 +13,8 @@ use crate::backend::NoCluster;
 
 async fn call(method: &str, target: &str) -> Response<Body> {
     let router = all(Clients::new(Arc::new(NoCluster)), Arc::default(), 100);
+    let (_running, stopping) = tokio::sync::watch::channel(false);
+    let router = router.layer(Extension(Stopping(stopping)));
     let request = Request::builder().method(method).uri(target).body(Body::empty()).unwrap();
     TowerToHyperService::new(router).call(request).await.unwrap()
 }
