@@ -241,7 +241,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 CatchUp::Sending(chunks) if !chunks.has_begun() => {
                     self.now.since(chunks.news_at()) < self.snapshot_time()
                 }
-                CatchUp::Sending(chunks) => self.is_recent(chunks.news_at()),
+                // It may be installing too: the last chunks are often acknowledged only after that.
+                CatchUp::Sending(chunks) => self
+                    .is_recent(chunks.news_at().plus(self.snapshot_time()).min(progress.heard_at)),
                 // A follower with full storage replies, but accepts nothing.
                 CatchUp::Log => {
                     self.is_recent(progress.taken_at.plus(self.write_time()))
