@@ -162,7 +162,11 @@ async fn take_survey(
     }
     let told = match &list {
         Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
-            inquiries.statuses_of(&list.places_or(&servers), STATUS_LIMIT).await
+            // A lone server that listens on all interfaces has no address in the list.
+            let listed = list.places().into_iter().map(|(_, address)| address);
+            let nodes: Vec<_> = listed.chain(servers.clone()).collect();
+            let statuses = inquiries.statuses(&nodes, STATUS_LIMIT).await.into_iter();
+            statuses.map(|(_, status)| (status.member.id, status)).collect()
         }
         Ok(_) | Err(_) => Statuses::new(),
     };
