@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use coracle_disk::{Ballot, Recovered, Stepper};
+use coracle_server::HostStorage;
 use rand_core::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
@@ -16,7 +17,7 @@ pub(crate) struct Disk {
     pub files: Fake,
     /// Present while a member has the directory open.
     pub stepper: Option<Stepper>,
-    pub memory_tasks: Arc<Mutex<Vec<MemoryTask>>>,
+    memory_tasks: Arc<Mutex<Vec<MemoryTask>>>,
     /// The capacity in bytes, if it is limited.
     limit: Option<usize>,
 }
@@ -26,6 +27,14 @@ impl Disk {
     pub fn limit(&mut self, free: Option<usize>) {
         self.limit = free.map(|free| self.files.used() + free);
         self.files.limit(self.limit);
+    }
+
+    /// Creates a storage without files, whose snapshots wait for [`Self::write_snapshot`].
+    pub fn open_memory(&self, snapshot_bytes: usize) -> HostStorage {
+        let tasks = Arc::clone(&self.memory_tasks);
+        HostStorage::background_with(snapshot_bytes, move |task| {
+            tasks.lock().expect("no panic").push(task);
+        })
     }
 
     /// Replaces all files.

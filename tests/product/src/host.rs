@@ -5,7 +5,6 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use coracle_disk::{Ballot, DiskError, Identity, Options, Recovered, Stepper};
@@ -90,10 +89,7 @@ impl Environment for Host {
     }
 
     fn open_memory(&mut self, snapshot_bytes: usize) -> HostStorage {
-        let tasks = Arc::clone(&self.disk.borrow().memory_tasks);
-        HostStorage::background_with(snapshot_bytes, move |task| {
-            tasks.lock().expect("no panic").push(task);
-        })
+        self.disk.borrow().open_memory(snapshot_bytes)
     }
 
     fn open_disk(

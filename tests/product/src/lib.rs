@@ -2,7 +2,8 @@
 //! seals, real clients, and an operator. A seed gives the same run, bit for bit.
 //!
 //! [`run`] plays a seed and checks what users are promised. [`Sim`] is the surface for scenario
-//! tests. `README.md` describes both. [`locks`] times the failovers of `coracle hold`.
+//! tests. `README.md` describes both. [`locks`] times the failovers of `coracle hold`, and [`os`]
+//! runs the `coracle` program itself.
 
 pub mod clock;
 mod disk;
@@ -12,6 +13,7 @@ mod host;
 pub mod locks;
 mod machine;
 mod net;
+pub mod os;
 mod plan;
 mod program;
 mod run;

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use coracle::{Member, RoleName, Status};
@@ -19,7 +20,7 @@ use coracle_store::Client;
 use crate::clock::micros;
 use crate::host::{FIRST_DATE, PORT};
 use crate::machine::{Entry, Exit, Machine, Spec};
-use crate::net::{Event, SharedNet, Socket};
+use crate::net::{Event, Net, SharedNet, Socket};
 use crate::program::{self, id_of};
 use crate::task::{self, Task, TaskId};
 use crate::trace::{self, Trace};
@@ -49,16 +50,19 @@ pub struct Outcome {
 }
 
 impl Sim {
-    /// Runs a script to its end, or to the first failure or panic.
-    pub fn run(seed: u64, trace: Trace, script: impl FnOnce(&Self) + 'static) -> Outcome {
+    pub(crate) fn new(seed: u64, trace: Trace) -> Self {
         trace::begin(trace);
-        let net = SharedNet::new(seed);
-        let sim = Self(Rc::new(World {
-            net,
+        Self(Rc::new(World {
+            net: SharedNet::new(seed),
             machines: RefCell::default(),
             tasks: RefCell::default(),
             failure: RefCell::default(),
-        }));
+        }))
+    }
+
+    /// Runs a script to its end, or to the first failure or panic.
+    pub fn run(seed: u64, trace: Trace, script: impl FnOnce(&Self) + 'static) -> Outcome {
+        let sim = Self::new(seed, trace);
         let (handle, mut events) = (sim.clone(), 0);
         let script = sim.spawn(move || script(&handle));
         let played = catch_unwind(AssertUnwindSafe(|| {
@@ -87,12 +91,20 @@ impl Sim {
     /// # Panics
     /// If the scenario fails.
     pub fn test(script: impl FnOnce(&Self) + 'static) {
-        let seed = std::env::var("SEED").map_or(0, |seed| seed.parse().expect("SEED is a number"));
+        let seed = Self::seed_of_test();
         Self::run(seed, Trace::On, script).verdict.unwrap_or_else(|why| panic!("{why}"));
     }
 
-    fn step(&self) {
-        let mut net = self.0.net.lock();
+    pub(crate) fn seed_of_test() -> u64 {
+        std::env::var("SEED").map_or(0, |seed| seed.parse().expect("SEED is a number"))
+    }
+
+    pub(crate) fn net(&self) -> MutexGuard<'_, Net> {
+        self.0.net.lock()
+    }
+
+    pub(crate) fn step(&self) {
+        let mut net = self.net();
         let event = net.queue.take().expect("the script always waits for a time");
         trace::set_time(net.now());
         match event {
@@ -127,12 +139,12 @@ impl Sim {
     /// The true time since the start.
     #[must_use]
     pub fn now(&self) -> Duration {
-        Duration::from_micros(self.0.net.lock().now().0)
+        Duration::from_micros(self.net().now().0)
     }
 
     /// When all datagrams that are in flight will have arrived.
     pub(crate) fn last_arrival(&self) -> Duration {
-        Duration::from_micros(self.0.net.lock().last_arrival.0)
+        Duration::from_micros(self.net().last_arrival.0)
     }
 
     /// The date, since 1970.
@@ -158,7 +170,7 @@ impl Sim {
 
     /// Runs blocking code beside the caller.
     pub fn spawn(&self, body: impl FnOnce() + 'static) -> TaskId {
-        let (mut net, mut tasks) = (self.0.net.lock(), self.0.tasks.borrow_mut());
+        let (mut net, mut tasks) = (self.net(), self.0.tasks.borrow_mut());
         let task = TaskId(tasks.len());
         tasks.push(Some(Task::new(task, Box::new(body))));
         net.waits.push(0);
@@ -217,7 +229,7 @@ impl Sim {
         let place = self.machines();
         assert!(place < NODES, "the network has room for {NODES} machines");
         let ip = IpAddr::from(Ipv4Addr::from_bits(0x0a00_0000 + id_of(place)));
-        self.0.net.lock().hosts.insert(ip, Address::Node(place));
+        self.net().hosts.insert(ip, Address::Node(place));
         self.0.machines.borrow_mut().push(Machine::new(&self.0.net, place, ip, spec));
         id_of(place)
     }
@@ -385,7 +397,7 @@ impl Sim {
     /// Adds a machine for clients, whose clock is up to 1 % wrong.
     #[must_use]
     pub fn add_client_host(&self) -> usize {
-        self.0.net.lock().add_client()
+        self.net().add_client()
     }
 
     /// A session on a client's machine.
@@ -402,7 +414,7 @@ impl Sim {
     /// The true time at which a client's clock shows `shown`.
     #[must_use]
     pub fn true_time(&self, host: usize, shown: Duration) -> Duration {
-        Duration::from_micros(self.0.net.lock().clients[host].clock.when(micros(shown)))
+        Duration::from_micros(self.net().clients[host].clock.when(micros(shown)))
     }
 }
 

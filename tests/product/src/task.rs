@@ -56,7 +56,12 @@ impl Drop for Leave {
 
 /// The task that calls this.
 pub(crate) fn current() -> TaskId {
-    RUNNING.get().expect("only tasks may block").0
+    running().expect("only tasks may block")
+}
+
+/// The task that calls this, or `None` in the event loop.
+pub(crate) fn running() -> Option<TaskId> {
+    RUNNING.get().map(|(id, _)| id)
 }
 
 /// Returns to the event loop until it resumes the calling task.

@@ -7,6 +7,8 @@ use std::sync::Once;
 use coracle_sim::queue::Micros;
 use log::{Level, LevelFilter, Log, Metadata, Record};
 
+use crate::os;
+
 /// What happens to log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trace {
@@ -76,10 +78,13 @@ pub(crate) fn log_of(id: u32) -> String {
 
 impl Log for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.level() <= LEVEL.get()
+        os::logger().map_or(metadata.level() <= LEVEL.get(), |logger| logger.enabled(metadata))
     }
 
     fn log(&self, record: &Record<'_>) {
+        if let Some(logger) = os::logger() {
+            return logger.log(record);
+        }
         if TRACE.get() == Trace::Off {
             return;
         }

@@ -58,7 +58,7 @@ impl Sim {
 
     /// Gives a machine's clock another rate, within 1 %.
     pub fn drift(&self, id: u32) {
-        let rate = any_rate(&mut self.0.net.lock().chance);
+        let rate = any_rate(&mut self.net().chance);
         self.machine(id).clock.set_rate(micros(self.now()), rate);
         self.machine(id).turn();
     }
@@ -67,7 +67,7 @@ impl Sim {
     pub fn pause_recent_client(&self, back: u64, span: Duration) {
         let until = Micros(micros(self.now() + span));
         let back = usize::try_from(back).unwrap_or(usize::MAX);
-        if let Some(host) = self.0.net.lock().clients.iter_mut().nth_back(back) {
+        if let Some(host) = self.net().clients.iter_mut().nth_back(back) {
             host.paused_until = until;
         }
     }
@@ -91,7 +91,7 @@ impl Sim {
     /// A copy of a machine's files, as a snapshot of its volume would have them.
     #[must_use]
     pub fn image(&self, id: u32) -> Fake {
-        let seed = self.0.net.lock().chance.number();
+        let seed = self.net().chance.number();
         self.machine(id).disk.borrow().after_crash(seed)
     }
 
@@ -128,7 +128,7 @@ impl Sim {
     }
 
     fn move_to(&self, id: u32, ip: IpAddr) {
-        let (machine, mut net) = (self.machine(id), self.0.net.lock());
+        let (machine, mut net) = (self.machine(id), self.net());
         let Some(host) = net.hosts.remove(&machine.ip.get()) else { return };
         machine.ip.set(ip);
         net.hosts.insert(ip, host);
@@ -138,38 +138,38 @@ impl Sim {
     /// Disconnects a machine from members and clients.
     pub fn cut(&self, id: u32) {
         self.say(format_args!("node {id} is cut off"));
-        self.0.net.lock().unplugged.push(Address::Node(id as usize - 1));
+        self.net().unplugged.push(Address::Node(id as usize - 1));
     }
 
     /// Loses all datagrams from one member to another.
     pub fn cut_one_way(&self, from: u32, to: u32) {
         self.say(format_args!("node {to} does not hear node {from}"));
         let [from, to] = [from, to].map(|id| Address::Node(id as usize - 1));
-        self.0.net.lock().one_way_cuts.push((from, to));
+        self.net().one_way_cuts.push((from, to));
     }
 
     /// Cuts these links between members, and no others. Clients reach all members.
     pub fn partition(&self, partition: Partition) {
         let leader = self.leader();
         self.say(format_args!("partition: {partition:?}, with the leader {leader:?}"));
-        self.0.net.lock().network.cut(partition, leader.map(|id| id as usize - 1), self.machines());
+        self.net().network.cut(partition, leader.map(|id| id as usize - 1), self.machines());
     }
 
     pub fn set_weather(&self, weather: Weather) {
         self.say(format_args!("{weather:?}"));
-        self.0.net.lock().network.weather = weather;
+        self.net().network.weather = weather;
     }
 
     /// Delivers bytes that nobody sent.
     pub fn send_garbage(&self, id: u32) {
-        let (bytes, to) = (self.0.net.lock().network.garbage(), self.address(id));
+        let (bytes, to) = (self.net().network.garbage(), self.address(id));
         self.machine(id).receive(SocketAddr::from(([10, 2, 0, 1], 9)), to, bytes);
     }
 
     /// Ends all faults. Members that were killed or crashed for good stay down.
     pub fn heal(&self) {
         self.say("all faults end");
-        let mut net = self.0.net.lock();
+        let mut net = self.net();
         net.network.weather = FAIR;
         net.network.cut(Partition::Whole, None, 0);
         net.unplugged.clear();

@@ -1,0 +1,29 @@
+//! An operating system in virtual time, on which the whole `coracle` program runs.
+//!
+//! It has the interface of the program's own `os` module, which is mostly that of `std`. Processes
+//! and threads are tasks of a [`Sim`](crate::Sim) that starts when a thread first uses this module.
+//! That thread is the first process, and time passes whenever it blocks. `SEED` in the real
+//! environment chooses the delays of the scheduler and the disks. Files are real.
+
+pub mod env;
+mod kernel;
+mod logger;
+pub mod process;
+mod signals;
+mod socket;
+mod stdio;
+mod steps;
+pub mod sync;
+pub mod thread;
+mod time;
+
+pub use kernel::fill_random;
+pub(crate) use logger::logger;
+pub use logger::{log_level, set_logger};
+pub use signals::{Signals, send_signal};
+pub use socket::{PortClaim, UdpSocket, bind, claim_port, session};
+pub use stdio::{
+    IsTerminal, print_usage, protect_stdout, stderr, stdin, stdout, wait_for_closed_stdout,
+};
+pub use steps::{Steps, open_member, wait_for};
+pub use time::{Instant, date};
