@@ -28,6 +28,7 @@ use crate::key::KeyArguments;
 use crate::manual::{CompletionsArguments, ManualArguments};
 use crate::member::{MemberArguments, TransferArguments};
 use crate::node::NodeArguments;
+use crate::os;
 use crate::print::complain;
 use crate::recover::RecoverArguments;
 use crate::restore::RestoreArguments;
@@ -351,11 +352,11 @@ impl Cli {
     /// Parses the command line. Exits on wrong usage, with status 1 for `client`, 3 for `health`
     /// and 2 otherwise.
     pub fn read() -> Self {
-        let words = environment::complete(Self::command, std::env::args_os().collect());
+        let words = environment::complete(Self::command, os::env::args_os().collect());
         let mut words = words.unwrap_or_else(|why| refuse("node", why));
         let file = options::complete(&mut words).unwrap_or_else(|why| {
             complain(format_args!("error: {why}"));
-            std::process::exit(1)
+            os::process::exit(1)
         });
         let mut cli = Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
             let error = naming_the_feature(error);
@@ -375,15 +376,15 @@ impl Cli {
 
 /// Prints a usage error or the help, and exits.
 fn exit(error: &clap::Error, status: i32) -> ! {
-    let mut typed = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    let mut typed = os::env::args_os().map(|word| word.to_string_lossy().into_owned());
     if error.use_stderr() && typed.any(|word| word.contains(char::is_control)) {
         // clap echoes arguments as they are, in among its own colours.
         complain(error.render().to_string().trim_end());
     } else {
         // There is nowhere to report a failure to print.
-        let _printed = error.print();
+        let _printed = os::print_usage(error);
     }
-    std::process::exit(status)
+    os::process::exit(status)
 }
 
 /// Replaces the error for a subcommand that this build lacks with one that names its feature.

@@ -22,6 +22,7 @@ use coracle_store::{Client, Do};
 
 use crate::commands::{Encoded, LineError, decode, split_verb, value};
 use crate::key;
+use crate::os;
 use crate::print::{complain, failed, give, give_bytes, give_done};
 use crate::servers::limit;
 use error::{ClientError, NOT_SET};
@@ -132,7 +133,7 @@ impl Task {
                 let condition = arguments.change.condition_of(&key);
                 Self::Change(Transaction::one(condition, Do::Delete { key }))
             }
-            Request::Transaction => Self::Change(Transaction::read(io::stdin().lock())?),
+            Request::Transaction => Self::Change(Transaction::read(os::stdin().lock())?),
             Request::Integer => Self::Integer,
             Request::Value { key } => Self::Value { key },
             Request::List { prefix } => Self::List { prefix },
@@ -205,7 +206,7 @@ fn read_value(file: Option<&Path>) -> Result<Vec<u8>, String> {
     let name = file.map_or_else(|| "standard input".to_owned(), |file| file.display().to_string());
     let source: io::Result<Box<dyn Read>> = match file {
         Some(file) => File::open(file).map(|file| Box::new(file) as Box<dyn Read>),
-        None => Ok(Box::new(io::stdin())),
+        None => Ok(Box::new(os::stdin())),
     };
     let mut value = Vec::new();
     // One extra byte reveals an oversized value without draining an endless source.

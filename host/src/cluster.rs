@@ -17,14 +17,14 @@ mod table;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{NodeId, RoleName, Server, Status};
 use coracle_server::Session;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 
 use crate::key;
+use crate::os::{self, Instant, IsTerminal, thread};
 use crate::ports::free_ports;
 use crate::print::print;
 use crate::signals::{self, ENDED_BY_SIGNAL};
@@ -252,12 +252,12 @@ fn start_nodes(arguments: &ClusterArguments, children: &Children) -> io::Result<
 
 /// A backoff that differs between processes, so that two do not collide repeatedly.
 fn pause_before(attempt: u32) -> Duration {
-    PAUSE_STEP * (attempt + 1) * (1 + std::process::id() % 7)
+    PAUSE_STEP * (attempt + 1) * (1 + os::process::id() % 7)
 }
 
 /// On a signal, kills the nodes, restores the terminal and exits.
 fn end_on_signal(children: Children) -> io::Result<()> {
-    let terminal = tcgetattr(io::stdin()).ok();
+    let terminal = os::stdin().is_terminal().then(|| tcgetattr(io::stdin()).ok()).flatten();
     let end = move || {
         children.end_all();
         children.forget_key();
@@ -266,7 +266,7 @@ fn end_on_signal(children: Children) -> io::Result<()> {
         {
             log::debug!("the terminal: {error}");
         }
-        std::process::exit(ENDED_BY_SIGNAL);
+        os::process::exit(ENDED_BY_SIGNAL);
     };
     signals::heed(end, || ())
 }
@@ -280,7 +280,7 @@ fn quoted(path: &Path) -> String {
 
 /// The name by which this program was called, if it works from the current directory.
 fn program() -> String {
-    let called = std::env::args().next().unwrap_or_default();
+    let called = os::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
     if called.is_empty() || !called.chars().all(is_plain) { "coracle".to_owned() } else { called }
 }

@@ -4,11 +4,12 @@
 //! --peer 3=node3:50051`. They apply only if the command line names no nodes. With an empty
 //! `PEER_IDS`, the node joins a running cluster through the nodes with lower numbers.
 
-use std::env;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Command};
 use coracle_server::address::DEFAULT_PORT;
+
+use crate::os::env;
 
 /// Appends the options that the environment implies to the command line.
 ///

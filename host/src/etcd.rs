@@ -8,12 +8,13 @@ use clap::Args;
 use coracle::Timing;
 use coracle_etcd::Options;
 use coracle_http::Gateway;
-use coracle_server::{Roster, Steps};
+use coracle_server::Roster;
 use coracle_store::Store;
 use log::warn;
 
 use crate::http::{LISTENERS, ending_with_the_node};
 use crate::node::NodeArguments;
+use crate::os;
 
 /// The address of etcd's API.
 #[derive(Args)]
@@ -42,7 +43,7 @@ impl EtcdArguments {
 /// As for `--http`, and if the address at which clients reach this node is unknown.
 pub fn start(
     arguments: &NodeArguments,
-    steps: &Steps<Store>,
+    steps: &os::Steps<Store>,
     roster: &Roster,
     timing: Timing,
 ) -> io::Result<Option<Gateway>> {

@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle::{NodeId, Ticks};
-use coracle_server::{Filter, Server, ThreadMachine, Way};
+use coracle_server::{Filter, Way};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -35,7 +35,7 @@ pub struct SharedFaults {
     faults: Arc<Mutex<Faults>>,
     /// Observes datagrams while reporting is on.
     #[cfg(feature = "http")]
-    tap: coracle_http::Tap,
+    pub tap: coracle_http::Tap,
 }
 
 impl SharedFaults {
@@ -53,13 +53,6 @@ impl SharedFaults {
 
     #[cfg(not(feature = "http"))]
     const fn report(&self, _is_wanted: bool) {}
-
-    /// Installs the faults between a node and its socket.
-    pub fn stand_before<M: ThreadMachine>(&self, server: Server<M>) -> Server<M> {
-        #[cfg(feature = "http")]
-        let server = server.observe(self.tap.observer());
-        server.filter(self.clone())
-    }
 }
 
 impl Filter for SharedFaults {

@@ -1,20 +1,19 @@
 //! `coracle key`, and the keys that this process uses.
 
-use std::env;
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::OnceLock;
 
 use clap::{Args, Subcommand};
 use coracle::{Key, Server};
 use coracle_server::{Keyring, Session};
-use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use crate::config_file::{self, ConfigFile};
+use crate::os::sync::OnceLock;
+use crate::os::{self, env};
 use crate::print::{hex, print};
 
 /// Arguments of `coracle key`.
@@ -168,14 +167,10 @@ pub fn keys() -> Option<&'static Keyring> {
     KEYS.get()
 }
 
-/// Makes a child process use the same keys.
-pub fn pass_on(command: &mut Command) {
-    if let Some(file) = FILE.get() {
-        command.env(VARIABLE, file);
-    }
-    if allows_readable_secrets() {
-        command.env(READABLE_VARIABLE, "1");
-    }
+/// The environment variables that make a child process use the same keys.
+pub fn variables() -> impl Iterator<Item = (&'static str, &'static OsStr)> {
+    let readable = allows_readable_secrets().then(|| (READABLE_VARIABLE, OsStr::new("1")));
+    file().map(|file| (VARIABLE, file.as_os_str())).into_iter().chain(readable)
 }
 
 /// A session with these servers, sealed if this process has keys.
@@ -183,10 +178,7 @@ pub fn pass_on(command: &mut Command) {
 /// # Errors
 /// As [`Session::new`], and when the keys cannot be used together.
 pub fn session(servers: &[Server<SocketAddr>]) -> io::Result<Session> {
-    match keys() {
-        Some(keys) => Session::sealed(servers, keys),
-        None => Session::new(servers),
-    }
+    os::session(servers, keys())
 }
 
 /// Prints a key, or the names of the loaded keys.
@@ -215,13 +207,13 @@ pub fn run(arguments: &KeyArguments) -> io::Result<()> {
             let token = derive(&first()?);
             let token =
                 token.ok_or_else(|| io::Error::other("no token can be made of this key"))?;
-            protect_output()?;
+            os::protect_stdout()?;
             return print(&token);
         }
     };
     let key =
         key.ok_or_else(|| io::Error::other("the first key in the file may do less than that"))?;
-    protect_output()?;
+    os::protect_stdout()?;
     print(&line(&key))
 }
 
@@ -234,7 +226,7 @@ pub fn line(key: &Key) -> String {
 /// Draws a member key.
 pub fn new() -> io::Result<Key> {
     let mut secret = [0; 32];
-    getrandom::fill(&mut secret).map_err(|error| io::Error::other(error.to_string()))?;
+    os::fill_random(&mut secret)?;
     Ok(Key::Member(secret))
 }
 
@@ -276,15 +268,6 @@ fn parts(key: &Key) -> (&'static str, Option<[u8; 32]>) {
         Key::Client(secret) => ("client", Some(secret)),
         _ => ("plain", None),
     }
-}
-
-/// Restricts the output file, which a shell redirection creates world-readable.
-pub fn protect_output() -> io::Result<()> {
-    let output = io::stdout();
-    if FileType::from_raw_mode(fstat(&output)?.st_mode) == FileType::RegularFile {
-        fchmod(&output, Mode::RUSR | Mode::WUSR)?;
-    }
-    Ok(())
 }
 
 const VARIABLE: &str = "CORACLE_KEY_FILE";

@@ -7,32 +7,35 @@ mod queue;
 
 use std::io::{self, Write};
 use std::panic;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use env_logger::{Builder, Env, Target};
+use env_logger::{Builder, Target};
 use log::LevelFilter;
 
+use crate::os::sync::OnceLock;
+use crate::os::{self, env};
 use crate::print::inert;
 use queue::Queue;
 
 /// Starts logging at `level` if given, otherwise as `RUST_LOG` says, otherwise at `usual`.
 pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
-    let mut builder = match level {
-        Some(level) => {
-            let mut builder = Builder::new();
-            builder.filter_level(level);
-            builder
-        }
-        None => Builder::from_env(Env::default().default_filter_or(usual.as_str())),
+    let mut builder = Builder::new();
+    match (level, env::var("RUST_LOG")) {
+        (None, Ok(filters)) => builder.parse_filters(&filters),
+        _ => builder.filter_level(level.unwrap_or(usual)),
     };
     let builder = builder.target(Target::Pipe(Box::new(Log))).format(|out, record| {
-        let (time, message) = (SystemTime::now(), record.args().to_string());
+        let (time, message) = (os::date(), record.args().to_string());
         writeln!(out, "[{}] - {} - {}", readable(time), record.level(), inert(&message))
     });
-    builder.init();
-    // The default hook writes directly, and could block forever on a stalled reader.
+    let logger = builder.build();
+    let level = logger.filter();
+    os::set_logger(logger, level);
+}
+
+/// Prints a panic only once the queue has drained. The default hook writes directly, and could block
+/// forever on a stalled reader.
+pub fn settle_before_panics() {
     let usual = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         if settle() {
@@ -43,12 +46,12 @@ pub fn start(level: Option<LevelFilter>, usual: LevelFilter) {
 
 /// Bounds every later wait for the reader of standard error, because others depend on this process.
 pub fn hurry() {
-    HURRIES.store(true, Ordering::Relaxed);
+    SAY_LIMIT.get_or_init(|| LIMIT);
 }
 
 /// Queues a line after the pending log lines, and waits until it is written.
 pub fn say(line: String) {
-    enqueue(line, HURRIES.load(Ordering::Relaxed).then_some(LIMIT));
+    enqueue(line, SAY_LIMIT.get().copied());
 }
 
 /// Like [`say`], but leaves the line in the queue after `limit`.
@@ -62,7 +65,7 @@ fn enqueue(line: String, limit: Option<Duration>) {
     match queue() {
         Some(queue) => queue.say(line.into_bytes(), limit),
         // If standard error is closed, there is nowhere to report that.
-        None => drop(io::stderr().write_all(line.as_bytes())),
+        None => drop(os::stderr().write_all(line.as_bytes())),
     }
 }
 
@@ -78,7 +81,7 @@ impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         match queue() {
             Some(queue) => queue.log(line),
-            None => io::stderr().write_all(line)?,
+            None => os::stderr().write_all(line)?,
         }
         Ok(line.len())
     }
@@ -90,11 +93,11 @@ impl Write for Log {
 
 /// The queue, created on first use, or `None` if its thread could not be spawned.
 fn queue() -> Option<&'static Queue> {
-    QUEUE.get_or_init(|| Queue::new(io::stderr()).ok()).as_ref()
+    QUEUE.get_or_init(|| Queue::new(os::stderr()).ok()).as_ref()
 }
 
 static QUEUE: OnceLock<Option<Queue>> = OnceLock::new();
-static HURRIES: AtomicBool = AtomicBool::new(false);
+static SAY_LIMIT: OnceLock<Duration> = OnceLock::new();
 /// How long a process waits for the reader of its standard error.
 const LIMIT: Duration = Duration::from_secs(1);
 

@@ -37,6 +37,8 @@ mod member;
 mod node;
 #[cfg(target_os = "linux")]
 mod notify;
+#[cfg(not(test))]
+mod os;
 mod ports;
 mod print;
 mod prompt;
@@ -58,6 +60,8 @@ use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+#[cfg(test)]
+use coracle_product::os;
 use log::LevelFilter;
 
 use cli::{Action, Cli};
@@ -66,6 +70,11 @@ use print::failed;
 use prompt::Prompt;
 
 fn main() -> ExitCode {
+    logging::settle_before_panics();
+    run_command_line()
+}
+
+fn run_command_line() -> ExitCode {
     let Cli { action, log, config_file, key_file, allow_readable_secrets } = Cli::read();
     // For `cluster`, the flag names chistributed's file.
     config_file::choose(config_file.filter(|_| !matches!(action, Action::Cluster(_))));

@@ -6,22 +6,17 @@ mod integer;
 
 pub use arguments::{HOMEWORK, NodeArguments, fits};
 
-use std::io::{self, ErrorKind, IsTerminal};
-use std::net::UdpSocket;
+use std::io::{self, ErrorKind};
 #[cfg(feature = "http")]
 use std::sync::Arc;
-use std::sync::mpsc::{
-    Receiver, RecvTimeoutError, SyncSender, TryRecvError, channel, sync_channel,
-};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{StateMachine, Timing};
 #[cfg(feature = "http")]
 use coracle_http::{Gateway, Tap};
 use coracle_machines::store::{Query, Response};
 use coracle_server::address::address_like;
-use coracle_server::{End, Failure, Handle, Roster, Server, Steps, ThreadMachine, Traffic, bind};
+use coracle_server::{End, Failure, Handle, Roster, Server, ThreadMachine, Traffic};
 use coracle_store::{Store, Watches};
 use log::{Level, info, log, warn};
 use num_bigint::BigInt;
@@ -39,6 +34,10 @@ use crate::machine::machine;
 use crate::machines::cache;
 #[cfg(target_os = "linux")]
 use crate::notify::Notifier;
+use crate::os::sync::mpsc::{
+    Receiver, RecvTimeoutError, SyncSender, TryRecvError, channel, sync_channel,
+};
+use crate::os::{self, Instant, IsTerminal, Steps, UdpSocket, bind, thread};
 use crate::print::complain;
 use crate::signals;
 use crate::threads;
@@ -170,13 +169,11 @@ fn open<M: ThreadMachine>(
     #[cfg(feature = "http")]
     let tap = Tap::default();
     let steps = once_it_is_there(arguments, || {
-        let mut server = server()
-            .roster(roster.clone())
-            .socket(socket.try_clone()?)
-            .timing(timing)
-            .patience(arguments.patience());
+        let mut server =
+            server().roster(roster.clone()).timing(timing).patience(arguments.patience());
+        #[cfg(feature = "http")]
         if let Some(faults) = &faults {
-            server = faults.stand_before(server);
+            server = server.observe(faults.tap.observer());
         }
         #[cfg(feature = "http")]
         if arguments.http.are_given() {
@@ -188,7 +185,7 @@ fn open<M: ThreadMachine>(
         if let Some(keys) = key::keys() {
             server = server.keys(keys.clone());
         }
-        server.open()
+        os::open_member(server, socket.try_clone()?, faults.clone())
     })?;
     if let Some(file) = arguments.file.filter(|file| arguments.data_dir() == Some(&*file.data_dir))
     {
@@ -333,11 +330,11 @@ impl Drop for Ends<'_> {
 }
 
 fn count(traffic: &Traffic) -> io::Result<()> {
-    counters::serve(traffic, io::stdin().lock(), io::stdout().lock())
+    counters::serve(traffic, os::stdin().lock(), os::stdout().lock())
 }
 
 fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
-    let is_terminal = io::stdin().is_terminal();
+    let is_terminal = os::stdin().is_terminal();
     let ask = |request| {
         let outcome = ask(member, request);
         member.is_running().then_some(outcome)
@@ -355,7 +352,7 @@ fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
         }
     })?;
     let next = || lines.recv().unwrap_or(Ok(Line::End));
-    let result = console::serve(roster, init, next, io::stdout().lock(), ask);
+    let result = console::serve(roster, init, next, os::stdout().lock(), ask);
     drop(is_open);
     match result {
         // A terminal that was closed.
@@ -366,7 +363,7 @@ fn serve(member: &Member, roster: &Roster, init: &BigInt) -> io::Result<()> {
 
 /// Reads standard input to its end, and says for how long what was read may still wait.
 fn read_ahead(lines: &SyncSender<io::Result<Line>>, is_terminal: bool) -> Duration {
-    let mut input = match in_utf8(io::stdin().lock()) {
+    let mut input = match in_utf8(os::stdin().lock()) {
         Ok(input) => input,
         Err(error) => {
             // Without the console it is told to nobody.
@@ -402,17 +399,19 @@ fn ask(member: &Member, request: Request) -> Outcome {
             let Some(command) = decode(&bytes) else {
                 return Outcome::Refused("the command is not understood".to_owned());
             };
-            match member.command(&command) {
+            match os::wait_for(member.begin_command(&command)) {
                 Ok(Response::Refused(why)) => Outcome::Refused(refusal(why)),
                 Ok(_) => Outcome::Committed,
                 Err(failure) => failed(failure),
             }
         }
-        Request::Get => match member.read(|machine| value(&machine.query(&Query::Integer))) {
-            Ok(Some(value)) => Outcome::Value(value),
-            Ok(None) => Outcome::Unknown("the answer is to another question".to_owned()),
-            Err(failure) => failed(failure),
-        },
+        Request::Get => {
+            match os::wait_for(member.begin_read(|it| value(&it.query(&Query::Integer)))) {
+                Ok(Some(value)) => Outcome::Value(value),
+                Ok(None) => Outcome::Unknown("the answer is to another question".to_owned()),
+                Err(failure) => failed(failure),
+            }
+        }
     }
 }
 

@@ -1,12 +1,13 @@
 //! systemd's notification protocol: datagrams to the socket in `NOTIFY_SOCKET`.
 
-use std::env;
 use std::ffi::OsStr;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
+
+use crate::os::{self, env};
 
 /// A connection to the service manager, if there is one.
 #[derive(Debug)]
@@ -22,7 +23,7 @@ impl Notifier {
         let manager =
             socket.and_then(|name| Some((UnixDatagram::unbound().ok()?, address(&name).ok()?)));
         let number = |name: &str| env::var(name).ok()?.parse::<u64>().ok();
-        let is_meant = number("WATCHDOG_PID").is_none_or(|it| it == u64::from(std::process::id()));
+        let is_meant = number("WATCHDOG_PID").is_none_or(|it| it == u64::from(os::process::id()));
         let watchdog = number("WATCHDOG_USEC").filter(|_| is_meant && manager.is_some());
         Self { manager, watchdog: watchdog.map(|it| Duration::from_micros(it) / 3) }
     }

@@ -1,36 +1,25 @@
 //! Finds free ports for the nodes.
 
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 
 use coracle_server::address::loopback;
+
+use crate::os::{self, UdpSocket};
 
 /// A free port. On Linux, other clusters skip it until this is dropped.
 ///
 /// Two clusters that chose the same port would have nodes with the same ids talk to each other.
 pub struct Port {
     pub address: SocketAddr,
-    #[cfg(target_os = "linux")]
-    _claim: std::os::unix::net::UnixDatagram,
+    _claim: os::PortClaim,
 }
 
 impl Port {
     fn claim(number: u16) -> io::Result<Self> {
         // The claim comes first, because our probe could make the owner's node fail to bind.
-        #[cfg(target_os = "linux")]
-        let _claim = {
-            use std::os::linux::net::SocketAddrExt as _;
-            use std::os::unix::net::{SocketAddr, UnixDatagram};
-
-            UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!(
-                "coracle-cluster-{number}"
-            ))?)?
-        };
-        Ok(Self {
-            address: UdpSocket::bind(loopback(number))?.local_addr()?,
-            #[cfg(target_os = "linux")]
-            _claim,
-        })
+        let _claim = os::claim_port(number)?;
+        Ok(Self { address: UdpSocket::bind(loopback(number))?.local_addr()?, _claim })
     }
 }
 
@@ -45,13 +34,13 @@ pub fn free_ports(count: usize, base: u16, but: &[u16]) -> io::Result<Vec<Port>>
     Ok(ports)
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_claimed_port_is_skipped_before_its_node_binds_it() {
-        let base = coracle_udp::ports::free_range(2);
+        let base = 50051;
         let ports = [(); 2].map(|()| free_ports(1, base, &[]).unwrap().remove(0));
         assert_eq!(ports.each_ref().map(|port| port.address.port()), [base, base + 1]);
     }

@@ -6,13 +6,14 @@ use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use crate::logging;
+use crate::os;
 
 /// Prints a line and flushes it.
 ///
 /// # Errors
 /// If standard output is closed.
 pub fn print(answer: &dyn fmt::Display) -> io::Result<()> {
-    let mut output = io::stdout().lock();
+    let mut output = os::stdout().lock();
     writeln!(output, "{}", inert(&answer.to_string()))?;
     output.flush()
 }
@@ -38,7 +39,7 @@ pub fn inert(text: &str) -> Cow<'_, str> {
 /// # Errors
 /// If standard output is closed.
 pub fn clear_screen() -> io::Result<()> {
-    io::stdout().write_all(b"\x1b[2J\x1b[H")
+    os::stdout().write_all(b"\x1b[2J\x1b[H")
 }
 
 /// Formats bytes as hexadecimal digits.
@@ -61,7 +62,7 @@ pub fn give(answer: &dyn fmt::Display) -> ExitCode {
 
 /// Like [`give`], but writes raw bytes.
 pub fn give_bytes(bytes: &[u8]) -> ExitCode {
-    let mut output = io::stdout().lock();
+    let mut output = os::stdout().lock();
     match delivered(output.write_all(bytes).and_then(|()| output.flush())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => failed(why),

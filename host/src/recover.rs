@@ -1,7 +1,6 @@
 //! `coracle recover`: a new cluster from one survivor, after a majority is permanently lost.
 
 use std::fmt::Write;
-use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -16,6 +15,7 @@ use num_bigint::BigInt;
 use crate::inspect;
 use crate::key;
 use crate::machine::machine;
+use crate::os::{self, IsTerminal};
 use crate::print::{complain, failed, give_done, print};
 use crate::servers::look_up_one;
 use crate::timing::Span;
@@ -177,12 +177,12 @@ fn ask(is_wanted: bool) -> Result<(), End> {
     if is_wanted {
         return Ok(());
     }
-    if !io::stdin().is_terminal() {
+    if !os::stdin().is_terminal() {
         return Err(End::Unwanted);
     }
     say(&format_args!("\nType yes to continue:"))?;
     let mut line = String::new();
-    match io::stdin().read_line(&mut line) {
+    match os::stdin().read_line(&mut line) {
         Ok(_) if line.trim().eq_ignore_ascii_case("yes") => Ok(()),
         Ok(_) | Err(_) => Err(End::Unwanted),
     }

@@ -1,6 +1,5 @@
 //! Chooses and resolves the servers that a client contacts.
 
-use std::env;
 use std::io::{self, Error, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,6 +11,7 @@ use coracle_server::address::{any_address, local_servers, look_up_servers};
 
 use crate::config_file::{self, ConfigFile, Machine};
 use crate::key;
+use crate::os::env;
 
 /// The `--servers` option.
 #[derive(Args, Clone, Debug, Default)]

@@ -2,11 +2,11 @@
 
 use std::io;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
 
+use crate::os;
+use crate::os::sync::OnceLock;
 use crate::threads;
 
 /// Catches termination signals on a thread. Calls `first` at the first one. At the second, calls
@@ -22,24 +22,24 @@ pub fn heed(
     second: impl FnOnce() + Send + 'static,
 ) -> io::Result<()> {
     let hang_up = (!ignores_hang_up()).then_some(SIGHUP);
-    let mut signals = Signals::new([SIGINT, SIGTERM].into_iter().chain(hang_up))?;
+    let mut signals = os::Signals::new([SIGINT, SIGTERM].into_iter().chain(hang_up))?;
     threads::spawn("signals", move || {
         for signal in signals.forever() {
-            if !IS_WANTED.swap(true, Ordering::Relaxed) {
+            if FIRST_SIGNAL.set(signal).is_ok() {
                 first();
             } else if signal != SIGHUP {
                 break;
             }
         }
         second();
-        std::process::exit(ENDED_BY_SIGNAL);
+        os::process::exit(ENDED_BY_SIGNAL);
     })?;
     Ok(())
 }
 
 /// Whether a shutdown was requested.
 pub fn is_wanted() -> bool {
-    IS_WANTED.load(Ordering::Relaxed)
+    FIRST_SIGNAL.get().is_some()
 }
 
 /// Whether this process was started with SIGHUP ignored. No safe call reports that.
@@ -61,7 +61,7 @@ pub fn is_ignored(status: &str, signal: i32) -> bool {
     mask.is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
 }
 
-static IS_WANTED: AtomicBool = AtomicBool::new(false);
+static FIRST_SIGNAL: OnceLock<i32> = OnceLock::new();
 /// The status that a shell reports after SIGINT.
 pub const ENDED_BY_SIGNAL: i32 = 130;
 

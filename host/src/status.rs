@@ -1,9 +1,8 @@
 //! `coracle status`: the state of a running node.
 
 use std::fmt;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::process::ExitCode;
-use std::thread;
 use std::time::Duration;
 
 use clap::Args;
@@ -14,6 +13,7 @@ use coracle_store::{Client, Usage};
 
 use crate::config_file::adopted_names;
 use crate::key;
+use crate::os::{self, IsTerminal, thread};
 use crate::print::{complain, failed, print};
 use crate::servers::{limit, look_up_default, look_up_given, look_up_one};
 use crate::timing::Span;
@@ -112,7 +112,7 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
     }
     let text = if arguments.json {
         serde_json::to_string(&report).map_err(|error| Silence::Output(error.into()))?
-    } else if arguments.watch.is_some() && io::stdout().is_terminal() {
+    } else if arguments.watch.is_some() && os::stdout().is_terminal() {
         crate::print::clear_screen().map_err(Silence::Output)?;
         report.to_string()
     } else {

@@ -1,6 +1,5 @@
 //! Installs and controls systemd units.
 
-use std::env;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -9,6 +8,7 @@ use rustix::process::geteuid;
 
 use crate::config_file::SYSTEM_FILE;
 use crate::files;
+use crate::os::env;
 
 /// The service manager of this machine.
 #[derive(Debug)]

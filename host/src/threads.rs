@@ -1,7 +1,8 @@
 //! Named threads.
 
 use std::io;
-use std::thread::{Builder, JoinHandle};
+
+use crate::os::thread::{Builder, JoinHandle};
 
 /// Starts a thread with this name.
 pub fn spawn<T: Send + 'static>(

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::ENVELOPE_BYTES;
@@ -14,6 +14,7 @@ use rand_core::{Rng, SeedableRng};
 
 use super::load::Front;
 use super::statistics::per_second;
+use crate::os::thread::JoinHandle;
 use crate::threads;
 
 /// A kind of junk datagram.

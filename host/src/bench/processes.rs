@@ -88,7 +88,7 @@ impl Processes {
 impl Process {
     fn start(program: PathBuf, arguments: Vec<String>) -> io::Result<Self> {
         let mut command = Command::new(&program);
-        key::pass_on(&mut command);
+        command.envs(key::variables());
         command.args(&arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
         if std::env::var_os("RUST_LOG").is_none() {
             command.env("RUST_LOG", "error");

@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use coracle::wire::client_of;
@@ -22,6 +21,7 @@ use super::statistics::median;
 use super::subject::{Cluster, Driven};
 use super::{BenchArguments, TURNS, progress};
 use crate::key;
+use crate::os::thread::JoinHandle;
 use crate::print::print;
 use crate::threads;
 

@@ -10,6 +10,7 @@ use super::arguments::ListArguments;
 use super::error::ClientError;
 use super::progress;
 use crate::commands::printable;
+use crate::os;
 use crate::print::{complain, delivered, failed, inert};
 
 /// Lists the keys that begin with a prefix, or one page of them.
@@ -40,7 +41,7 @@ pub fn run(
         (items, !page.is_last)
     };
     bar.finish_and_clear();
-    let mut output = io::BufWriter::new(io::stdout().lock());
+    let mut output = io::BufWriter::new(os::stdout().lock());
     let mut lines = items.iter().map(|item| line(item, *is_brief, is_json, client.epoch()));
     let written = lines.try_for_each(|line| writeln!(output, "{}", inert(&line)));
     if let Err(why) = delivered(written.and_then(|()| output.flush())) {

@@ -1,14 +1,14 @@
 //! A progress bar for long transfers.
 
-use std::io::{self, IsTerminal as _};
-
 use coracle_store::Client;
 use indicatif::{ProgressBar, ProgressStyle};
+
+use crate::os::{self, IsTerminal};
 
 /// Shows the client's long transfers on standard error, if that is a terminal. Clear the bar before
 /// printing anything.
 pub fn show(client: &mut Client) -> ProgressBar {
-    if !io::stderr().is_terminal() {
+    if !os::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
     let bar = ProgressBar::hidden();

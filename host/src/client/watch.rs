@@ -6,11 +6,11 @@ use std::process::{Command, ExitCode, Stdio};
 
 use coracle::Epoch;
 use coracle_store::{Client, Content, Event, StoreError, Version, What, json};
-use rustix::event::{PollFd, PollFlags, poll};
 
 use super::ClientArguments;
 use super::error::ClientError;
 use crate::commands::printable;
+use crate::os;
 use crate::print::{complain, print};
 use crate::threads;
 
@@ -81,11 +81,8 @@ fn end_with_output() -> Result<(), ClientError> {
         ClientError::Message(format!("error: cannot start a thread to monitor the output: {error}"))
     };
     threads::spawn("output", || {
-        let output = io::stdout();
-        // Without flags, `poll` reports only errors and hang-ups.
-        let mut ends = [PollFd::new(&output, PollFlags::empty())];
-        while let Ok(0) | Err(rustix::io::Errno::INTR) = poll(&mut ends, None) {}
-        std::process::exit(0);
+        os::wait_for_closed_stdout();
+        os::process::exit(0);
     })
     .map(drop)
     .map_err(failed)

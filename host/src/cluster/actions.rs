@@ -1,7 +1,6 @@
 //! Commands of the prompt that act on nodes and on the network between them.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{NodeId, RoleName, Status};
 use coracle_server::MemberList;
@@ -11,6 +10,7 @@ use super::network::{list, shown};
 use super::nodes::OrderFailure;
 use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Delay, Order, Probability};
+use crate::os::{Instant, thread};
 
 /// A prompt command.
 #[derive(Clone, Debug, PartialEq)]

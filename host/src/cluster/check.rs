@@ -1,13 +1,11 @@
 //! `check`: verifies that one node leads and a majority follows it.
 
-use std::thread;
-use std::time::Instant;
-
 use coracle::{NodeId, RoleName, Status, Term};
 
 use super::lead::{Answer, Leadership};
 use super::network::list;
 use super::{Cluster, POLL_INTERVAL};
+use crate::os::{Instant, thread};
 
 impl Cluster {
     /// Waits up to a few seconds, to allow for an election and for reachable nodes to notice it.

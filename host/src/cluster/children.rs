@@ -5,7 +5,7 @@ mod reporting;
 
 use std::fs;
 use std::io::{self, Write};
-use std::process::{Child, ChildStdin, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle::NodeId;
@@ -14,6 +14,7 @@ use tempfile::TempPath;
 use super::ClusterArguments;
 use super::folder::Folder;
 use crate::key;
+use crate::os::process::{Child, ChildStdin};
 
 /// All running processes and their directories, shared so that every exit path can clean up.
 #[derive(Clone, Default)]

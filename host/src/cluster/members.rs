@@ -1,8 +1,7 @@
 //! Commands of the prompt that change the members.
 
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{Change, NodeId, Part};
 use coracle_server::Failure;
@@ -15,6 +14,7 @@ use super::nodes::{Member, StartError};
 use super::{Cluster, MAX_ATTEMPTS, NodeRef, POLL_INTERVAL};
 use crate::key;
 use crate::member::{self, Newcomer, WHEN_IT_HAS_THE_LOG};
+use crate::os::{Instant, thread};
 use crate::ports::free_ports;
 
 impl Cluster {

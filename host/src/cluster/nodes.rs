@@ -3,16 +3,17 @@
 use std::fmt;
 use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
-use std::process::{ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::ExitStatus;
+use std::time::Duration;
 
 use coracle::NodeId;
 
 use super::children::{Children, Input};
 use crate::faults::{NodeReply, Order, to_line};
 use crate::key;
+use crate::os::process::{ChildStdout, Command, Stdio};
+use crate::os::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use crate::os::{self, Instant, thread};
 use crate::timing::SpanRange;
 
 /// A member of the cluster, with its address.
@@ -151,11 +152,11 @@ impl Nodes {
     fn spawn(&mut self, place: usize) -> Result<(), StartError> {
         let member = self.members[place];
         let failed = |error: io::Error| StartError::Other(error.to_string());
-        let mut command = Command::new(std::env::current_exe().map_err(failed)?);
+        let mut command = Command::new(os::env::current_exe().map_err(failed)?);
         command.arg("node").args(self.arguments(member)).arg("--controlled");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        command.args(["--log", log::max_level().as_str()]);
-        key::pass_on(&mut command);
+        command.args(["--log", os::log_level().as_str()]);
+        command.envs(key::variables());
         let mut child = command.spawn().map_err(failed)?;
         let (input, output) = (child.stdin.take(), child.stdout.take());
         let input = input.map(Input::new);

@@ -10,13 +10,13 @@ mod state;
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{NodeId, Server};
 
 use super::{Cluster, ClusterArguments};
 use crate::faults::{Fault, Order, Targets};
+use crate::os::{Instant, thread};
 use crate::print::{complain, print};
 #[cfg(feature = "zeromq")]
 pub use names::in_order;

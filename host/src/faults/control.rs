@@ -7,15 +7,16 @@
 //! between replies: see `report`.
 
 use std::io::{self, ErrorKind, Write};
-use std::net::{SocketAddr, UdpSocket};
+use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 
 use log::info;
 
 use super::SharedFaults;
 use super::order::{Order, OrderError, parse_line};
 use crate::lines::{Line, read_line};
+use crate::os::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use crate::os::{self, UdpSocket};
 
 /// The event loop's end of the channel, which applies pending orders.
 pub struct Control {
@@ -94,7 +95,7 @@ impl Orders {
     /// # Errors
     /// If reading fails.
     pub fn read(self, wake: impl Fn()) -> io::Result<()> {
-        let mut input = io::stdin().lock();
+        let mut input = os::stdin().lock();
         let result = loop {
             match read_line(&mut input) {
                 Ok(Line::End) => break Ok(()),
@@ -123,8 +124,7 @@ impl Orders {
 /// # Errors
 /// If binding fails for another reason, or the reply cannot be written.
 pub fn bind_controlled(address: SocketAddr) -> io::Result<Option<UdpSocket>> {
-    #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    os::process::die_with_parent()?;
     match UdpSocket::bind(address) {
         Ok(socket) => {
             answer(&format!("{LISTENING}{address}"))?;
@@ -167,7 +167,7 @@ impl<'a> NodeReply<'a> {
 }
 
 pub(super) fn answer(line: &str) -> io::Result<()> {
-    let mut output = io::stdout().lock();
+    let mut output = os::stdout().lock();
     writeln!(output, "{line}")?;
     output.flush()
 }

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,6 +10,7 @@ use num_bigint::BigInt;
 use serde::Serialize;
 
 use crate::machine::machine;
+use crate::os;
 
 /// Whether the path names standard input, or anything that exists and is not a directory.
 pub fn is_file(path: &Path) -> bool {
@@ -23,7 +23,7 @@ pub fn is_file(path: &Path) -> bool {
 /// Names the file, and says why it cannot be restored.
 pub fn load(path: &Path) -> Result<(Backup, Store), String> {
     let (name, backup) = if path == Path::new("-") {
-        ("standard input".to_owned(), Backup::read(io::stdin().lock()))
+        ("standard input".to_owned(), Backup::read(os::stdin().lock()))
     } else {
         let file = File::open(path).map_err(BackupError::from);
         (path.display().to_string(), file.and_then(Backup::read))

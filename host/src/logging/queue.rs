@@ -3,9 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use crate::os::sync::{Condvar, Mutex, MutexGuard};
 use crate::threads;
 
 /// A bounded queue, and the thread that drains it.
@@ -155,9 +156,8 @@ const MAX_BYTES: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-
     use super::*;
+    use crate::os::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
     /// An output that blocks until its reader takes the line.
     struct Pipe(SyncSender<String>);

@@ -5,7 +5,6 @@
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use coracle::Index;
@@ -18,6 +17,7 @@ use super::{Machine, Registry};
 use crate::config_file::ConfigFile;
 use crate::files::{self, Owner};
 use crate::key;
+use crate::os::sync::mpsc::sync_channel;
 use crate::threads;
 
 /// Reads the cache, if there is one that this user may read. A damaged one is reported.

@@ -2,8 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use coracle::{Change, Index, LogSize, Member, MemberId, NodeId, Part, RoleName, Sizes};
 use coracle_server::address::{encode, place, server};
@@ -11,6 +10,7 @@ use coracle_server::limits::DATAGRAM_BYTES;
 use coracle_server::{Failure, Session};
 
 use crate::key;
+use crate::os::{Instant, thread};
 use crate::print::{complain, print};
 use crate::servers::look_up_one;
 

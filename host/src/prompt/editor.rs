@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, BufRead};
 
 use coracle::NodeId;
 use rustyline::completion::Completer;
@@ -15,6 +15,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 
 use super::request::{FORMS, LEADER};
 use crate::lines::{Line, in_utf8, read_line};
+use crate::os::{self, IsTerminal};
 
 /// A source of lines.
 pub enum Source {
@@ -30,8 +31,8 @@ impl Source {
     /// # Errors
     /// If the terminal cannot be set up, or the pipe cannot be read.
     pub fn open(nodes: &[NodeId]) -> io::Result<Self> {
-        if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
-            return in_utf8(io::stdin().lock()).map(Self::Pipe);
+        if !(os::stdin().is_terminal() && os::stdout().is_terminal()) {
+            return in_utf8(os::stdin().lock()).map(Self::Pipe);
         }
         let config = Config::builder().completion_type(CompletionType::List).build();
         let editor = Editor::with_history(config, MemHistory::new());

@@ -12,7 +12,7 @@ use std::io::{self, Error};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_service::{Action, Agent, Event, State, Step};
@@ -21,6 +21,7 @@ use coracle_store::lock::{Place, now};
 use super::site::Site;
 use super::units::Units;
 use super::watchdog::Watchdog;
+use crate::os::thread::JoinHandle;
 use crate::servers::ServersArguments;
 use crate::threads::spawn;
 use crate::{logging, signals};

@@ -1,9 +1,11 @@
 //! Chooses the address at which the other machines reach this one.
 
-use std::io::{self, ErrorKind, IsTerminal, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::io::{self, ErrorKind, Write};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use coracle_server::address::{listen_address, normalize};
+
+use crate::os::{self, IsTerminal, UdpSocket};
 
 /// The value of `--address`, of which either part may be missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,7 +107,7 @@ pub fn only() -> io::Result<IpAddr> {
     match all.as_slice() {
         [] => Err(io::Error::other("this machine has no network address; pass --address HOST")),
         [(_, only)] => Ok(*only),
-        _ if io::stdin().is_terminal() => ask(&all),
+        _ if os::stdin().is_terminal() => ask(&all),
         _ => {
             Err(io::Error::other(format!("this machine has several addresses; {}", choices(&all))))
         }
@@ -113,13 +115,13 @@ pub fn only() -> io::Result<IpAddr> {
 }
 
 fn ask(all: &[(String, IpAddr)]) -> io::Result<IpAddr> {
-    let mut terminal = io::stderr();
+    let mut terminal = os::stderr();
     for (number, (interface, ip)) in (1..).zip(all) {
         writeln!(terminal, "  {number}  {ip} ({interface})")?;
     }
     write!(terminal, "Which address do the other machines reach? [1-{}] ", all.len())?;
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
+    os::stdin().read_line(&mut answer)?;
     let is_chosen = |number: usize, ip: &IpAddr| {
         [number.to_string(), ip.to_string()].iter().any(|it| it == answer.trim())
     };

@@ -4,15 +4,13 @@
 //! form a second one.
 
 use std::io::{self, ErrorKind};
-use std::net::UdpSocket;
 use std::path::Path;
-use std::thread;
 use std::time::Duration;
 
 use clap::Args;
 use coracle_machines::store::Capacity;
 use coracle_server::address::server;
-use coracle_server::{Keyring, Server, Session};
+use coracle_server::{Keyring, Server};
 use coracle_store::Client;
 use num_bigint::BigInt;
 
@@ -21,10 +19,13 @@ use super::invitation::Invitation;
 use super::site::{self, Site};
 use super::{MachineArguments, differs, start_over, unit};
 use crate::config_file::{ConfigFile, Machine};
+use crate::faults::SharedFaults;
 use crate::machine::machine;
 use crate::machines::Registry;
+use crate::os::{self, UdpSocket};
 use crate::print::complain;
 use crate::sizes::{STORE_BYTES, STORE_KEYS};
+use crate::threads;
 use crate::timing::Profile;
 use crate::{files, key};
 
@@ -134,27 +135,28 @@ fn check_silence(socket: &UdpSocket) -> io::Result<()> {
 /// Runs the first node until it has stored its cluster.
 fn form(data_dir: &Path, bound: Bound, own: &Machine, keys: &Keyring) -> io::Result<()> {
     let store = machine(&BigInt::ZERO, Capacity { keys: STORE_KEYS, bytes: STORE_BYTES });
-    let node = Server::new(store).id(own.id).listen(bound.address.to_string()).socket(bound.socket);
-    let mut steps = node.data_dir(data_dir).keys(keys.clone()).open()?;
-    let member = steps.handle();
-    let prepare = || {
-        let mut client = Client::new(Session::sealed(&[server(bound.address)], keys)?);
-        client.session().limit(FORMING);
-        client.open_locks().map_err(io::Error::other)?;
-        let mut registry = Registry::read(&mut client)?;
-        registry.machines = vec![own.clone()];
-        // Nobody else has the key, so nobody else can have changed it.
-        registry.write(&mut client).map(drop)
-    };
-    thread::scope(|scope| {
-        let client = scope.spawn(|| {
-            let prepared = prepare();
-            member.leave("the cluster is formed");
-            prepared
-        });
-        steps.run()?;
-        client.join().unwrap_or_else(|_| Err(io::Error::other("the client has panicked")))
-    })
+    let node = Server::new(store).id(own.id).listen(bound.address.to_string());
+    let node = node.data_dir(data_dir).keys(keys.clone());
+    let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;
+    let client = Client::new(os::session(&[server(bound.address)], Some(keys))?);
+    let (member, own) = (steps.handle(), own.clone());
+    let preparing = threads::spawn("client", move || {
+        let prepared = prepare_store(client, own);
+        member.leave("the cluster is formed");
+        prepared
+    })?;
+    steps.run()?;
+    preparing.join().unwrap_or_else(|_| Err(io::Error::other("the client has panicked")))
+}
+
+/// Opens the locks of a new cluster, and registers its first machine.
+fn prepare_store(mut client: Client, own: Machine) -> io::Result<()> {
+    client.session().limit(FORMING);
+    client.open_locks().map_err(io::Error::other)?;
+    let mut registry = Registry::read(&mut client)?;
+    registry.machines = vec![own];
+    // Nobody else has the key, so nobody else can have changed it.
+    registry.write(&mut client).map(drop)
 }
 
 /// Longer than the heartbeats and election timeouts of the profiles `lan` and `wan`.

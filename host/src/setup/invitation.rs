@@ -1,6 +1,6 @@
 //! Invitations: the cluster's key, its servers and its timing, as one word to paste.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::misleads;
 use crate::config_file::{self, ConfigFile};
 use crate::machines::{Registry, cache};
+use crate::os::{self, IsTerminal};
 use crate::print::{complain, print};
 use crate::{files, key};
 
@@ -97,7 +98,7 @@ impl Invitation {
     /// Prints it as the only line of standard output.
     pub fn show(&self) -> io::Result<()> {
         complain("Run `coracle join` on the other machines, with this invitation. Keep it secret:");
-        key::protect_output()?;
+        os::protect_stdout()?;
         print(&self.encode()?)
     }
 
@@ -105,14 +106,14 @@ impl Invitation {
     pub fn read(file: Option<&Path>) -> io::Result<Option<Self>> {
         let text = match file.filter(|file| *file != Path::new("-")) {
             Some(file) => files::read(file)?,
-            None if io::stdin().is_terminal() => {
-                write!(io::stderr(), "Invitation: ")?;
+            None if os::stdin().is_terminal() => {
+                write!(os::stderr(), "Invitation: ")?;
                 let mut line = String::new();
-                io::stdin().read_line(&mut line)?;
+                os::stdin().read_line(&mut line)?;
                 line
             }
             None => {
-                files::read_from(io::stdin()).map_err(files::named("standard input".as_ref()))?
+                files::read_from(os::stdin()).map_err(files::named("standard input".as_ref()))?
             }
         };
         let decode = || Self::decode(&text).map_err(io::Error::other);

@@ -1,6 +1,6 @@
 //! `coracle join`: makes this machine a member of the cluster that invited it.
 
-use std::io::{self, IsTerminal};
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use super::site::{self, Site};
 use super::{MachineArguments, differs, unit};
 use crate::config_file::{ConfigFile, Machine};
 use crate::machines::{Registry, cache};
+use crate::os::{self, IsTerminal};
 use crate::print::complain;
 use crate::{files, key};
 
@@ -75,7 +76,7 @@ fn again(arguments: &JoinArguments, site: &Site, file: &ConfigFile) -> io::Resul
         ));
     }
     let source = arguments.invitation_file.as_deref();
-    let is_offered = source.is_some() || !io::stdin().is_terminal();
+    let is_offered = source.is_some() || !os::stdin().is_terminal();
     let invitation = if is_offered { Invitation::read(source)? } else { None };
     let mut restart = false;
     if let Some(invitation) = invitation {
@@ -121,7 +122,7 @@ fn first(arguments: &JoinArguments, site: &Site) -> io::Result<ConfigFile> {
 
 fn connect(arguments: &JoinArguments, invitation: &Invitation) -> io::Result<Client> {
     let servers: Vec<_> = invitation.servers.iter().copied().map(server).collect();
-    let mut session = Session::sealed(&servers, &Keyring::new(&[invitation.key()]))?;
+    let mut session = os::session(&servers, Some(&Keyring::new(&[invitation.key()])))?;
     session.limit(arguments.machine.timeout());
     // An explicit timeout also waits for servers that are yet to start.
     if arguments.machine.timeout.is_none() {

@@ -2,9 +2,8 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use coracle::Server;
 use coracle_store::{Change, Client, StoreError};
@@ -12,6 +11,9 @@ use coracle_store::{Change, Client, StoreError};
 use super::state::Request;
 use crate::commands::printable;
 use crate::key;
+use crate::os::Instant;
+use crate::os::sync::{Condvar, Mutex};
+use crate::os::thread::{self, JoinHandle};
 use crate::print::print;
 
 /// A script's requests. Each is numbered, and answered with one line on standard output.

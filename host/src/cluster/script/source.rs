@@ -1,6 +1,6 @@
 //! Script input: a file, which is checked first, a pipe, or a terminal.
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, BufRead};
 use std::path::Path;
 
 use rustyline::error::ReadlineError;
@@ -10,6 +10,7 @@ use rustyline::{Config, Editor};
 use super::names;
 use super::state::{State, Step};
 use crate::lines::{self, in_utf8, read_line};
+use crate::os::{self, IsTerminal};
 
 /// The lines of a script.
 pub enum Source {
@@ -42,8 +43,8 @@ impl Source {
             check(&name, &lines, state.clone())?;
             return Ok(Self::File(name, lines.into_iter().enumerate()));
         }
-        if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
-            let input = in_utf8(io::stdin().lock()).map_err(|error| fail(&error))?;
+        if !(os::stdin().is_terminal() && os::stdout().is_terminal()) {
+            let input = in_utf8(os::stdin().lock()).map_err(|error| fail(&error))?;
             return Ok(Self::Pipe(input, 0));
         }
         let editor = Editor::with_history(Config::default(), MemHistory::new());

@@ -3,13 +3,13 @@
 use std::io;
 use std::mem;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use coracle_service::{Definition, Health, Report, State, View};
 
 use super::{say, spawn};
 use crate::notify::Notifier;
+use crate::os::thread::JoinHandle;
 use crate::service::shell;
 use crate::service::site::Site;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::mpsc::{Sender, channel};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use coracle::Server;
@@ -13,6 +13,7 @@ use coracle_store::{Client, StoreError, Watch};
 
 use super::{Inbox, Input, say, spawn};
 use crate::key;
+use crate::os::thread::JoinHandle;
 use crate::service::site::Site;
 
 /// What a thread needs to talk to the cluster about this service.

@@ -5,7 +5,7 @@ use std::io::{self, Error, Read};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::{self, JoinHandle};
+use std::thread;
 use std::time::Duration;
 
 use coracle_service::{Definition, lock_name};
@@ -15,6 +15,7 @@ use super::cluster::Cluster;
 use super::{Inbox, Input, say, spawn};
 use crate::commands::refusal;
 use crate::hold::pulse::Pulse;
+use crate::os::thread::JoinHandle;
 
 /// Takes and gives up places, without blocking.
 pub struct Queue {

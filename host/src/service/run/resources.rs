@@ -5,7 +5,6 @@ use std::io::{self, Error};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use coracle_service::{Deadlines, Definition, Event, Resource, Step};
@@ -13,6 +12,7 @@ use signal_hook::consts::SIGTERM;
 
 use super::{Inbox, Input, say, spawn};
 use crate::hold::guard::{Account, Deadline, Guarded, Reach, Report, TOKEN, Task};
+use crate::os::thread::JoinHandle;
 use crate::service::addresses::Addresses;
 use crate::service::site::{self, Site};
 use crate::service::units::Units;
