@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Cluster, Ended, awaited, eventually, loopback, run};
+use super::{Cluster, Ended, Process, awaited, eventually, loopback, run};
 
 impl Cluster {
     /// Runs a subcommand against all nodes.
@@ -19,6 +19,17 @@ impl Cluster {
     #[track_caller]
     pub fn done(&self, words: &[&str]) -> String {
         self.client(words).success().trim_end_matches('\n').to_owned()
+    }
+
+    /// Like `done`, but parses each line as JSON.
+    #[track_caller]
+    pub fn json(&self, words: &[&str]) -> Vec<Value> {
+        self.done(words).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// Starts a client that runs while the test does other things.
+    pub fn start_client(&self, words: &[&str]) -> Process {
+        Process::start(&[&["client", "--servers", &self.servers()], words].concat())
     }
 
     /// Returns a node's status, if it runs and answers soon.
@@ -101,4 +112,23 @@ pub fn status(port: u16) -> Option<Value> {
 #[track_caller]
 pub fn status_of(port: u16) -> Value {
     awaited(|| status(port)).expect("the node answers")
+}
+
+/// Waits for a result of `coracle health` with this exit status and this part in its text.
+#[track_caller]
+pub fn await_health(servers: &str, code: i32, part: &str) -> String {
+    let health = || run(&["health", "--servers", servers]);
+    let found =
+        awaited(|| Some(health()).filter(|it| it.code == Some(code) && it.output.contains(part)));
+    found.unwrap_or_else(|| panic!("no {code} with {part:?}: {:?}", health())).output
+}
+
+/// What `coracle key` prints.
+pub fn key(words: &[&str]) -> String {
+    run(&[&["key"], words].concat()).success()
+}
+
+/// Returns a new key whose name, one of 63, differs from that of the key in `file`.
+pub fn other_than(file: &str) -> String {
+    key(&["new", "--replacing", file])
 }

@@ -109,6 +109,13 @@ impl Cluster {
         self.adopt(index, self.spawn(index, more));
     }
 
+    /// Starts three nodes, each with its key file.
+    pub fn start_with_keys(&mut self, files: [Option<&str>; 3]) {
+        for (index, file) in files.into_iter().enumerate() {
+            self.start_with(index, &file.map_or(Vec::new(), |file| vec!["--key-file", file]));
+        }
+    }
+
     /// Like `start`, but runs another version of the program.
     pub fn start_as(&mut self, index: usize, program: &str) {
         self.adopt(index, Process::start_program(program, &self.arguments(index)));

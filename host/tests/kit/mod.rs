@@ -3,9 +3,18 @@
 
 mod clients;
 mod cluster;
+pub mod console;
+mod durable;
 mod files;
+pub mod machine;
 mod notify;
+pub mod pages;
 mod process;
+pub mod prompt;
+mod system;
+mod witness;
+
+use std as os;
 
 pub use clients::*;
 pub use cluster::*;
@@ -15,3 +24,5 @@ pub use coracle_udp::waiting::*;
 pub use files::*;
 pub use notify::*;
 pub use process::*;
+pub use system::*;
+pub use witness::*;

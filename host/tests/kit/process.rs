@@ -1,21 +1,18 @@
 //! Child processes whose output is collected, and which are killed when dropped.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::process::ExitStatus;
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 
 pub use rustix::process::Signal;
-use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{PATIENCE, awaited, eventually};
-
-/// The program under test.
-pub const CORACLE: &str = env!("CARGO_BIN_EXE_coracle");
+use super::os::process::{Child, ChildStdin, Stdio};
+use super::os::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use super::os::thread;
+use super::{CORACLE, PATIENCE, awaited, command, eventually, signal_process};
 
 /// A `coracle` process.
 pub struct Process {
@@ -82,7 +79,7 @@ impl Process {
         errors: Stdio,
     ) -> Self {
         let temporary = TempDir::new().unwrap();
-        let mut child = Command::new(program)
+        let mut child = command(program)
             .args(arguments.iter().map(AsRef::as_ref))
             .env_remove("RUST_LOG")
             .env_remove("CORACLE_SERVERS")
@@ -272,10 +269,6 @@ pub fn run_in(arguments: &[&str], environment: &[(&str, &str)]) -> Ended {
     let mut process = Process::start_in(arguments, environment);
     let code = process.status().code();
     Ended { code, output: process.rest(), errors: process.errors() }
-}
-
-pub fn signal_process(id: u32, signal: Signal) {
-    kill_process(Pid::from_raw(id.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
 /// Runs `coracle bench` to success, and returns its JSON report.

@@ -13,81 +13,8 @@ use std::fs;
 
 use coracle_udp::Stopwatch;
 
-use crate::kit::{CALM, Process, Signal, base_port, run, signal_process};
-
-/// Why nodes that are there do nothing.
-const NO_LEADER: &str = "nodes can be reached, but none of them leads";
-
-/// A cluster that is ready, and its nodes' process ids.
-fn cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
-    quick_cluster(&[CALM, arguments].concat())
-}
-
-/// Like `cluster`, but with the default election timeout, which ends well before a request's.
-fn quick_cluster(arguments: &[&str]) -> (Process, Vec<u32>) {
-    let base = base_port();
-    let all = [&["cluster", "--base-port", &base], arguments].concat();
-    let mut cluster = Process::start(&all);
-    for start in ["starting ", "from another terminal: ", "ready: node "] {
-        expect_start(&mut cluster, start);
-    }
-    let nodes = children(&cluster);
-    (cluster, nodes)
-}
-
-/// Takes the next line, which must start like this.
-#[track_caller]
-fn expect_start(cluster: &mut Process, start: &str) -> String {
-    let line = cluster.line();
-    assert!(line.starts_with(start), "{line:?} does not start with {start:?}");
-    line
-}
-
-/// Sends a line, and takes the answer's first one, which must start like this.
-#[track_caller]
-fn answer(cluster: &mut Process, line: &str, start: &str) -> String {
-    cluster.send(line);
-    expect_start(cluster, start)
-}
-
-/// The rows of the table that `status` shows, without its heading.
-fn table(cluster: &mut Process, nodes: usize) -> Vec<String> {
-    answer(cluster, "status", " id  address ");
-    (0..nodes).map(|_| cluster.line()).collect()
-}
-
-/// The node that the answer of an action says to lead.
-#[track_caller]
-fn leader(answer: &str) -> u32 {
-    let (_, rest) = answer.rsplit_once("; node ").unwrap_or_else(|| panic!("{answer}"));
-    let (id, _) = rest.split_once(" leads in term ").unwrap_or_else(|| panic!("{answer}"));
-    id.parse().unwrap()
-}
-
-/// The node to which an action was done, as its answer says.
-#[track_caller]
-fn subject(answer: &str) -> u32 {
-    let (_, rest) = answer.split_once("node ").unwrap_or_else(|| panic!("{answer}"));
-    rest.split([':', ';']).next().unwrap().parse().unwrap()
-}
-
-/// The row of a node in the table.
-fn place(id: u32) -> usize {
-    usize::try_from(id).unwrap() - 1
-}
-
-/// The processes that a cluster has started, in the order of its ids.
-fn children(cluster: &Process) -> Vec<u32> {
-    let id = cluster.id();
-    let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
-    children.split_whitespace().map(|id| id.parse().unwrap()).collect()
-}
-
-/// Whether no such process runs; one that nobody has waited for yet does not run either.
-fn has_ended(id: u32) -> bool {
-    fs::read_to_string(format!("/proc/{id}/stat"))
-        .map_or(true, |stat| stat.rsplit(')').next().is_some_and(|rest| rest.starts_with(" Z")))
-}
+use crate::kit::prompt::*;
+use crate::kit::{Signal, has_ended, run, signal_process};
 
 #[test]
 fn a_script_is_answered_in_order_and_nothing_is_left_behind() {

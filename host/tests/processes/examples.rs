@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
+use crate::kit::pages::{anchor, docs, page};
 use crate::kit::{Folder, Process, Scratch, eventually, free_port, free_ports, free_range};
 
 /// Ports of the examples; the test takes others, which are free.
@@ -214,22 +215,6 @@ fn compare(step: &Step, lines: &[String]) {
     assert!(as_said, "{typed}\nprints\n{lines:#?}\nand not\n{printed:#?}");
 }
 
-/// A page, by its path from `docs/`. With `#anchor`, only that section and its subsections.
-pub fn page(name: &str) -> String {
-    let (file, wanted) = name.split_once('#').unwrap_or((name, ""));
-    let page = fs::read_to_string(docs().join(file)).unwrap();
-    if wanted.is_empty() {
-        return page;
-    }
-    let section =
-        page.split("\n## ").find(|it| it.lines().next().is_some_and(|it| anchor(it) == wanted));
-    section.unwrap_or_else(|| panic!("no section {name}")).to_owned()
-}
-
-fn docs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
-}
-
 /// The Markdown files in and below a folder, by their paths from `docs/`.
 pub fn pages_in(folder: &str) -> Vec<String> {
     let mut pages = Vec::new();
@@ -376,13 +361,6 @@ fn the_pages_quote_messages_as_they_are_printed() {
         }
         assert!(quoted.len() > least, "{quoted:#?}");
     }
-}
-
-/// The name by which links refer to a heading.
-fn anchor(heading: &str) -> String {
-    let heading = heading.trim_start_matches('#').trim().to_lowercase();
-    let kept = heading.chars().filter(|it| it.is_alphanumeric() || " -_".contains(*it));
-    kept.map(|letter| if letter == ' ' { '-' } else { letter }).collect()
 }
 
 #[test]

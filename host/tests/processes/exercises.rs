@@ -4,7 +4,8 @@ use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::examples::{page, run, steps, with_ports};
+use crate::examples::{run, steps, with_ports};
+use crate::kit::pages::page;
 use crate::kit::{Folder, free_ports};
 
 /// A directory whose `.pid` files name nodes in the background, which end with it.

@@ -1,38 +1,7 @@
 //! The three ways to say which nodes a cluster has.
 
+use crate::kit::console::{PROMPT, by_name, serve};
 use crate::kit::{Process, Scratch, free_ports, run};
-
-const PROMPT: &str = "* Enter a command: ";
-
-/// A node of a cluster of these, by name.
-fn by_name(nodes: &[(u32, String)], place: usize, more: &[&str]) -> Process {
-    let (id, listen) = &nodes[place];
-    let mut arguments =
-        ["node", "--id", &id.to_string(), "--listen", listen].map(str::to_owned).to_vec();
-    let others = nodes.iter().enumerate().filter(|(at, _)| *at != place);
-    arguments.extend(others.map(|(_, (id, address))| format!("--peer={id}={address}")));
-    arguments.extend(more.iter().map(|argument| (*argument).to_owned()));
-    Process::start(&arguments)
-}
-
-fn serve(nodes: &mut [Process], ids: &[u32]) {
-    for (node, id) in nodes.iter_mut().zip(ids) {
-        node.expect(&format!("* start node {id} with init value 0"));
-        let others = ids.iter().filter(|other| *other != id).map(u32::to_string);
-        node.expect(&format!("* others are: {}", others.collect::<Vec<_>>().join(" ")));
-        node.expect(PROMPT);
-    }
-    for node in nodes.iter_mut() {
-        node.send("add 2");
-        node.expect("* commit command: add 2");
-        node.expect(PROMPT);
-    }
-    for node in nodes {
-        node.send("get");
-        node.expect("* current value is: 6");
-        node.expect("6");
-    }
-}
 
 #[test]
 fn nodes_have_the_ids_and_addresses_that_they_are_given() {

@@ -2,16 +2,7 @@
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, Folder, Process, awaited, eventually, run};
-
-/// Waits for a result with this exit status and this part in its text.
-#[track_caller]
-fn await_health(servers: &str, code: i32, part: &str) -> String {
-    let health = || run(&["health", "--servers", servers]);
-    let found =
-        awaited(|| Some(health()).filter(|it| it.code == Some(code) && it.output.contains(part)));
-    found.unwrap_or_else(|| panic!("no {code} with {part:?}: {:?}", health())).output
-}
+use crate::kit::{Cluster, Folder, Process, await_health, eventually, run};
 
 #[test]
 fn the_exit_status_follows_the_members_as_they_die() {

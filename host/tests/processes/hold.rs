@@ -16,7 +16,8 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
-use crate::examples::{page, run as run_steps, steps, with_ports};
+use crate::examples::{run as run_steps, steps, with_ports};
+use crate::kit::pages::page;
 use crate::kit::{
     CORACLE, Cluster, Ended, Folder, NotifySocket, PATIENCE, Process, Signal, free_ports, run,
     signal_process,

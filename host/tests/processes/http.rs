@@ -3,7 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use crate::examples::{page, run, steps, with_ports};
+use crate::examples::{run, steps, with_ports};
+use crate::kit::pages::page;
 use crate::kit::{Folder, free_ports};
 
 /// Where Debian has packages for Node.js.

@@ -2,25 +2,9 @@
 
 use std::net::UdpSocket;
 
+use crate::kit::console::{PROMPT, arguments, node};
 use crate::kit::{Process, Signal, eventually, free_port, free_ports, loopback};
 use num_bigint::BigInt;
-
-const PROMPT: &str = "* Enter a command: ";
-
-/// A node of a cluster on these ports.
-fn node(ports: &[u16], place: usize, init: &str) -> Process {
-    let arguments = arguments(ports, place, ["-i", init]);
-    Process::start(&arguments)
-}
-
-fn arguments<const N: usize>(ports: &[u16], place: usize, more: [&str; N]) -> Vec<String> {
-    let mut arguments = vec!["node".to_owned(), "-m".to_owned(), ports[place].to_string()];
-    arguments.push("-o".to_owned());
-    let others = ports.iter().enumerate().filter(|(other, _)| *other != place);
-    arguments.extend(others.map(|(_, port)| port.to_string()));
-    arguments.extend(more.map(str::to_owned));
-    arguments
-}
 
 /// Three nodes that have said who they are.
 fn three(inits: [&str; 3]) -> [Process; 3] {

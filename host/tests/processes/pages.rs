@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use crate::examples::{page, pages_in, run as run_steps, shape, steps, with_ports};
+use crate::examples::{pages_in, run as run_steps, shape, steps, with_ports};
+use crate::kit::pages::page;
 use crate::kit::{
     CORACLE, Cluster, Ended, Folder, Process, Signal, base_port, eventually, free_ports, run,
 };

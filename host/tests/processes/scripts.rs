@@ -4,7 +4,7 @@ use std::fs;
 
 use coracle_udp::Stopwatch;
 
-use crate::examples::page;
+use crate::kit::pages::page;
 use crate::kit::{Ended, Folder, Process, Scratch, base_port, run};
 
 /// What stands in the blocks of the page that are marked with this.

@@ -4,24 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use crate::kit::{Cluster, Folder, Process, base_port, eventually, run};
-
-/// Starts three nodes, each with its key file.
-fn start(cluster: &mut Cluster, files: [Option<&str>; 3]) {
-    for (index, file) in files.into_iter().enumerate() {
-        cluster.start_with(index, &file.map_or(Vec::new(), |file| vec!["--key-file", file]));
-    }
-}
-
-/// Returns a new key whose name, one of 63, differs from that of the key in `file`.
-fn other_than(file: &str) -> String {
-    key(&["new", "--replacing", file])
-}
-
-/// What `coracle key` prints.
-fn key(words: &[&str]) -> String {
-    run(&[&["key"], words].concat()).success()
-}
+use crate::kit::{Cluster, Folder, Process, base_port, eventually, key, other_than, run};
 
 #[test]
 fn who_has_a_key_may_do_what_it_allows_and_nobody_else_anything() {
@@ -30,7 +13,7 @@ fn who_has_a_key_may_do_what_it_allows_and_nobody_else_anything() {
     let client = all.folder.write("client", &key(&["client", "--key-file", &member]));
     let operator = all.folder.write("operator", &key(&["operator", "--key-file", &member]));
     let other = all.folder.write("other", &other_than(&member));
-    start(&mut all, [Some(&member); 3]);
+    all.start_with_keys([Some(&member); 3]);
     let added = |file| all.client(&["--key-file", file, "add", "5"]);
     assert!(eventually(|| added(&member).code == Some(0)), "{:?}", added(&member));
     let ended = all.client(&["--key-file", &client, "get"]);
@@ -80,7 +63,7 @@ fn nodes_with_different_keys_name_each_other() {
     let mut all = Cluster::of(3);
     let one = all.folder.write("one", &key(&["new"]));
     let other = all.folder.write("other", &other_than(&one));
-    start(&mut all, [Some(&one), Some(&other), None]);
+    all.start_with_keys([Some(&one), Some(&other), None]);
     let (first, second) = (all.ports[0], all.ports[1]);
     all[0].expect_error(&format!("datagrams from 127.0.0.1:{second} are sealed with key"));
     all[1].expect_error(&format!("datagrams from 127.0.0.1:{first} are sealed with key"));
@@ -95,7 +78,7 @@ fn a_key_is_replaced_while_commands_go_on() {
     let file = all.folder.write("nodes", &old);
     let new = other_than(&file);
     let client = all.folder.write("client", &old);
-    start(&mut all, [Some(&file); 3]);
+    all.start_with_keys([Some(&file); 3]);
     assert!(eventually(|| all.client(&["--key-file", &client, "set", "k", "0"]).code == Some(0)));
     let servers = all.servers();
     let set = all.client(&["--key-file", &client, "set", "--if-absent", "w", "before"]).output;

@@ -3,125 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use serde_json::Value;
-
-use crate::kit::{Cluster, Ended, Folder, Process, eventually, free_port};
-
-/// A machine: a directory for its files, a port, and its node.
-struct Machine {
-    node: Option<Process>,
-    folder: Folder,
-    name: &'static str,
-    address: String,
-}
-
-impl Machine {
-    fn new(name: &'static str) -> Self {
-        let address = format!("127.0.0.1:{}", free_port());
-        Self { node: None, folder: Folder::new(name), name, address }
-    }
-
-    /// The first machine, running, and its invitation.
-    fn first(name: &'static str) -> (Self, String) {
-        let mut machine = Self::new(name);
-        let invitation = succeeded(machine.set_up(&["init"], ""));
-        machine.start();
-        (machine, invitation)
-    }
-
-    /// A machine that has joined, and votes.
-    fn joined(name: &'static str, invitation: &str, options: &[&str]) -> Self {
-        let mut machine = Self::new(name);
-        machine.join(invitation, options);
-        machine
-    }
-
-    fn join(&mut self, invitation: &str, options: &[&str]) {
-        succeeded(self.set_up(&[&["join", "--timeout", "30s"], options].concat(), invitation));
-        self.start();
-        self.await_vote();
-    }
-
-    fn path(&self, name: &str) -> String {
-        format!("{}/{name}", self.folder.path())
-    }
-
-    fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap()
-    }
-
-    fn spawn(&self, words: &[&str]) -> Process {
-        Process::start_in(words, &[("CORACLE_CONFIG", &self.path("coracle.toml"))])
-    }
-
-    fn run(&self, words: &[&str], input: &str) -> Ended {
-        let mut process = self.spawn(words);
-        process.try_send(input);
-        process.end_input();
-        let code = process.status().code();
-        Ended { code, output: process.rest(), errors: process.errors() }
-    }
-
-    /// Runs `init` or `join` with this machine's name and address.
-    fn set_up(&self, words: &[&str], input: &str) -> Ended {
-        self.run(&[words, &["--name", self.name, "--address", &self.address]].concat(), input)
-    }
-
-    #[track_caller]
-    fn done(&self, words: &[&str]) -> String {
-        succeeded(self.run(words, ""))
-    }
-
-    fn start(&mut self) {
-        self.node = Some(self.spawn(&["node", "--log", "info"]));
-    }
-
-    fn json(&self, words: &[&str]) -> Value {
-        let output = self.run(&[words, &["--json"]].concat(), "").output;
-        serde_json::from_str(&output).unwrap_or_default()
-    }
-
-    /// Waits until the running incarnation of its node is a voter, and no change is under way.
-    #[track_caller]
-    fn await_vote(&self) {
-        let votes = eventually(|| {
-            let (status, list) = (self.json(&["status"]), self.json(&["member", "list"]));
-            let members = list["members"].as_array().cloned().unwrap_or_default();
-            list["committed"] == true
-                && members.iter().all(|member| member["part"] == "voter")
-                && members.iter().any(|member| member["incarnation"] == status["incarnation"])
-        });
-        assert!(votes, "{}", self.node.as_ref().unwrap().errors());
-    }
-
-    /// Waits until its node has stored all that the other one has.
-    #[track_caller]
-    fn await_copy_of(&self, other: &Self) {
-        let durable = |machine: &Self| machine.json(&["status"])["durable"].as_u64();
-        assert!(eventually(|| durable(self).is_some_and(|own| Some(own) == durable(other))));
-    }
-
-    /// Waits until this machine knows exactly these members, as `id name`.
-    #[track_caller]
-    fn await_members(&self, expected: &str) {
-        let members = || {
-            let list = self.json(&["member", "list"])["members"].as_array().cloned();
-            let show = |it: &Value| format!("{} {}", it["id"], it["name"].as_str().unwrap_or("?"));
-            list.unwrap_or_default().iter().map(show).collect::<Vec<_>>().join(", ")
-        };
-        assert!(eventually(|| members() == expected), "{}", members());
-    }
-
-    fn lose_data(&mut self) {
-        self.node = None;
-        fs::remove_dir_all(self.path("data")).unwrap();
-    }
-
-    fn wipe(&mut self) {
-        self.node = None;
-        self.folder = Folder::new(self.name);
-    }
-}
+use crate::kit::machine::{Machine, succeeded};
+use crate::kit::{Cluster, Ended, Process, eventually, free_port};
 
 /// Two servers and a witness, and their invitation.
 fn cluster() -> ([Machine; 3], String) {
@@ -130,12 +13,6 @@ fn cluster() -> ([Machine; 3], String) {
     let w = Machine::joined("w", &invitation, &["--witness"]);
     a.await_members("1 a, 2 b, 3 w");
     ([a, b, w], invitation)
-}
-
-#[track_caller]
-fn succeeded(ended: Ended) -> String {
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    ended.output
 }
 
 #[track_caller]

@@ -6,20 +6,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::examples::{page, run as run_steps, steps, with_ports};
+use crate::examples::{run as run_steps, steps, with_ports};
+use crate::kit::pages::page;
 use crate::kit::{CORACLE, Cluster, Ended, Folder, Process, Signal, eventually, free_ports};
 use crate::relay::Relay;
-
-/// A client that goes on while the test does other things.
-fn start(trio: &Cluster, words: &[&str]) -> Process {
-    Process::start(&[&["client", "--servers", &trio.servers()], words].concat())
-}
-
-/// What a client prints as JSON.
-#[track_caller]
-fn shown(trio: &Cluster, words: &[&str]) -> Vec<Value> {
-    trio.done(words).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
 
 #[test]
 fn every_command_of_the_page_of_the_store_prints_what_is_shown() {
@@ -34,8 +24,10 @@ fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
     let trio = Cluster::steady(&[]);
     for lock in ["first", "second"] {
         let names: Vec<String> = (0..8).map(|number| format!("client-{number}")).collect();
-        let mut clients: Vec<Process> =
-            names.iter().map(|name| start(&trio, &["set", "--if-absent", lock, name])).collect();
+        let mut clients: Vec<Process> = names
+            .iter()
+            .map(|name| trio.start_client(&["set", "--if-absent", lock, name]))
+            .collect();
         let codes: Vec<i32> = clients.iter_mut().map(|it| it.status().code().unwrap()).collect();
         let winners: Vec<usize> = (0..8).filter(|place| codes[*place] == 0).collect();
         let [winner] = winners[..] else { panic!("{codes:?}") };
@@ -51,7 +43,7 @@ fn of_several_clients_that_want_a_lock_exactly_one_gets_it() {
 #[test]
 fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
     let trio = Cluster::steady(&[]);
-    let version = |key: &str| shown(&trio, &["get", "--json", key])[0]["version"].to_string();
+    let version = |key: &str| trio.json(&["get", "--json", key])[0]["version"].to_string();
     trio.done(&["set", "mode", "--on"]);
     // From the first list on there are versions.
     trio.done(&["list"]);
@@ -64,7 +56,7 @@ fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
     assert_eq!(late.code, Some(5), "{late:?}");
     let there: Value = serde_json::from_str(&late.output).unwrap();
     let now: u64 = version("mode").parse().unwrap();
-    let tag = &shown(&trio, &["get", "--json", "mode"])[0]["tag"];
+    let tag = &trio.json(&["get", "--json", "mode"])[0]["tag"];
     assert_eq!(
         there,
         json!({"unmet": {"key": "mode", "version": now, "tag": tag, "value": "--off"}})
@@ -78,7 +70,7 @@ fn a_key_is_changed_only_at_the_version_or_value_that_is_expected() {
 fn several_things_happen_together_or_not_at_all() {
     let trio = Cluster::steady(&[]);
     let together = |lines: &str| -> Ended {
-        let mut client = start(&trio, &["txn"]);
+        let mut client = trio.start_client(&["txn"]);
         client.send(lines);
         client.end_input();
         let code = client.status().code();
@@ -95,7 +87,7 @@ fn several_things_happen_together_or_not_at_all() {
     assert_eq!(wrong.code, Some(1));
     let why = "error: line 2: the command has the form set KEY VALUE; nothing happened\n";
     assert_eq!(wrong.errors, why);
-    let all = shown(&trio, &["list", "--json"]);
+    let all = trio.json(&["list", "--json"]);
     let [ann, bob] = &all[..] else { panic!("{all:?}") };
     assert_eq!((&ann["value"], &bob["value"]), (&json!("7"), &json!("3")));
     assert_eq!(ann["version"], bob["version"]);
@@ -130,7 +122,7 @@ fn a_command_ends_with_the_lease_that_it_counts_on() {
     let trio = Cluster::steady(&[]);
     let lease = trio.done(&["lease", "grant", "10s"]);
     let script = "trap 'echo stopped; exit 0' TERM; echo begun; while :; do sleep 0.05; done";
-    let mut kept = start(&trio, &["lease", "keep-alive", &lease, "--", "sh", "-c", script]);
+    let mut kept = trio.start_client(&["lease", "keep-alive", &lease, "--", "sh", "-c", script]);
     kept.expect("begun");
     assert_eq!(trio.done(&["lease", "revoke", &lease]), format!("ended: lease {lease}"));
     kept.expect("stopped");
@@ -141,8 +133,8 @@ fn a_command_ends_with_the_lease_that_it_counts_on() {
 fn a_watcher_sees_each_change_once_though_a_node_dies() {
     let mut trio = Cluster::trio(&[]);
     trio.done(&["set", "other", "0"]);
-    let from = shown(&trio, &["set", "--json", "--if-absent", "k/0", "0"])[0]["index"].to_string();
-    let mut watcher = start(&trio, &["watch", "--json", "--from", &from, "k/"]);
+    let from = trio.json(&["set", "--json", "--if-absent", "k/0", "0"])[0]["index"].to_string();
+    let mut watcher = trio.start_client(&["watch", "--json", "--from", &from, "k/"]);
     let leader = trio.leader();
     for number in 1..12 {
         if number == 6 {
@@ -175,11 +167,12 @@ fn a_watcher_sees_each_change_once_though_a_node_dies() {
 #[test]
 fn a_command_is_run_for_each_change_one_after_the_other() {
     let trio = Cluster::steady(&[]);
-    let from = shown(&trio, &["set", "--json", "--if-absent", "a", "x y"])[0]["index"].to_string();
+    let from = trio.json(&["set", "--json", "--if-absent", "a", "x y"])[0]["index"].to_string();
     trio.done(&["set", "--ttl", "100ms", "a", "2"]);
     let exec =
         "sleep 0.1; echo $CORACLE_WATCH_EVENT $CORACLE_WATCH_KEY \"$CORACLE_WATCH_VALUE\" $(cat)";
-    let mut watcher = start(&trio, &["watch", "a", "--exact", "--from", &from, "--exec", exec]);
+    let mut watcher =
+        trio.start_client(&["watch", "a", "--exact", "--from", &from, "--exec", exec]);
     trio.done(&["set", "aa", "not watched"]);
     for line in ["set a x y x y", "set a 2 2", "expired a "] {
         watcher.expect(line);

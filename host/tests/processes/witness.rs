@@ -9,53 +9,12 @@ use coracle::{
 };
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng as _;
-use serde_json::Value;
 
-use crate::examples::{page, run as run_steps, steps, with_ports};
+use crate::examples::{run as run_steps, steps, with_ports};
+use crate::kit::pages::page;
 use crate::kit::{
-    Cluster, Folder, Process, awaited, base_port, client, eventually, free_ports, run,
+    Cluster, Folder, Process, WITNESS, base_port, client, eventually, free_ports, run,
 };
-
-impl Cluster {
-    /// Forms a durable cluster of two servers and a witness.
-    pub fn with_witness(extra: &[&str]) -> Self {
-        let team = Self::of(3).durable().witness().no_console().with(extra).form();
-        team.await_whole();
-        team
-    }
-
-    /// Returns the leader's index, once it reports that new commands get this many copies.
-    #[track_caller]
-    pub fn leader_with(&self, copies: u64) -> usize {
-        let leads = |status: Value| status["role"] == "leader" && status["copies"] == copies;
-        let leader = awaited(|| (0..2).find(|index| self.status(*index).is_some_and(leads)));
-        leader.unwrap_or_else(|| panic!("nobody leads with {copies} copies: {:?}", self.status(0)))
-    }
-
-    /// Waits until both servers hold everything, and the witness answers their leader.
-    #[track_caller]
-    fn await_whole(&self) {
-        let leader = self.leader_with(2);
-        let witness = || self.status_of(WITNESS);
-        let follows = eventually(|| witness()["leader"] == leader as u64 + 1);
-        assert!(follows && witness()["witness"] == true, "{}", witness());
-        let is_member = eventually(|| {
-            let ended = self.ask(&["member", "list", "--json"]);
-            assert_eq!(ended.code, Some(0), "{ended:?}");
-            let list: Value = serde_json::from_str(&ended.output).unwrap();
-            // During an election it says that the list may be old.
-            assert!(ended.errors.is_empty() || list["current"] == false, "{ended:?}");
-            let members = list["members"].as_array().unwrap();
-            let lives = [0, 1, 2].map(|place| self.status_of(place)["incarnation"].clone());
-            let voters: Vec<_> = members.iter().filter(|it| it["part"] == "voter").collect();
-            list["current"] == true
-                && members.len() == 3
-                && voters.len() == 3
-                && voters.iter().all(|it| lives.contains(&it["incarnation"]))
-        });
-        assert!(is_member, "{:?}", self.ask(&["member", "list"]));
-    }
-}
 
 #[test]
 fn a_witness_continues_from_its_small_directory() {
@@ -202,8 +161,6 @@ fn every_command_of_the_page_of_witnesses_prints_what_is_shown() {
     assert_eq!(steps.len(), 5, "{steps:#?}");
     run_steps(&steps);
 }
-
-const WITNESS: usize = 2;
 
 /// What runs on a board, here in a thread.
 #[test]

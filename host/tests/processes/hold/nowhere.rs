@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use super::Locks;
-use crate::examples::page;
+use crate::kit::pages::page;
 use crate::kit::{Process, Signal, eventually};
 use crate::unread::full_pipe;
 

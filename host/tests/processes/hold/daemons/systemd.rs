@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::{Locks, child};
 use super::{done, output};
-use crate::examples::page;
+use crate::kit::pages::page;
 use crate::kit::{CORACLE, Process, Signal, awaited, eventually};
 
 /// A service manager that knows only the test's units.

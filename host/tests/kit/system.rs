@@ -1,0 +1,29 @@
+//! The parts of the kit that need the real system. `simulated/kit.rs` has their counterparts.
+
+use std::fs;
+use std::process::Command;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The program under test.
+pub const CORACLE: &str = env!("CARGO_BIN_EXE_coracle");
+
+pub fn command(program: &str) -> Command {
+    Command::new(program)
+}
+
+pub fn signal_process(id: u32, signal: Signal) {
+    kill_process(Pid::from_raw(id.try_into().unwrap()).unwrap(), signal).unwrap();
+}
+
+/// The children of a process's main thread, oldest first.
+pub fn children_of(id: u32) -> Vec<u32> {
+    let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+    children.split_whitespace().map(|id| id.parse().unwrap()).collect()
+}
+
+/// Whether no such process runs; one that nobody has waited for yet does not run either.
+pub fn has_ended(id: u32) -> bool {
+    fs::read_to_string(format!("/proc/{id}/stat"))
+        .map_or(true, |stat| stat.rsplit(')').next().is_some_and(|rest| rest.starts_with(" Z")))
+}
