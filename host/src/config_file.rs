@@ -7,10 +7,8 @@ mod parse;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::env;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use coracle::NodeId;
 use coracle_server::limits::MAX_NODES;
@@ -18,6 +16,8 @@ use rustix::process::geteuid;
 
 pub use crate::machines::Machine;
 use crate::machines::cache;
+use crate::os::env;
+use crate::os::sync::OnceLock;
 use crate::toml_file::{Source, suggest};
 use crate::{files, key};
 use options::NodeOption;

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use coracle::ENVELOPE_BYTES;
@@ -14,8 +14,6 @@ use rand_core::{Rng, SeedableRng};
 
 use super::load::Front;
 use super::statistics::per_second;
-use crate::os::thread::JoinHandle;
-use crate::threads;
 
 /// A kind of junk datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +43,10 @@ impl Flood {
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
         let datagrams = datagrams(garbage, seed);
-        let thread = threads::spawn("flood", move || send(&socket, &datagrams, rate, &ends))?;
+        // A real thread, also in unit tests.
+        let thread = thread::Builder::new()
+            .name("flood".to_owned())
+            .spawn(move || send(&socket, &datagrams, rate, &ends))?;
         Ok(Self { is_over, thread: Some(thread) })
     }
 

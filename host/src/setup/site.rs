@@ -41,6 +41,8 @@ impl Site {
                 io::Error::other("this user has no home: pass --config-file FILE")
             })?,
         };
+        #[cfg(test)]
+        assert!(path.starts_with(std::env::temp_dir()), "simulated processes write real files");
         let directory = files::parent(&path);
         files::make_directory(directory, PUBLIC_DIRECTORY)?;
         let lock = File::open(directory).map_err(named(directory))?;
