@@ -49,6 +49,9 @@ mod servers;
 mod service;
 mod setup;
 mod signals;
+#[cfg(test)]
+#[path = "../tests/simulated/mod.rs"]
+mod simulated;
 mod sizes;
 mod status;
 mod systemd;

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use super::{Cluster, Process};
+use serde_json::Value;
+
+use super::{Cluster, Ended, Process, run};
 
 impl Cluster {
     /// Starts a node that must refuse to run, and returns its error output.
@@ -38,4 +40,32 @@ impl Cluster {
         files.sort();
         files
     }
+
+    /// Three nodes with a value, of which only the last one's directory is left. None runs.
+    pub fn destroyed() -> Self {
+        let mut cluster = Self::of(3).durable().form();
+        cluster.done(&["add", "5"]);
+        cluster.done(&["set", "K", "hello"]);
+        cluster.settle();
+        cluster.kill_all();
+        [0, 1].into_iter().for_each(|place| fs::remove_dir_all(cluster.data(place)).unwrap());
+        cluster
+    }
+
+    pub fn recover(&self, place: usize, more: &[&str]) -> Ended {
+        run(&[&["recover", self.data(place).to_str().unwrap()], more].concat())
+    }
+
+    pub fn inspect(&self, place: usize) -> Value {
+        let ended = run(&["inspect", "--json", self.data(place).to_str().unwrap()]);
+        assert_eq!((ended.code, ended.errors.as_str()), (Some(0), ""), "{ended:?}");
+        serde_json::from_str(&ended.output).unwrap()
+    }
 }
+
+pub fn last_index(inspected: &Value) -> u64 {
+    inspected["log"]["last"].as_u64().unwrap()
+}
+
+/// How many indexes a recovery skips at least.
+pub const GAP: u64 = 1 << 40;

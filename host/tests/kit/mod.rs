@@ -21,6 +21,7 @@ pub use cluster::*;
 pub use coracle_server::address::loopback;
 pub use coracle_udp::ports::*;
 pub use coracle_udp::waiting::*;
+pub use durable::*;
 pub use files::*;
 pub use notify::*;
 pub use process::*;

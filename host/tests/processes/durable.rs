@@ -2,14 +2,9 @@
 
 mod broken;
 mod damage;
-mod first_start;
-mod forgotten;
 mod full;
 mod hung;
 mod ledger;
 mod numbers;
 mod recovery;
 mod rolled_back;
-mod sizes;
-mod transfers;
-mod votes;

@@ -43,19 +43,6 @@ fn however_often_a_closed_terminal_says_so_a_leader_hands_over_first() {
 }
 
 #[test]
-fn a_leader_whose_console_ends_hands_over_first() {
-    let mut trio = Cluster::trio(&SLOW);
-    trio.done(&["add", "5"]);
-    let leader = trio.leader();
-    trio[leader].end_input();
-    assert_eq!(trio[leader].status().code(), Some(0));
-    let (id, errors) = (trio.ports[leader], trio[leader].errors());
-    assert!(errors.contains(&format!("Node {id} hands leadership over to node ")), "{errors}");
-    assert!(errors.contains("its console has ended"), "{errors}");
-    assert_eq!(trio.done(&["get"]), "5");
-}
-
-#[test]
 fn a_terminal_that_is_closed_ends_a_node_and_is_no_failure() {
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
     grantpt(&master).unwrap();
@@ -81,46 +68,6 @@ fn a_terminal_that_is_closed_ends_a_node_and_is_no_failure() {
     }
     assert!(is_there && has_ended);
     assert_eq!(status.and_then(|status| status.code()), Some(0));
-}
-
-#[test]
-fn the_end_of_input_ends_a_node_though_a_command_waits() {
-    let [port, other] = free_ports();
-    let mut node = Process::start(&["node", "-m", &port.to_string(), "-o", &other.to_string()]);
-    node.send("add 1");
-    node.expect_error("waiting for ");
-    node.end_input();
-    assert_eq!(node.status().code(), Some(0));
-    let errors = node.errors();
-    assert!(errors.contains("while a command waits: its outcome is unknown"), "{errors}");
-}
-
-#[test]
-fn the_commands_of_a_script_wait_for_the_other_nodes() {
-    let ports: [u16; 2] = free_ports();
-    let [port, other] = ports.map(|port| port.to_string());
-    let mut node = Process::start(&["node", "-m", &port, "-o", &other]);
-    node.send("add 7");
-    node.send("get");
-    node.end_input();
-    node.expect_error("waiting for ");
-    // For longer than the end of input lets other commands wait.
-    assert!(eventually(|| node.errors().matches("waiting for ").count() > 2));
-    let _other = Process::start(&["node", "-m", &other, "-o", &port, "--no-console"]);
-    assert_eq!(node.status().code(), Some(0));
-    let output = node.rest();
-    assert!(output.contains("* commit command: add 7\n"), "{output}");
-    assert!(output.contains("* current value is: 7\n7\n"), "{output}");
-}
-
-#[test]
-fn a_node_without_any_input_ends_and_says_what_was_meant() {
-    let [port, other] = free_ports();
-    let mut node = Process::start(&["node", "-m", &port.to_string(), "-o", &other.to_string()]);
-    node.end_input();
-    assert_eq!(node.status().code(), Some(0));
-    let errors = node.errors();
-    assert!(errors.contains("--no-console"), "{errors}");
 }
 
 #[test]
@@ -161,14 +108,4 @@ fn a_service_waits_for_its_own_address_and_another_node_says_what_is_wrong() {
         let mut node = Process::start(&["node", "--id", "1", "--listen", own]);
         assert_eq!(node.status().code(), Some(1), "{}", node.errors());
     }
-}
-
-#[test]
-fn a_service_that_is_to_join_asks_until_the_members_are_there() {
-    let [first, second] = free_ports::<2>().map(|port| format!("127.0.0.1:{port}"));
-    let line = ["node", "--no-console", "--id=2", "--listen", &second, "--join", &first];
-    let service = Process::start(&[&line[..], &["--learner", "--log=info"]].concat());
-    service.expect_error("; this node goes on asking");
-    let _member = Process::start(&["node", "--no-console", "--id=1", "--listen", &first]);
-    service.expect_error("Node 2 has caught up: it has everything up to index ");
 }

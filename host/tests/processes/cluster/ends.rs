@@ -14,18 +14,6 @@ fn expect_all_ended(nodes: &[u32]) {
 }
 
 #[test]
-fn the_end_of_input_ends_it_well() {
-    let (mut cluster, nodes) = cluster(&["-n", "1"]);
-    assert_eq!(nodes.len(), 1);
-    cluster.send("add 3");
-    cluster.send("get");
-    cluster.end_input();
-    assert!(cluster.status().success());
-    assert!(cluster.rest().ends_with("\n3\n"));
-    assert!(nodes.into_iter().all(has_ended));
-}
-
-#[test]
 fn an_interrupt_ends_the_nodes_too() {
     let (mut cluster, nodes) = cluster(&[]);
     cluster.signal(Signal::INT);
@@ -59,13 +47,4 @@ fn a_node_that_was_started_again_does_not_outlive_it_either() {
     assert_eq!(nodes.len(), 3);
     cluster.kill();
     expect_all_ended(&nodes);
-}
-
-#[test]
-fn quitting_ends_paused_nodes_too() {
-    let (mut cluster, nodes) = cluster(&[]);
-    answer(&mut cluster, "pause 1", "paused node 1: ");
-    cluster.send("quit");
-    assert!(cluster.status().success());
-    assert!(nodes.into_iter().all(has_ended));
 }

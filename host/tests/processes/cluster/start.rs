@@ -1,9 +1,6 @@
 //! How a cluster comes to its ports and to its first leader.
 
 use std::net::UdpSocket;
-use std::time::Duration;
-
-use coracle_udp::Stopwatch;
 
 use super::*;
 use crate::kit::{Process, base_port, free_range};
@@ -29,22 +26,6 @@ fn ports_that_are_taken_are_passed_over() {
 }
 
 #[test]
-fn the_line_for_another_terminal_works_there_though_a_node_is_down() {
-    let base = base_port();
-    let mut cluster = Process::start(&["cluster", "--base-port", &base]);
-    expect_start(&mut cluster, "starting 3 nodes ");
-    let line = expect_start(&mut cluster, "from another terminal: ");
-    expect_start(&mut cluster, "ready: ");
-    answer(&mut cluster, "add 7", "committed: add 7 ");
-    answer(&mut cluster, "kill leader", "killed node ");
-    let (_, arguments) = line.split_once(" client ").unwrap();
-    let arguments: Vec<&str> = ["client"].into_iter().chain(arguments.split(' ')).collect();
-    let mut client = Process::start(&arguments);
-    client.expect("7");
-    assert!(client.status().success());
-}
-
-#[test]
 fn clusters_that_start_in_the_same_instant_come_to_different_ports() {
     let base = base_port();
     let mut clusters =
@@ -67,42 +48,4 @@ fn clusters_that_start_in_the_same_instant_come_to_different_ports() {
         assert!(cluster.status().success());
         assert_eq!(cluster.errors(), "");
     }
-}
-
-#[test]
-fn too_few_ports_are_an_error_and_no_node_runs() {
-    let mut cluster = Process::start(&["cluster", "--base-port", "65535", "-n", "2"]);
-    assert_eq!(cluster.status().code(), Some(1));
-    let why = "error: not started: fewer than 2 UDP ports are free at or above 65535\n";
-    assert_eq!(cluster.errors(), why);
-    assert_eq!(cluster.rest(), "");
-}
-
-#[test]
-fn the_prompt_waits_for_an_election_as_slow_as_requested() {
-    let start = std::time::Instant::now();
-    let (mut cluster, _) = quick_cluster(&["--memory", "--election=4s..5s"]);
-    let killed = answer(&mut cluster, "kill leader", "killed node ");
-    assert_ne!(leader(&killed), subject(&killed));
-    assert!(start.elapsed() > Duration::from_secs(4), "{:?}", start.elapsed());
-
-    // The survivor takes that long to notice that it leads nobody.
-    let (survivor, follower) = (leader(&killed), 6 - leader(&killed) - subject(&killed));
-    answer(&mut cluster, &format!("kill {follower}"), "killed node ");
-    answer(&mut cluster, &format!("recover {survivor}"), "recovered: ");
-
-    let wrong = run(&["cluster", "--election", "10ms..20ms"]);
-    assert!(wrong.code == Some(2) && wrong.errors.contains("than the heartbeat"), "{wrong:?}");
-}
-
-#[test]
-fn three_nodes_have_a_leader_within_a_second_of_the_start_of_the_last() {
-    let base = base_port();
-    let mut cluster = Process::start(&["cluster", "--base-port", &base]);
-    // It is written when all of them listen.
-    expect_start(&mut cluster, "starting 3 nodes ");
-    let start = Stopwatch::start();
-    expect_start(&mut cluster, "from another terminal: ");
-    let elapsed = start.elapsed();
-    assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
 }

@@ -1,8 +1,8 @@
 //! All nodes that store nothing are started again: the next epoch begins empty, and whoever asked the
 //! one before is told.
 
-use crate::kit::{Cluster, Ended, Process, eventually};
-use crate::relay::Relay;
+use crate::simulated::kit::{Cluster, Ended, Process, eventually};
+use crate::simulated::relay::Relay;
 
 #[test]
 fn a_full_restart_begins_empty_under_a_new_epoch_and_a_token_of_before_is_told_so() {

@@ -1,9 +1,9 @@
 //! A node that whoever started it makes faults in, on the command line and by orders.
 
-use std::net::UdpSocket;
 use std::os::unix::process::ExitStatusExt;
 
-use crate::kit::{Process, Signal, free_ports};
+use crate::os::UdpSocket;
+use crate::simulated::kit::{Process, Signal, free_ports};
 
 /// A node under control, one of two, that has said that it listens.
 fn controlled(port: u16, other: u16) -> Process {

@@ -1,6 +1,6 @@
 //! Nodes that come back with nothing stored, started again with the same arguments.
 
-use crate::kit::{Cluster, eventually};
+use crate::simulated::kit::{Cluster, eventually};
 
 /// What a node's console says that it holds.
 fn value_at(trio: &mut Cluster, place: usize) -> String {

@@ -1,6 +1,6 @@
 //! A node that comes back with a smaller log than it had.
 
-use crate::kit::Cluster;
+use crate::simulated::kit::Cluster;
 
 const LARGE: &[&str] = &["--log-entries", "1024", "--log-bytes", "1MiB"];
 const SMALL: &[&str] = &["--log-entries", "64", "--log-bytes", "16KiB"];

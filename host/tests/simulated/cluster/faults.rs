@@ -1,11 +1,8 @@
 //! What the prompt does to nodes and to the network between them.
 
-use std::time::Instant;
-
-use coracle_udp::Stopwatch;
-
 use super::*;
-use crate::kit::{Signal, eventually, signal_process};
+use crate::os::Instant;
+use crate::simulated::kit::{Signal, eventually, signal_process};
 
 fn role(row: &str) -> &str {
     row.split_whitespace().nth(2).unwrap()
@@ -146,7 +143,7 @@ fn commands_keep_flowing_when_three_of_ten_datagrams_are_lost() {
     let (mut cluster, _) = cluster(&[]);
     let lost = "each datagram between nodes is lost with a probability of 30%";
     answer(&mut cluster, "loss 30%", lost);
-    let start = Stopwatch::start();
+    let start = Instant::now();
     for _ in 0..100 {
         cluster.send("add 1");
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use crate::kit::{CALM, Cluster, eventually};
+use crate::simulated::kit::{CALM, Cluster, eventually};
 
 impl Cluster {
     /// Node 3 is down, and lacks more than any log holds.

@@ -1,8 +1,7 @@
 //! `--profile`: timeouts for a kind of links.
 
-use std::time::Instant;
-
-use crate::kit::{Cluster, client, run, status_of, until};
+use crate::os::Instant;
+use crate::simulated::kit::{Cluster, client, run, status_of, until};
 
 fn heartbeats(port: u16) -> u64 {
     let status = status_of(port);

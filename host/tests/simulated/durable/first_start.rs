@@ -1,6 +1,6 @@
 //! The first start of nodes with directories, without one of them.
 
-use crate::kit::{Cluster, Process};
+use crate::simulated::kit::{Cluster, Process};
 
 #[test]
 fn a_node_that_is_in_a_cluster_says_that_its_first_start_is_over() {

@@ -1,6 +1,6 @@
 //! Members that store what they must not forget, and are replaced by others.
 
-use crate::kit::{CALM, Cluster, Process, eventually, free_ports, run};
+use crate::simulated::kit::{CALM, Cluster, Process, eventually, free_ports, run};
 
 /// Forms a durable cluster of nodes 1 to 3, with addresses for nodes 4 to 6.
 fn founders() -> Cluster {

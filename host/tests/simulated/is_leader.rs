@@ -1,11 +1,11 @@
 //! `coracle is-leader` against real nodes.
 
-use crate::kit::{Process, Scratch, awaited, eventually, free_ports, run};
+use crate::simulated::kit::{Process, Scratch, awaited, eventually, free_ports, run};
 
 #[test]
 fn one_node_of_a_file_leads_and_the_others_do_not() {
     let ports: [u16; 3] = free_ports();
-    let lines = ports.iter().enumerate().map(|(id, port)| format!("node{id}: localhost:{port}\n"));
+    let lines = ports.iter().enumerate().map(|(id, port)| format!("node{id}: 127.0.0.1:{port}\n"));
     let file = Scratch::new("leaders", &lines.collect::<String>());
     let numbers = ["0", "1", "2"];
     let mut nodes =

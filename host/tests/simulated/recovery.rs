@@ -1,6 +1,6 @@
 //! Half of a cluster that stores nothing has lost its memory at once, and a survivor goes on.
 
-use crate::kit::{Cluster, Ended, eventually, run, status};
+use crate::simulated::kit::{Cluster, Ended, eventually, run, status};
 
 fn recover(trio: &Cluster, place: usize) -> Ended {
     run(&["recover", "--server", &trio.server(place), "--yes"])

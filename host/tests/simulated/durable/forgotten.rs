@@ -1,6 +1,6 @@
 //! A member that is started without its `--data-dir`.
 
-use crate::kit::{CALM, Cluster, Process, run};
+use crate::simulated::kit::{CALM, Cluster, Process, run};
 
 #[test]
 fn an_operator_may_have_it_taken_in_without() {

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use serde_json::Value;
 
-use crate::kit::{Folder, Process, free_ports};
+use crate::simulated::kit::{Folder, Process, free_ports};
 
 const PROMPT: &str = "* Enter a command: ";
 const SEGMENT: &str = "log-00000001";

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::kit::{Cluster, STEADY, eventually};
+use crate::simulated::kit::{Cluster, STEADY, eventually};
 
 /// Section 5.4.1: a voter refuses a candidate that lacks entries, and its log says so.
 #[test]

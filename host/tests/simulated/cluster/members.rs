@@ -1,7 +1,7 @@
 //! Nodes that come and go at the prompt.
 
 use super::*;
-use crate::kit::{Folder, Process, eventually, free_ports, run, status};
+use crate::simulated::kit::{Folder, Process, eventually, free_ports, run, status};
 
 /// The rows of `members`, without the version.
 fn members(cluster: &mut Process, count: usize) -> Vec<String> {

@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use coracle_udp::Stopwatch;
-
-use crate::kit::pages::page;
-use crate::kit::{Ended, Folder, Process, Scratch, base_port, run};
+use crate::os::Instant;
+use crate::simulated::kit::pages::page;
+use crate::simulated::kit::{Ended, Folder, Process, Scratch, base_port, run};
 
 /// What stands in the blocks of the page that are marked with this.
 #[track_caller]
@@ -135,7 +134,7 @@ fn lines_from_a_pipe_are_answered_in_time_and_in_the_background() {
     bench.send("get -n node-3 -k B");
     bench.expect("ERROR: GET id=5 failed (k=B): the key is not set");
     bench.send("fail_node -n node-3");
-    let asked = Stopwatch::start();
+    let asked = Instant::now();
     bench.send("set -n node-3 -k A -v 3\nget -n node-3 -k A");
     bench.send("show_queue");
     bench.expect("No messages in message queue.");

@@ -1,0 +1,87 @@
+//! The test kit of the suites with real processes, on the simulated system.
+#![allow(dead_code, reason = "no suite uses all of it")]
+
+#[path = "../kit/clients.rs"]
+mod clients;
+#[path = "../kit/cluster.rs"]
+mod cluster;
+#[path = "../kit/console.rs"]
+pub mod console;
+#[path = "../kit/durable.rs"]
+mod durable;
+#[path = "../kit/files.rs"]
+mod files;
+#[path = "../kit/machine.rs"]
+pub mod machine;
+#[path = "../kit/pages.rs"]
+pub mod pages;
+#[path = "../kit/process.rs"]
+mod process;
+#[path = "../kit/prompt.rs"]
+pub mod prompt;
+#[path = "../kit/witness.rs"]
+mod witness;
+
+use std::cell::Cell;
+use std::time::Duration;
+
+pub use clients::*;
+pub use cluster::*;
+pub use coracle_server::address::loopback;
+pub use coracle_udp::waiting::PATIENCE;
+pub use durable::*;
+pub use files::*;
+pub use process::*;
+pub use witness::*;
+
+use crate::os::process::Command;
+pub use crate::os::process::{children as children_of, has_ended};
+pub use crate::os::send_signal as signal_process;
+use crate::os::{self, Instant, thread};
+
+/// The program under test, which is the only one that can run here.
+pub const CORACLE: &str = "coracle";
+
+fn command(program: &str) -> Command {
+    os::process::install(CORACLE, crate::run_command_line);
+    Command::new(program)
+}
+
+/// Returns the first of `count` consecutive ports. Each test has its own network.
+pub fn free_range(count: u16) -> u16 {
+    thread_local!(static NEXT: Cell<u16> = const { Cell::new(20_001) });
+    NEXT.replace(NEXT.get() + count)
+}
+
+pub fn free_port() -> u16 {
+    free_range(1)
+}
+
+pub fn free_ports<const N: usize>() -> [u16; N] {
+    [(); N].map(|()| free_port())
+}
+
+/// Polls until `find` returns a value, for at most [`PATIENCE`].
+pub fn awaited<T>(mut find: impl FnMut() -> Option<T>) -> Option<T> {
+    let start = Instant::now();
+    loop {
+        match find() {
+            None if start.elapsed() < PATIENCE => {
+                thread::sleep((start.elapsed() / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+            }
+            found => return found,
+        }
+    }
+}
+
+pub fn eventually(mut holds: impl FnMut() -> bool) -> bool {
+    awaited(|| holds().then_some(())).is_some()
+}
+
+#[track_caller]
+pub fn until(what: &str, holds: impl FnMut() -> bool) {
+    assert!(eventually(holds), "never: {what}");
+}
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
