@@ -241,8 +241,12 @@ impl Timeout {
                 servers.join(", ")
             );
         }
+        // A leader refuses requests while it is losing its majority, which is not the cause.
+        let is_busy = *busy > 0 && !matches!(cause, Cause::NoMajority { .. } | Cause::NoLeader);
         match (sent, busy) {
-            (_, 0) if self.is_leaderless => write!(f, "no answer {within}: {}", Cause::NoLeader),
+            _ if self.is_leaderless && !is_busy => {
+                write!(f, "no answer {within}: {}", Cause::NoLeader)
+            }
             (_, 0) => write!(f, "no answer {within}"),
             (1, _) => write!(f, "{}: it accepted nothing {within}", Cause::Busy),
             _ if busy >= sent => {

@@ -258,7 +258,9 @@ impl Session {
             // The leader that was busy may have lost its majority since.
             let is_leaderless = statuses.iter().all(|status| status.leader.is_none());
             let lost = cause.filter(|it| is_leaderless && matches!(it, Cause::NoMajority { .. }));
-            return lost.or_else(|| Cause::of_nodes(statuses)).unwrap_or(Cause::Busy);
+            let is_unled = is_leaderless && operation.is_leaderless;
+            let otherwise = if is_unled { Cause::NoLeader } else { Cause::Busy };
+            return lost.or_else(|| Cause::of_nodes(statuses)).unwrap_or(otherwise);
         }
         let otherwise = if operation.is_leaderless { Cause::NoLeader } else { Cause::Unanswered };
         cause.unwrap_or(otherwise)
