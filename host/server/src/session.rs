@@ -347,13 +347,9 @@ impl Session {
 
     /// Finds the current leader and its term.
     fn reign(&mut self) -> Option<(NodeId, Term)> {
-        let servers = self.client.servers();
-        let answered = self.place_answered();
-        let places = (0..servers.len()).filter(|place| Some(*place) != answered);
-        let places: Vec<usize> = answered.into_iter().chain(places).collect();
         let limits = self.limits;
         self.limits.status = STATUS_LIMIT;
-        let reign = places.into_iter().find_map(|place| {
+        let reign = self.places_from_answered().find_map(|place| {
             let status = self.status(place).ok()?;
             // A node that knows a leader is in that leader's term.
             Some((status.leader?, status.term))
@@ -411,6 +407,12 @@ impl Session {
     /// The place of the node that answered last.
     pub(crate) fn place_answered(&self) -> Option<usize> {
         self.client.servers().iter().position(|server| server.id == self.answered_by)
+    }
+
+    /// The places of all servers, starting with the one that answered last.
+    fn places_from_answered(&self) -> impl Iterator<Item = usize> + use<> {
+        let (answered, places) = (self.place_answered(), 0..self.client.servers().len());
+        answered.into_iter().chain(places.filter(move |place| Some(*place) != answered))
     }
 
     /// Drives a request to one node, which neither surveys the cluster nor changes the servers.

@@ -203,9 +203,7 @@ impl Session {
     /// # Errors
     /// If the transfer was refused, or its outcome is unknown.
     pub fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, Failure> {
-        // A delayed copy must not make the next leader transfer again.
-        let term = self.reign().map_or(Term(0), |(_, term)| term);
-        let Done::Transferring(successor) = self.admin_in_term(Admin::Transfer(to), term)? else {
+        let Done::Transferring(successor) = self.request_transfer(to)? else {
             return Err(beside_the_point());
         };
         let deadline = self.now().saturating_add(self.limits.write);
@@ -227,6 +225,27 @@ impl Session {
         }
     }
 
+    /// Binds the request to a term, so that a delayed copy does not make the next leader transfer too.
+    fn request_transfer(&mut self, to: Option<NodeId>) -> Result<Done, Failure> {
+        let term = self.reign().map_or(Term(0), |(_, term)| term);
+        let unanswered = self.client.counters().timeouts;
+        let answer = self.admin_in_term(Admin::Transfer(to), term);
+        // The node that told us the term may have missed an election. The leader then takes the
+        // request for such a copy, and refuses it or names itself as the successor.
+        let is_unmoved = match answer {
+            Ok(Done::Transferring(id)) => to.is_none() && self.answered_by == Some(id),
+            Err(Failure::Refused(_)) => true,
+            Ok(_) | Err(Failure::Unknown(_)) => false,
+        };
+        let was_repeated = self.client.counters().timeouts != unanswered;
+        match (is_unmoved && !was_repeated).then(|| self.reign()).flatten() {
+            Some((_, current)) if current > term => {
+                self.admin_in_term(Admin::Transfer(to), current)
+            }
+            _ => answer,
+        }
+    }
+
     /// Fetches the member list from any node. An empty list, as of a blank node, is returned only
     /// if no server has another.
     ///
@@ -244,8 +263,8 @@ impl Session {
         if !list.members.is_empty() {
             return Ok(self.noted(list));
         }
-        let mut places = 0..self.client.servers().len();
-        let named = places.find_map(|place| {
+        // A witness forwards the request to its leader only if it is repeated soon.
+        let named = self.places_from_answered().find_map(|place| {
             let left = deadline.saturating_sub(self.now());
             self.limits.status = left.min(STATUS_LIMIT);
             self.members_at(place).ok().filter(|list| !list.members.is_empty())

@@ -245,3 +245,30 @@ fn a_link_is_cut_in_one_direction_or_both_and_mended() {
     answer(&mut cluster, "heal", "healed: ");
     answer(&mut cluster, "add 1", "committed: ");
 }
+
+#[test]
+fn a_transfer_takes_effect_although_the_first_server_has_missed_an_election() {
+    for to in [&[][..], &["--to", "2"]] {
+        let (mut cluster, _) = cluster(&[]);
+        let rows = table(&mut cluster, 3);
+        let servers = rows.iter().map(|row| row.split_whitespace().nth(1).unwrap());
+        let servers = servers.collect::<Vec<_>>().join(",");
+        let transfer = |to: &[&str]| run(&[&["transfer", "--servers", &servers], to].concat());
+        transfer(&["--to", "2"]);
+        answer(&mut cluster, "check", "ok: node 2 leads");
+        answer(&mut cluster, "partition 1", "cut: ");
+        answer(&mut cluster, "transfer 3", "node 3 leads");
+        answer(&mut cluster, "add 1", "committed: ");
+        assert_eq!(transfer(to).success(), "node 2 leads\n");
+        answer(&mut cluster, "check", "ok: node 2 leads");
+    }
+}
+
+#[test]
+fn a_leader_that_loses_its_majority_is_not_called_busy() {
+    let (mut cluster, _) = quick_cluster(&["-n", "2"]);
+    answer(&mut cluster, "add 1", "committed: ");
+    answer(&mut cluster, "stop leader", "stopped node ");
+    cluster.send("add 1");
+    cluster.expect_error(&format!("no answer within 5 s: {NO_LEADER} (no majority, "));
+}
