@@ -108,6 +108,15 @@ impl ConfigFile {
         servers
     }
 
+    /// The addresses for clients: the servers, and then this machine's witness. That knows the leader
+    /// even if the cache does not.
+    pub fn contacts(&self) -> Vec<String> {
+        let witness = self.own().filter(|own| own.witness).map(|own| own.address.clone());
+        let mut contacts = self.servers();
+        contacts.extend(witness.filter(|it| !contacts.contains(it) && contacts.len() < MAX_NODES));
+        contacts
+    }
+
     /// Notes that this process talks to the file's cluster, and loads its key unless a flag or the
     /// environment names another.
     ///

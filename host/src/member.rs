@@ -4,15 +4,18 @@ pub mod adding;
 
 use std::io;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use coracle::{Change, NodeId};
+use coracle::{Change, NodeId, RoleName};
 use coracle_server::{Failure, Listing, MemberList, Session};
+use coracle_store::Client;
 
 use crate::cli::refuse;
 use crate::config::parse_number;
 use crate::config_file::{adopted, adopted_names};
 use crate::key;
+use crate::machines::Registry;
 use crate::print::{complain, failed, give, give_done};
 use crate::servers::{ServersArguments, limit};
 use crate::timing::Span;
@@ -128,7 +131,7 @@ pub fn run(arguments: &MemberArguments) -> ExitCode {
         MemberAction::Demote(named) => (named, Change::Demote, "demoted"),
     };
     report(&named.asking, |session| {
-        let id = id_of("member", &named.id);
+        let id = id_of("member", &named.id, session);
         let change = change(id);
         let version = session.change_members(change)?;
         let is_late = matches!(change, Change::Promote(id) if session.waits_for_vote(id));
@@ -142,7 +145,8 @@ fn show(asking: &Asking, json: bool) -> ExitCode {
     let session = asking.session().map_err(|error| error.to_string());
     let listing = session.and_then(|mut session| {
         limit(&mut session, Some(asking.timeout.into()));
-        session.listing(asking.timeout.into()).map_err(Failure::why)
+        let listing = session.listing(asking.timeout.into()).map_err(Failure::why)?;
+        check_source(&listing.list, &session).map(|()| listing)
     });
     match listing {
         Ok(mut listing) => {
@@ -156,23 +160,58 @@ fn show(asking: &Asking, json: bool) -> ExitCode {
     }
 }
 
+/// Refuses an empty list that comes from a witness of a cluster, since it does not mean that there is
+/// no cluster.
+///
+/// # Errors
+/// A message with the remedy.
+pub fn check_source(list: &MemberList, session: &Session) -> Result<(), String> {
+    let is_witness = |(_, status): &(_, coracle::Status)| {
+        status.role != RoleName::Blank && status.witness.is_some_and(|it| it.is_witness)
+    };
+    let addresses = session.servers().iter().map(|server| server.address);
+    if list.members.is_empty()
+        && session.statuses_at(addresses, LOOKUP_LIMIT).iter().any(is_witness)
+    {
+        return Err(
+            "only a witness answers, and it has no member list: start or name a server".into()
+        );
+    }
+    Ok(())
+}
+
 /// Transfers leadership.
 pub fn transfer(arguments: &TransferArguments) -> ExitCode {
     report(&arguments.asking, |session| {
-        let to = arguments.to.as_deref().map(|to| id_of("transfer", to));
+        let to = arguments.to.as_deref().map(|to| id_of("transfer", to, session));
         Ok(format!("node {} leads", session.transfer(to)?))
     })
 }
 
 /// The id that a number or a machine's name stands for, once the servers are chosen. Exits on wrong
 /// usage.
-fn id_of(subcommand: &str, text: &str) -> NodeId {
+fn id_of(subcommand: &str, text: &str, session: &Session) -> NodeId {
     // A machine may well be named `node1` and have another id.
     let id = match adopted().filter(|_| text.parse::<u32>().is_err()) {
-        Some(file) => file.machine(text).map(|machine| machine.id),
+        Some(file) => {
+            // This machine's own name never means its successor.
+            let is_other = file.name.as_deref() != Some(text);
+            let registered = is_other.then(|| registered_id(text, session)).flatten();
+            registered.map_or_else(|| file.machine(text).map(|machine| machine.id), Ok)
+        }
         None => parse_number(text),
     };
     NodeId(id.unwrap_or_else(|why| refuse(subcommand, why)))
+}
+
+/// Looks a name up in the cluster, because the cache lags behind, especially on a witness.
+fn registered_id(name: &str, session: &Session) -> Option<u32> {
+    let read = session.with_servers(session.servers()).and_then(|mut session| {
+        session.limit(LOOKUP_LIMIT);
+        Registry::read(&mut Client::new(session))
+    });
+    let registry = read.inspect_err(|why| log::info!("using the cached names: {why}")).ok()?;
+    registry.machines.iter().find(|machine| machine.name == name).map(|machine| machine.id)
 }
 
 fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -> ExitCode {
@@ -196,7 +235,7 @@ fn add(asking: &Asking, address: &str, (is_learner, is_witness): (bool, bool)) -
 
 fn replace(asking: &Asking, (old, address): (&str, &str), catch_up: Span) -> ExitCode {
     let found = asking.session().and_then(|session| {
-        let old = id_of("member", old);
+        let old = id_of("member", old, &session);
         Ok((old, Newcomer::meet(address, asking.timeout.into())?, session))
     });
     let (old, newcomer, mut session) = match found {
@@ -255,6 +294,8 @@ fn shown(listing: &Listing, json: bool) -> String {
     listing.to_string()
 }
 
+/// The time for a lookup that a command can do without.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(1);
 const MAY_BE_OLD: &str = "this list may be old: none of its members knows a leader, so either a majority is \
     down or the node that answered was removed";
 /// Appended to the result for a future voter.

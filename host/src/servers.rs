@@ -30,7 +30,7 @@ impl ServersArguments {
     pub fn look_up(&self) -> io::Result<Vec<Server<SocketAddr>>> {
         match &self.servers {
             Some(names) => look_up_given(names, |names| look_up_servers("--servers", names)),
-            None => look_up_default(ConfigFile::servers),
+            None => look_up_default(ConfigFile::contacts),
         }
     }
 

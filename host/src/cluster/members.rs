@@ -21,6 +21,7 @@ impl Cluster {
     pub(super) fn show_members(&mut self) -> Result<String, String> {
         let list = self.observer.members();
         let list = list.map_err(|failure| format!("error: {}", failure.why()))?;
+        member::check_source(&list, &self.observer).map_err(|why| format!("error: {why}"))?;
         Ok(member::list(&list, false))
     }
 

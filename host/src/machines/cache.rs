@@ -89,7 +89,7 @@ impl Follower {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => {
-                let servers = look_up_servers("servers", &self.file.servers().join(","))?;
+                let servers = look_up_servers("servers", &self.file.contacts().join(","))?;
                 Client::new(key::session(&servers)?)
             }
         };

@@ -49,7 +49,7 @@ fn register_names(file: &ConfigFile) -> io::Result<()> {
     if unknown.is_empty() {
         return Ok(());
     }
-    let servers = look_up_servers("servers", &file.servers().join(","))?;
+    let servers = look_up_servers("servers", &file.contacts().join(","))?;
     let mut client = Client::new(key::session(&servers)?);
     loop {
         let mut registry = Registry::read(&mut client)?;
@@ -75,7 +75,7 @@ impl Invitation {
         let members = cache::read(&file.data_dir).unwrap_or_default();
         let members = members.into_iter().filter(|it| !it.witness).map(|it| it.address);
         let mut servers = Vec::new();
-        for text in members.chain(file.servers()) {
+        for text in members.chain(file.contacts()) {
             match listen_address(&text) {
                 Ok(found) if servers.contains(&found) || misleads(&text, found).is_some() => {}
                 Ok(found) => servers.push(found),

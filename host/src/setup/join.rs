@@ -163,7 +163,7 @@ fn enrol(
         let rivals;
         (own.id, rivals) = admit(&own, &registry.machines, &members)?;
         for rival in &rivals {
-            check_gone(rival, &own, client.session(), arguments.replace)?;
+            check_gone(rival, &own, &members, client.session(), arguments.replace)?;
         }
         for rival in rivals.iter().filter(|rival| members.contains(rival)) {
             let removed = client.session().change_members(Change::Remove(NodeId(rival.id)));
@@ -231,7 +231,13 @@ fn admit(
 }
 
 /// Refuses to take the place of a machine that runs, or of any without `--replace`.
-fn check_gone(rival: &Machine, own: &Machine, session: &Session, replace: bool) -> io::Result<()> {
+fn check_gone(
+    rival: &Machine,
+    own: &Machine,
+    members: &[Machine],
+    session: &Session,
+    replace: bool,
+) -> io::Result<()> {
     let Machine { name, id, address, witness } = rival;
     let statuses = session.statuses_at([any_address(address)?], PROBE);
     let kind = if *witness { "witness" } else { "server" };
@@ -244,8 +250,10 @@ fn check_gone(rival: &Machine, own: &Machine, session: &Session, replace: bool) 
     } else {
         "Pass another --name, or --replace if that machine is gone for good"
     };
+    let state =
+        if members.contains(rival) { "" } else { ", which was removed or has yet to start" };
     Err(io::Error::other(format!(
-        "the cluster already knows a {kind} {name} at {address}; nothing was changed. {remedy}"
+        "the cluster already knows a {kind} {name} at {address}{state}; nothing was changed. {remedy}"
     )))
 }
 

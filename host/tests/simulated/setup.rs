@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
+use crate::os::thread;
 use crate::simulated::kit::machine::{Machine, succeeded};
 use crate::simulated::kit::{Cluster, Ended, Process, eventually, free_port};
 
@@ -133,7 +135,7 @@ fn machines_that_join_at_the_same_time_get_different_ids() {
     let (a, invitation) = Machine::first("a");
     let joining = ["b", "c", "d"].map(|name| {
         let invitation = invitation.clone();
-        crate::os::thread::spawn(move || Machine::joined(name, &invitation, &[]))
+        thread::spawn(move || Machine::joined(name, &invitation, &[]))
     });
     let others = joining.map(|thread| thread.join().unwrap());
     let mut ids = others.each_ref().map(|it| (it.json(&["status"])["id"].as_u64(), it.name));
@@ -235,4 +237,32 @@ fn a_machine_with_a_list_of_nodes_keeps_its_key() {
         );
     }
     assert_eq!(a.read("cluster.key"), "in use");
+}
+
+#[test]
+fn the_witness_finds_a_new_server_that_it_had_not_cached_when_the_old_one_died() {
+    let (mut a, invitation) = Machine::first("a");
+    let w = Machine::joined("w", &invitation, &["--witness"]);
+    assert!(eventually(|| w.json(&["status"])["leader"] == 1));
+    thread::sleep(Duration::from_secs(2));
+    let b = Machine::joined("b", &invitation, &[]);
+    b.await_copy_of(&a);
+    a.node = None;
+    assert!(!w.read("data/.machines").contains(&b.address), "the cache is stale");
+    w.done(&["client", "set", "k", "v"]);
+    assert_refused(&w.run(&["transfer", "--to", "b"], ""), "node 3 leads already");
+    w.await_members("1 a, 2 w, 3 b");
+}
+
+#[test]
+fn the_name_of_a_removed_machine_is_not_said_to_be_in_use() {
+    let ([a, _b, mut w], invitation) = cluster();
+    w.node = None;
+    a.done(&["member", "remove", "w"]);
+    let mut new = Machine::new("w");
+    assert_refused(
+        &new.set_up(&["join", "--witness"], &invitation),
+        "was removed or has yet to start",
+    );
+    new.join(&invitation, &["--witness", "--replace"]);
 }

@@ -1,6 +1,8 @@
 //! Two servers and a witness: a voter without data.
 
-use crate::simulated::kit::{Cluster, Process, WITNESS, base_port, client, eventually, run};
+use crate::simulated::kit::{
+    Cluster, Process, WITNESS, await_health, base_port, client, eventually, run,
+};
 
 #[test]
 fn a_witness_and_a_server_do_not_take_each_others_directories() {
@@ -91,4 +93,22 @@ fn a_local_cluster_has_a_witness_if_it_is_asked_for() {
     assert!(cluster.line().starts_with("committed: add 5"), "{}", cluster.output);
     cluster.send("quit");
     assert!(cluster.status().success());
+}
+
+#[test]
+fn a_witness_without_its_servers_does_not_deny_its_cluster() {
+    let mut team = Cluster::with_witness(&[]);
+    (0..2).for_each(|server| team[server].kill());
+    team.until(2, "without a leader", |status| status["leader"].is_null());
+    let ended = team.ask(&["member", "list"]);
+    assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{ended:?}");
+    assert!(ended.errors.starts_with("error: only a witness answers"), "{ended:?}");
+    await_health(&team.servers(), 2, "CRITICAL: no server answers\n");
+}
+
+#[test]
+fn a_witness_leads_to_the_members_when_it_is_named_after_dead_servers() {
+    let team = Cluster::with_witness(&[]).spare(3);
+    let servers = [3, 4, 5, 2].map(|index| team.server(index)).join(",");
+    await_health(&servers, 0, "OK: 3 of 3 voters up");
 }

@@ -57,7 +57,10 @@ impl Observed {
             let remedy = "run at least three voters, and more servers than --copies requires";
             health.problems.push(Problem::new(Warn, "no_redundancy", text, remedy));
         }
-        health.summary = summary(&health);
+        health.summary = match Cause::of(&self.members, &self.statuses) {
+            Some(Cause::OnlyWitnesses) => "no server answers".to_owned(),
+            _ => summary(&health),
+        };
         Health { members, ..health }
     }
 
