@@ -180,19 +180,20 @@ impl Cluster {
         self.nodes.members().iter().map(|node| node.id).collect()
     }
 
-    /// Waits until every node has joined the cluster and follows one leader.
+    /// Waits until every member follows one leader. A node that was removed never will.
     fn wait_for_all(&mut self) -> io::Result<NodeId> {
         let limit = START_LIMIT + self.nodes.election_delay();
         let deadline = Instant::now() + limit;
         loop {
-            let places = 0..self.nodes.members().len();
-            let statuses: Vec<Option<Status>> =
-                places.clone().map(|place| self.observer.status(place).ok()).collect();
-            if let Some(leader) = common_leader(&statuses) {
+            let answers = self.answers();
+            let listed = self.listed_by_leader(&answers).unwrap_or_default();
+            let members = self.ids().into_iter().filter(|id| listed.contains(id));
+            let status = |id| answers.iter().find(|(other, _)| *other == id)?.1;
+            if let Some(leader) = common_leader(&members.map(status).collect::<Vec<_>>()) {
                 return Ok(leader);
             }
-            for place in places {
-                if let Some(status) = self.nodes.ended(place) {
+            for place in 0..self.nodes.members().len() {
+                if let Some(status) = self.nodes.ended(place).filter(|it| !it.success()) {
                     let id = self.nodes.members()[place].id;
                     return Err(io::Error::other(format!("node {id} exited ({status})")));
                 }
@@ -204,6 +205,15 @@ impl Cluster {
             }
             thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// The ids in the member list of a node that says that it leads.
+    fn listed_by_leader(&mut self, answers: &[lead::Answer]) -> Option<Vec<NodeId>> {
+        let leads = |status: Status| status.role == RoleName::Leader;
+        let (leader, _) = answers.iter().find(|(_, status)| status.is_some_and(leads))?;
+        let place = self.ids().iter().position(|id| id == leader)?;
+        let list = self.observer.members_at(place).ok()?;
+        Some(list.members.iter().map(|it| it.member.id).collect())
     }
 }
 

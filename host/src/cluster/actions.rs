@@ -139,6 +139,7 @@ impl Cluster {
 
     fn restart(&mut self, who: NodeRef) -> Result<String, String> {
         let (place, id) = self.find(who)?;
+        self.check_member(place, id).map_err(refused)?;
         self.nodes.kill(place);
         self.paused.retain(|paused| *paused != id);
         let must_rejoin = self.nodes.must_rejoin(id);
@@ -156,6 +157,7 @@ impl Cluster {
         } else {
             status = self.observer.status(place).ok().or(status);
         }
+        self.check_member(place, id).map_err(|why| format!("failed: {why}"))?;
         let fresh = match status.map(|status| status.role) {
             None => "it does not answer yet",
             Some(RoleName::Blank) => "it is blank, and has not joined yet",
@@ -275,7 +277,15 @@ impl Cluster {
         if self.nodes.is_running(place) {
             return Ok((place, id));
         }
+        self.check_member(place, id).map_err(refused)?;
         Err(refused(format_args!("node {id} is down; restart {id} starts it")))
+    }
+
+    fn check_member(&self, place: usize, id: NodeId) -> Result<(), String> {
+        if self.nodes.is_removed(place) {
+            return Err(format!("node {id} is {}", no_member(id)));
+        }
+        Ok(())
     }
 
     pub(super) fn find(&mut self, who: NodeRef) -> Result<(usize, NodeId), String> {
@@ -360,12 +370,18 @@ impl Cluster {
         let (deadline, mut last) = (self.lead_deadline(), None);
         loop {
             last = self.observer.status(place).ok().or(last);
-            if last.as_ref().is_some_and(&is_wanted) || Instant::now() >= deadline {
+            let is_over = !self.nodes.is_running(place) || Instant::now() >= deadline;
+            if is_over || last.as_ref().is_some_and(&is_wanted) {
                 return last;
             }
             thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// Describes a node whose removal the prompt has not seen.
+pub(super) fn no_member(id: NodeId) -> String {
+    format!("no longer a member: remove {id} deletes it")
 }
 
 fn order_failed(id: NodeId, why: &OrderFailure) -> String {

@@ -108,7 +108,7 @@ pub fn ids(arguments: &ClusterArguments) -> io::Result<Vec<NodeId>> {
     Ok(held)
 }
 
-/// The witness: the last node if one was requested, or else the node with a witness's directory.
+/// The witness: the node with a witness's directory, or else the last node if one was requested.
 ///
 /// # Errors
 /// If there would be as many witnesses as servers.
@@ -124,7 +124,7 @@ pub fn witness(arguments: &ClusterArguments, ids: &[NodeId]) -> io::Result<Optio
         files.is_some_and(|files| matches!(Ballot::read(&files), Ok(Some(_))))
     };
     let asked = ids.last().filter(|_| arguments.witness);
-    Ok(asked.or_else(|| ids.iter().find(is_witness)).copied())
+    Ok(ids.iter().find(is_witness).or(asked).copied())
 }
 
 /// Nodes that were started but never added, because the prompt exited in between. They hold no

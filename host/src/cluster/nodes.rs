@@ -223,6 +223,11 @@ impl Nodes {
         self.children.ended(self.members[place].id)
     }
 
+    /// Whether the node has exited because it was removed, which is its only reason to succeed unasked.
+    pub fn is_removed(&self, place: usize) -> bool {
+        self.ended(place).is_some_and(|status| status.success())
+    }
+
     /// Sends orders that a node applies all or none, and waits for its confirmation.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use coracle::{NodeId, RoleName, Status};
 
 use super::Cluster;
+use super::actions::no_member;
 use super::network::list;
 
 impl Cluster {
@@ -23,6 +24,9 @@ impl Cluster {
         let without_answer = |role: &str, notes: &str| {
             [&id, &address, role, "", "", "", "", "", notes].map(str::to_owned)
         };
+        if self.nodes.is_removed(place) {
+            return without_answer("down", &no_member(node.id));
+        }
         if !self.nodes.is_running(place) {
             let ended = self.nodes.ended(place);
             let notes =
