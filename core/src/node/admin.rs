@@ -90,6 +90,10 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 }
                 None => Work::Admin(AdminAnswer::NotFounded(FoundAloneError::NotAllowed)),
             },
+            // The client knows of a later election than we do.
+            Admin::Transfer(_) if matches!(hint, PaddingHint::InTerm(named) if named > term) => {
+                Work::NotLeader(None)
+            }
             Admin::Transfer(to) if is_late && self.raft.role() == RoleName::Leader => {
                 let us = self.raft.member().id;
                 Work::Admin(match to {

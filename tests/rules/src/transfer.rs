@@ -267,6 +267,9 @@ pub fn a_transfer_that_is_asked_for_again_is_done_once() {
     let first = cluster.leader().expect("somebody leads");
     let term = cluster.nodes[first].raft().term();
     let wish = Admin::Transfer(None);
+    // A leader that has missed an election must not claim that the transfer is done.
+    cluster.wish_in_term(first, 7, wish, Term(term.0 + 1));
+    assert_eq!(cluster.told(), Some(Told::NotLeader(None)));
     cluster.wish_in_term(first, 7, wish, term);
     let Some(Told::Transferring(successor)) = cluster.told() else { panic!("it is able to") };
     cluster.pass(ELECTION_MAX);

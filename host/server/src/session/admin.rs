@@ -573,7 +573,11 @@ pub fn found_error(error: FoundAloneError) -> String {
 /// Explains a refused transfer.
 fn transfer_error(error: TransferError) -> String {
     match error {
-        TransferError::NotLeader(leader) => not_leader(leader),
+        // Followers redirect instead, so this comes from the leader of a later term.
+        TransferError::NotLeader(Some(id)) => {
+            format!("leadership has passed to node {id} meanwhile")
+        }
+        TransferError::NotLeader(None) => not_leader(None),
         TransferError::InProgress => {
             "a transfer or a change of the members is in progress".to_owned()
         }
