@@ -127,3 +127,12 @@ pub fn succeeded(ended: Ended) -> String {
     assert_eq!(ended.code, Some(0), "{ended:?}");
     ended.output
 }
+
+/// Prints the node's log if the test has failed.
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if let Some(node) = self.node.as_ref().filter(|_| std::thread::panicking()) {
+            println!("-- {} at {}:\n{}", self.name, self.address, node.errors());
+        }
+    }
+}

@@ -19,6 +19,7 @@ mod members;
 mod moves;
 mod node;
 mod profiles;
+mod random;
 mod recovery;
 mod relay;
 mod replacing;

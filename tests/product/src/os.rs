@@ -17,7 +17,7 @@ pub mod sync;
 pub mod thread;
 mod time;
 
-pub use kernel::fill_random;
+pub use kernel::{fill_random, random_below, with_seed};
 pub(crate) use logger::logger;
 pub use logger::{log_level, set_logger};
 pub use signals::{Signals, send_signal};

@@ -68,7 +68,21 @@ thread_local! {
 
 /// This thread's kernel, which starts at the first call.
 pub fn kernel() -> &'static Kernel {
-    let kernel = running_kernel().unwrap_or_else(|| Box::leak(Box::new(Kernel::new())));
+    running_kernel().unwrap_or_else(|| boot(Sim::seed_of_test()))
+}
+
+/// Runs a test on a new system with this seed, whatever `SEED` is.
+pub fn with_seed<T: Send + 'static>(seed: u64, test: fn() -> T) -> T {
+    let thread = std::thread::spawn(move || {
+        boot(seed);
+        test()
+    });
+    thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+fn boot(seed: u64) -> &'static Kernel {
+    println!("simulated with SEED={seed}");
+    let kernel = &*Box::leak(Box::new(Kernel::new(seed)));
     KERNEL.set(Some(kernel));
     kernel
 }
@@ -87,6 +101,11 @@ pub fn is_dead() -> bool {
     current().status.is_some()
 }
 
+/// Draws a number below `limit` from the seed.
+pub fn random_below(limit: usize) -> usize {
+    usize::try_from(kernel().sim.net().chance.below(limit as u64)).expect("it is below a usize")
+}
+
 /// Fills a buffer from the seed.
 pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
     bytes.fill_with(|| kernel().sim.net().chance.number().to_le_bytes()[0]);
@@ -94,9 +113,7 @@ pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
 }
 
 impl Kernel {
-    fn new() -> Self {
-        let seed = Sim::seed_of_test();
-        println!("simulated with SEED={seed}");
+    fn new(seed: u64) -> Self {
         let sim = Sim::new(seed, Trace::Off);
         let scaled = |shortest: u64| Duration::from_micros(shortest << sim.net().chance.below(6));
         Self {
