@@ -11,6 +11,8 @@ use std::io::{Read, Write};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use coracle_server::{Session, servers_on};
+use coracle_store::Client;
 use coracle_udp::Stopwatch;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -31,7 +33,12 @@ struct Locks {
 
 impl Locks {
     fn start(name: &str) -> Self {
-        Self { trio: Cluster::steady(&[]), folder: Folder::new(name) }
+        let trio = Cluster::steady(&[]);
+        let mut client = Client::new(Session::new(&servers_on(&trio.ports)).unwrap());
+        client.session().limit(PATIENCE);
+        // As `coracle init` does. Otherwise each test would wait ten seconds for its first lock.
+        client.open_locks().unwrap();
+        Self { trio, folder: Folder::new(name) }
     }
 
     fn words(&self, words: &[&str]) -> Vec<String> {
@@ -97,7 +104,8 @@ fn child(parent: u32) -> u32 {
 
 #[test]
 fn a_lock_with_a_short_ttl_is_granted() {
-    let locks = Locks::start("hold-short");
+    // The wait for the first lock of a new cluster is longer than this TTL.
+    let locks = Locks { trio: Cluster::steady(&[]), folder: Folder::new("hold-short") };
     locks.start_hold(&["--ttl", "3s", "a"]).expect_error("held, with token");
 }
 
