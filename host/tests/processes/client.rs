@@ -1,4 +1,4 @@
-//! `coracle client` against real nodes.
+//! `coracle client` with closed ports and redirected streams.
 
 use std::fs::{self, File};
 use std::process::{Command, Stdio};

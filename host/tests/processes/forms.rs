@@ -1,4 +1,4 @@
-//! The three ways to say which nodes a cluster has.
+//! Nodes' addresses: IPv6, wildcards and names.
 
 use crate::kit::console::{by_name, serve};
 use crate::kit::{Process, Scratch, free_ports, run};

@@ -1,4 +1,4 @@
-//! `coracle health` against real nodes.
+//! `coracle health` with real lock holders.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! What nodes say on standard error.
+//! The choice of the log level.
 
 use crate::kit::{Cluster, Process, free_ports, run};
 

@@ -1,4 +1,5 @@
-//! The program as a user meets it: real processes, real datagrams, standard input and output.
+//! What needs real processes: sockets, signals, terminals, shells, disks, the guard and the pages.
+//! All other tests of the program belong in `../simulated`.
 
 mod addresses;
 mod backup;

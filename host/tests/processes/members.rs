@@ -1,4 +1,4 @@
-//! `coracle member` and `coracle transfer` against real nodes.
+//! Joining through a wildcard socket.
 
 use crate::kit::{Process, free_ports, run};
 

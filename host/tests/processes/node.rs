@@ -1,4 +1,4 @@
-//! `coracle node` as real processes that are driven on standard input.
+//! `coracle node` with busy ports, closed pipes, signals and wrong usage.
 
 use std::net::UdpSocket;
 

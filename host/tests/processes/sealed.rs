@@ -1,4 +1,4 @@
-//! Clusters whose datagrams are sealed.
+//! Key files that are reloaded, or created by a local cluster.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

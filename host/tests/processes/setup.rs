@@ -1,4 +1,4 @@
-//! `init`, `join` and the configuration file, without systemd. `tests/failover/install` has that.
+//! `coracle init` with a real node and `hold`. `tests/failover/install` adds systemd.
 
 use crate::kit::machine::Machine;
 

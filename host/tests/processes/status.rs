@@ -1,4 +1,4 @@
-//! `coracle status` against real nodes.
+//! `coracle status` after garbage on a real socket.
 
 use std::net::UdpSocket;
 

@@ -1,4 +1,4 @@
-//! Conditions, keys that end, leases, lists and changes, as clients of real nodes meet them.
+//! The store's commands that run other programs or redirect streams, and its page.
 
 use std::fs;
 use std::process::{Command, Stdio};

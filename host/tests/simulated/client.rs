@@ -1,4 +1,4 @@
-//! `coracle client` against real nodes.
+//! `coracle client`.
 
 use crate::os::UdpSocket;
 use crate::simulated::kit::{

@@ -1,4 +1,4 @@
-//! `coracle cluster` as a real process that is driven through a pipe.
+//! `coracle cluster`, driven through a pipe.
 
 mod check;
 mod ends;

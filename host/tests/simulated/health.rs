@@ -1,4 +1,4 @@
-//! `coracle health` against real nodes.
+//! `coracle health`.
 
 use crate::simulated::kit::{Cluster, await_health, eventually, run};
 

@@ -1,4 +1,4 @@
-//! `coracle is-leader` against real nodes.
+//! `coracle is-leader`.
 
 use crate::simulated::kit::{Process, Scratch, awaited, eventually, free_ports, run};
 

@@ -1,4 +1,4 @@
-//! `coracle member` and `coracle transfer` against real nodes.
+//! `coracle member` and `coracle transfer`.
 
 use serde_json::Value;
 

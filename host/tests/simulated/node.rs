@@ -1,4 +1,4 @@
-//! `coracle node` as real processes that are driven on standard input.
+//! `coracle node`, driven on standard input.
 
 use crate::simulated::kit::console::{PROMPT, node};
 use crate::simulated::kit::{Process, free_ports};

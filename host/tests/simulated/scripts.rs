@@ -1,4 +1,4 @@
-//! `coracle cluster --script`: scripts of a test bench for key-value stores, on real nodes.
+//! `coracle cluster --script`: scripts of a test bench for key-value stores.
 
 use std::fs;
 

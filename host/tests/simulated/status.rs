@@ -1,4 +1,4 @@
-//! `coracle status` against real nodes.
+//! `coracle status`.
 
 use serde_json::Value;
 

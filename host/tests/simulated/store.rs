@@ -1,4 +1,4 @@
-//! Conditions, keys that end, leases, lists and changes, as clients of real nodes meet them.
+//! Conditions, keys that end, leases, lists and changes, as clients meet them.
 
 use serde_json::{Value, json};
 

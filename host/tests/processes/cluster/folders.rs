@@ -1,4 +1,4 @@
-//! Where the nodes of a cluster keep themselves.
+//! The temporary directory of a local cluster.
 
 use super::*;
 use crate::kit::{Folder, Process, Signal, base_port};

@@ -1,4 +1,4 @@
-//! How a cluster comes to its ports and to its first leader.
+//! How a local cluster finds free ports.
 
 use std::net::UdpSocket;
 

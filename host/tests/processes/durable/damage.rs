@@ -1,4 +1,4 @@
-//! Directories that are not as they were left, or that somebody else uses.
+//! The lock on a data directory.
 
 use crate::kit::{CALM, Cluster, Process, free_ports};
 

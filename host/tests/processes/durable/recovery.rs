@@ -1,4 +1,4 @@
-//! A majority is gone for ever, and one node goes on with what its directory holds.
+//! A `coracle recover` that is killed.
 
 use std::thread::sleep;
 use std::time::Instant;
