@@ -272,3 +272,11 @@ fn a_leader_that_loses_its_majority_is_not_called_busy() {
     cluster.send("add 1");
     cluster.expect_error(&format!("no answer within 5 s: {NO_LEADER} (no majority, "));
 }
+
+#[test]
+fn loss_applies_to_restarted_nodes() {
+    let (mut cluster, _) = quick_cluster(&["-n", "2"]);
+    answer(&mut cluster, "loss 100%", "each datagram between nodes is lost");
+    answer(&mut cluster, "restart 1", "restarted node 1: ");
+    answer(&mut cluster, "restart 2", "restarted node 2: it takes part; no node leads yet");
+}
