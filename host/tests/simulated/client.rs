@@ -2,7 +2,8 @@
 
 use crate::os::UdpSocket;
 use crate::simulated::kit::{
-    Cluster, Ended, Process, client, eventually, free_port, loopback, run, run_in, status,
+    Cluster, Ended, Process, UNKNOWN_NAME, client, eventually, free_port, loopback, run, run_in,
+    status,
 };
 use crate::simulated::relay::Relay;
 
@@ -81,9 +82,12 @@ fn the_servers_may_come_from_the_environment() {
     let trio = Cluster::steady(&[]);
     let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", &trio.servers())]);
     assert_eq!((ended.code, ended.output.as_str()), (Some(0), "0\n"), "{ended:?}");
-    let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", "nonsense")]);
+    let ended = run_in(&["client", "get"], &[("CORACLE_SERVERS", UNKNOWN_NAME)]);
     assert_eq!(ended.code, Some(1));
-    assert!(ended.errors.starts_with("error: CORACLE_SERVERS: nonsense: "), "{ended:?}");
+    assert!(
+        ended.errors.starts_with(&format!("error: CORACLE_SERVERS: {UNKNOWN_NAME}: ")),
+        "{ended:?}"
+    );
 }
 
 #[test]
@@ -133,7 +137,7 @@ fn an_empty_address_is_named_by_where_it_came_from() {
         (&["member", "add", ""], "the address of the new node"),
         (&["member", "replace", "4", ""], "the address of the new node"),
     ] {
-        let ended = run(words);
+        let ended = run_in(words, &[("CORACLE_SERVERS", "127.0.0.1:1")]);
         assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""), "{ended:?}");
         let why = format!("error: {origin} is empty: it must have the form HOST:PORT");
         assert!(ended.errors.starts_with(&why), "{ended:?}");

@@ -42,6 +42,9 @@ use crate::os::{self, Instant, thread};
 /// The program under test, which is the only one that can run here.
 pub const CORACLE: &str = "coracle";
 
+/// A name that is too long for the resolver to ask a name server about.
+pub const UNKNOWN_NAME: &str = "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+
 fn command(program: &str) -> Command {
     os::process::install(CORACLE, crate::run_command_line);
     Command::new(program)

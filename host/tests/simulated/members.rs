@@ -56,7 +56,7 @@ fn a_cluster_that_stores_nothing_refuses_other_voters_and_says_why() {
         assert!(ended.errors.ends_with("; nothing happened\n"), "{verb}: {ended:?}");
     }
     assert_eq!(trio.ask(&["member", "list"]).output, before);
-    let ended = run(&["member", "remove", "127.0.0.1:7"]);
+    let ended = trio.ask(&["member", "remove", "127.0.0.1:7"]);
     assert!(ended.errors.contains("is not the number of a node"), "{ended:?}");
 }
 

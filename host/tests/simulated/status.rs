@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 
-use crate::simulated::kit::{Cluster, Process, eventually, free_ports, run, status, status_of};
+use crate::simulated::kit::{
+    Cluster, Process, UNKNOWN_NAME, eventually, free_ports, run, status, status_of,
+};
 
 #[test]
 fn a_leader_knows_how_far_each_follower_is() {
@@ -124,8 +126,8 @@ fn nobody_to_ask_is_an_error() {
     assert_eq!((ended.code, ended.output.as_str()), (Some(1), ""));
     let why = format!("error: no server answered within 0.2 s ({server})\n");
     assert_eq!(ended.errors, why);
-    let ended = run(&["status", "--server", "nowhere"]);
+    let ended = run(&["status", "--server", UNKNOWN_NAME]);
     assert_eq!(ended.code, Some(1));
-    assert!(ended.errors.starts_with("error: nowhere: "), "{ended:?}");
+    assert!(ended.errors.starts_with(&format!("error: {UNKNOWN_NAME}: ")), "{ended:?}");
     assert_eq!(run(&["status", "--watch", "soon"]).code, Some(2));
 }
