@@ -46,6 +46,8 @@ pub struct Nodes {
 struct Link {
     input: Input,
     replies: Receiver<String>,
+    /// Whether it was sent an order to stop, which it may obey late.
+    is_leaving: bool,
 }
 
 /// The reason a node did not start.
@@ -165,7 +167,7 @@ impl Nodes {
             return Err(StartError::Other("it has no input or output".to_owned()));
         };
         let replies = listen(output, member.id, self.children.clone());
-        self.links[place] = Some(Link { input, replies });
+        self.links[place] = Some(Link { input, replies, is_leaving: false });
         Ok(())
     }
 
@@ -225,7 +227,8 @@ impl Nodes {
 
     /// Whether the node has exited because it was removed, which is its only reason to succeed unasked.
     pub fn is_removed(&self, place: usize) -> bool {
-        self.ended(place).is_some_and(|status| status.success())
+        self.links[place].as_ref().is_some_and(|link| !link.is_leaving)
+            && self.ended(place).is_some_and(|status| status.success())
     }
 
     /// Sends orders that a node applies all or none, and waits for its confirmation.
@@ -236,6 +239,7 @@ impl Nodes {
         let link = self.links[place].as_mut().ok_or(OrderFailure::Ended)?;
         let line = to_line(orders);
         link.input.write(&line).map_err(|_| OrderFailure::Ended)?;
+        link.is_leaving |= orders.contains(&Order::Leave);
         let deadline = Instant::now() + REPLY_LIMIT;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());

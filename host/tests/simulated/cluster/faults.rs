@@ -280,3 +280,14 @@ fn loss_applies_to_restarted_nodes() {
     answer(&mut cluster, "restart 1", "restarted node 1: ");
     answer(&mut cluster, "restart 2", "restarted node 2: it takes part; no node leads yet");
 }
+
+#[test]
+fn a_node_that_obeys_a_stop_late_can_be_restarted() {
+    let (mut cluster, nodes) = cluster(&[]);
+    signal_process(nodes[2], Signal::STOP);
+    cluster.send("stop 3");
+    cluster.expect_error("failed: node 3 did not confirm the order");
+    signal_process(nodes[2], Signal::CONT);
+    assert!(eventually(|| has_ended(nodes[2])));
+    answer(&mut cluster, "restart 3", "restarted node 3: it takes part");
+}
