@@ -49,3 +49,16 @@ fn clusters_that_start_in_the_same_instant_come_to_different_ports() {
         assert_eq!(cluster.errors(), "");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_port_that_another_cluster_has_claimed_is_skipped() {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+    let base = free_range(3);
+    let name = SocketAddr::from_abstract_name(format!("coracle-cluster-{base}")).unwrap();
+    let _claim = UnixDatagram::bind_addr(&name).unwrap();
+    let mut cluster = Process::start(&["cluster", "--base-port", &base.to_string(), "-n", "2"]);
+    assert_eq!(ports(&cluster.line()), [base + 1, base + 2]);
+}
