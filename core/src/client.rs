@@ -28,7 +28,7 @@ use crate::wire::PaddingHint;
 /// A sans-IO client of a cluster.
 ///
 /// Start an operation, then poll until `None` and send the datagrams. Pass incoming datagrams to
-/// `receive` and elapsed time to `tick`, and poll again after either. The first command opens a
+/// `step` and elapsed time to `tick`, and poll again after either. The first command opens a
 /// session, so that retries take effect only once.
 ///
 /// An operation has no timeout: it runs until it is answered or cancelled. Cancelling a command

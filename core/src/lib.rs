@@ -105,7 +105,7 @@
 //!     node.tell_time(now);
 //!     while let Some((length, from)) = network.receive(&mut buffer) {
 //!         // Dropped datagrams are counted in the status.
-//!         let _dropped = node.receive(from, &buffer[..length]);
+//!         let _dropped = node.step(from, &buffer[..length]);
 //!     }
 //!     while let Some(event) = node.poll(&mut buffer)? {
 //!         match event {
@@ -140,7 +140,7 @@
 //!   [`Node::next_timeout`]. One write then covers the whole batch.
 //! - Call [`Node::tell_time`] before passing in datagrams, either at a fixed rate or only when
 //!   something is due. A timer that expired several times in between fires once.
-//! - Poll after every call to [`Node::receive`], [`Node::tell_time`], [`Node::propose`],
+//! - Poll after every call to [`Node::step`], [`Node::tell_time`], [`Node::propose`],
 //!   [`Node::read`] or [`Node::durable`].
 //! - Drop any datagram that cannot be sent; the protocol retransmits.
 //! - A [`Client`] or [`Caller`] uses a session, so that retried commands take effect once.
@@ -293,6 +293,7 @@ mod storage;
 mod table;
 mod types;
 mod varint;
+mod version;
 pub mod wire;
 mod witness;
 mod words;
@@ -353,4 +354,5 @@ pub use types::{
     ClientId, ClusterId, EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Nonce,
     SessionId, Term, Ticks,
 };
+pub use version::Version;
 pub use witness::{WITNESS_RECORD, Witness, WitnessEvent};

@@ -41,6 +41,7 @@ use crate::seal::Seal;
 use crate::status::{Gauge, Health, RoleName, StaleCredentials, Status};
 use crate::storage::{Persisted, Receipt, Storage};
 use crate::types::{EntryId, Epoch, NodeId, Ticks};
+use crate::version::Version;
 use pending::PendingTable;
 use sessions::Sessions;
 use survivor::Founder;
@@ -337,7 +338,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
     /// # Errors
     /// [`Dropped`] gives the reason if the datagram was dropped. Drops are also counted.
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
-    pub fn receive(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
+    pub fn step(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
         if self.take_level(datagram) {
             return Ok(());
         }
@@ -346,7 +347,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             return Ok(());
         }
         self.raft.set_room(self.storage.room());
-        match self.raft.receive(datagram)? {
+        match self.raft.step(datagram)? {
             Received::Peer => {}
             Received::Client(request) => self.on_request(from, &request),
             Received::Piece(piece) => self.on_piece(&piece),
@@ -354,10 +355,19 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         Ok(())
     }
 
+    /// The older name of [`step`](Self::step).
+    ///
+    /// # Errors
+    /// See [`step`](Self::step).
+    #[inline(always)]
+    pub fn receive(&mut self, from: P::Address, datagram: &[u8]) -> Result<(), Dropped> {
+        self.step(from, datagram)
+    }
+
     /// Handles a client request that is already decoded, for drivers that log or forward requests.
     ///
     /// # Errors
-    /// As for [`receive`](Self::receive).
+    /// As for [`step`](Self::step).
     pub fn receive_request(
         &mut self,
         from: P::Address,
@@ -560,6 +570,7 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
             diverged_from: self.diverged_from,
             #[cfg(feature = "alloc")]
             has_bad_snapshot: self.has_bad_snapshot,
+            version: Version::CURRENT,
         });
         status.upgrade = self.upgrade();
         status

@@ -186,7 +186,7 @@ impl Options {
     }
 
     /// How long a voter refuses other candidates after hearing a leader (thesis 4.2.3). A leader of
-    /// release 78343af asks for no promise, and relies on the longer time.
+    /// 0.1.0 build 2 asks for no promise, and relies on the longer time.
     #[cfg_attr(target_pointer_width = "64", inline)]
     #[cfg_attr(not(target_pointer_width = "64"), inline(never))]
     pub(crate) fn loyalty(&self) -> Ticks {

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::configuration::MAX_MEMBERS;
 use crate::encode::derived;
 use crate::types::{EntryId, Epoch, Index, MemberId, NodeId, Term, Ticks};
+use crate::version::Version;
 
 /// The role of a node (section 5.1, and thesis 9.6 for pre-candidates).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -204,6 +205,9 @@ pub struct Health {
     #[cfg(feature = "alloc")]
     #[serde(skip)]
     pub has_bad_snapshot: bool,
+    /// Its version. On the wire this follows `has_bad_snapshot`.
+    #[serde(skip)]
+    pub(crate) version: Version,
 }
 
 /// Credentials whose file has changed but cannot be loaded, so the node still uses the old ones.
@@ -225,6 +229,17 @@ pub struct StaleCredentials {
 }
 
 impl Status {
+    /// The version of coracle that the node runs.
+    #[must_use]
+    pub const fn version(&self) -> Version {
+        match (&self.health, &self.witness) {
+            (Some(health), _) => health.version,
+            // The status of a bare `Raft`, which was never encoded.
+            (None, Some(_)) => Version::CURRENT,
+            (None, None) => Version::unnumbered(1),
+        }
+    }
+
     /// Decodes the bytes of an [`Answer::Status`](crate::message::Answer::Status).
     ///
     /// Returns `None` unless they are the canonical encoding of a status. Later versions may append
@@ -243,14 +258,23 @@ impl Status {
         let (witness, more) = next(more);
         let (crowding, more) = next(more);
         let (host, more) = next(more);
-        let (alarms, _later) = next(more);
+        let (alarms, more) = next(more);
+        let (_expires, more) = next::<u64>(more);
+        let (_machine, more) = next::<(Option<NodeId>, bool)>(more);
+        // Only a small witness has no member table.
+        let is_small_witness = status.limits.members.bound == 0;
+        health.version = match next(more).0 {
+            Some(numbers) => Version::new(numbers),
+            None if alarms.is_some() => Version::unnumbered(3),
+            None if is_small_witness => Version::unnumbered(0),
+            None => Version::unnumbered(2),
+        };
         (health.other_cluster, health.rolled_back) = alarms.unwrap_or_default();
         (health.stale, health.date) = host.unwrap_or_default();
         #[cfg(feature = "alloc")]
         {
-            let (expires, more) = next(_later);
-            health.stale.certificate_expires = expires.filter(|seconds| *seconds > 0);
-            (health.diverged_from, health.has_bad_snapshot) = next(more).0.unwrap_or_default();
+            health.stale.certificate_expires = _expires.filter(|seconds| *seconds > 0);
+            (health.diverged_from, health.has_bad_snapshot) = _machine.unwrap_or_default();
         }
         Some(Self { health: Some(health), upgrade, witness, crowding, ..status })
     }

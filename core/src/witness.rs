@@ -55,7 +55,7 @@ pub use record::WITNESS_RECORD;
 ///
 /// // In a loop:
 /// witness.tell_time(Ticks(1_000_050));
-/// // ... and `witness.receive(from, datagram)` for each datagram that has come.
+/// // ... and `witness.step(from, datagram)` for each datagram that has come.
 /// while let Ok(Some(event)) = witness.poll(&mut buffer) {
 ///     match event {
 ///         WitnessEvent::Send { to, datagram } => assert!(datagram.len() > 40, "{to:?}"),
@@ -257,7 +257,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     ///
     /// # Errors
     /// [`Dropped`] gives the reason if the datagram was dropped. Nothing has changed.
-    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<Option<NodeId>, Dropped> {
+    pub fn step(&mut self, from: A, datagram: &[u8]) -> Result<Option<NodeId>, Dropped> {
         let (header, kind, rest) = Header::read(datagram)?;
         let open = |seal: &S| wire::open(datagram, rest, seal);
         let place = match header.route {
@@ -267,7 +267,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 let place = place.ok_or(Dropped::Misdirected)?;
                 let body = open(&self.seal)?;
                 self.mark_inside(place);
-                self.step(place, header.number, kind, body)?;
+                self.step_message(place, header.number, kind, body)?;
                 place
             }
             Route::Full(introduction) => {
@@ -290,6 +290,15 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
             }
         };
         Ok(self.servers.get(place).map(|server| server.id))
+    }
+
+    /// The older name of [`step`](Self::step).
+    ///
+    /// # Errors
+    /// See [`step`](Self::step).
+    #[inline(always)]
+    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<Option<NodeId>, Dropped> {
+        self.step(from, datagram)
     }
 
     /// Checks that the datagram is addressed to us, and comes from another node.

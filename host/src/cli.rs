@@ -47,7 +47,7 @@ use crate::status::StatusArguments;
 ///
 /// Without a key (see `coracle key`), use trusted networks only.
 #[derive(Parser)]
-#[command(name = "coracle", version, after_help = AFTER_HELP)]
+#[command(name = "coracle", version = env!("CORACLE_VERSION"), after_help = AFTER_HELP)]
 pub struct Cli {
     /// The subcommand.
     #[command(subcommand)]

@@ -63,7 +63,7 @@ pub struct HoldArguments {
     ///
     /// The command is terminated after 59 % of this time without an answer from the cluster. Use
     /// 60s with --profile quiet, or a leader failure ends the command. Above 10s, all machines must
-    /// use the same value for a lock. Below 3s, no member may be of release 78343af or older.
+    /// use the same value for a lock. Below 3s, all members must support level 3.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_ttl)]
     ttl: Duration,
     /// Shell command to run after acquiring the lock, before COMMAND

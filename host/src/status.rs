@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use coracle_server::address::{look_up_servers, server};
-use coracle_server::{Failure, Session};
+use coracle_server::{Failure, Session, Versions};
 use coracle_store::health::store_problem;
 use coracle_store::{Client, Usage};
 
@@ -100,10 +100,22 @@ fn usage(session: &Session) -> Option<Usage> {
     client.usage().inspect_err(|why| log::debug!("the store's usage is not known: {why}")).ok()
 }
 
+/// Asks all members for their version. The status is shown without those that do not answer.
+fn versions(session: &Session) -> Option<Versions> {
+    let mut session = session.with_servers(session.servers()).ok()?;
+    session.limit(VERSIONS_LIMIT);
+    let statuses = session.statuses(VERSIONS_LIMIT);
+    let statuses = statuses.inspect_err(|why| log::debug!("the versions are not known: {why}"));
+    Some(Versions::of(&statuses.ok()?))
+}
+
 fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silence> {
     let mut report = session.report().map_err(Silence::Node)?;
     report.names = adopted_names();
-    // The JSON is the node's own report, and polling it must not cost the cluster a read.
+    // The JSON is the node's own report, and polling it must cost the other members nothing.
+    if !arguments.json && !report.peers.is_empty() {
+        report.versions = versions(session).unwrap_or_default();
+    }
     if !arguments.json
         && report.status.leader.is_some()
         && let Some(problem) = usage(session).as_ref().and_then(store_problem)
@@ -127,3 +139,5 @@ fn show(arguments: &StatusArguments, session: &mut Session) -> Result<(), Silenc
 }
 
 const USAGE_LIMIT: Duration = Duration::from_millis(500);
+/// Enough for a round trip under the `wan` profile.
+const VERSIONS_LIMIT: Duration = Duration::from_millis(350);

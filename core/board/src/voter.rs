@@ -72,7 +72,7 @@ impl<'c, F: NorFlash, R: Rng + SeedableRng> Voter<'c, F, R> {
         match self.envelope.open(from, datagram) {
             Ok(Opened::Datagram(text)) => {
                 let text = datagram.get(text).unwrap_or_default();
-                if let Ok(Some(id)) = self.witness.receive(from, text) {
+                if let Ok(Some(id)) = self.witness.step(from, text) {
                     self.hear(id, from);
                 }
             }

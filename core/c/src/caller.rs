@@ -32,7 +32,7 @@ impl Calls for Inner {
         from: InlineBytes<ADDRESS_BYTES>,
         datagram: &[u8],
     ) -> Result<(), Dropped> {
-        self.receive(member, from, datagram)
+        self.step(member, from, datagram)
     }
 
     fn poll<'b>(

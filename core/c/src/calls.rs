@@ -140,7 +140,7 @@ pub unsafe extern "C" fn coracle_receive(
             sealing.receive(from, datagram, |datagram| {
                 Ok(match caller {
                     Some(caller) => caller.receive(member, from, datagram),
-                    None => member.receive(from, datagram),
+                    None => member.step(from, datagram),
                 }?)
             })
         };

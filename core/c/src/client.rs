@@ -162,9 +162,8 @@ pub unsafe extern "C" fn coracle_client_receive(
         let (from, datagram) =
             unsafe { (sized::bytes(from, from_length)?, sized::bytes(datagram, length)?) };
         let from = Origin::new(from).ok_or(Error::Argument)?;
-        sealing.receive(from, datagram, |text| {
-            asker.client.receive(from, text).or(Err(Error::Dropped))
-        })
+        sealing
+            .receive(from, datagram, |text| asker.client.step(from, text).or(Err(Error::Dropped)))
     };
     // SAFETY: as for this function.
     code(unsafe { Memory::enter(client.cast(), act) })

@@ -198,7 +198,7 @@ pub unsafe extern "C" fn coracle_witness_status_into(
 
 impl Voter {
     fn receive(&mut self, from: Origin, datagram: &[u8]) -> Result<(), Error> {
-        let Some(id) = self.witness.receive(from, datagram)? else { return Ok(()) };
+        let Some(id) = self.witness.step(from, datagram)? else { return Ok(()) };
         // Move the sender to the front, and let the member heard longest ago drop out.
         let mut moved = (id, from);
         for known in &mut self.heard {

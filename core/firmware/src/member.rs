@@ -128,7 +128,7 @@ pub async fn run<F: NorFlash<Error: Format>>(
             Either3::First((from, text)) => {
                 member.tell_time(now());
                 // Drops are counted in the member's status.
-                let _dropped = caller.receive(member, from, &buffer[text]);
+                let _dropped = caller.step(member, from, &buffer[text]);
             }
             Either3::Second(()) => {
                 info!("the button was pressed");

@@ -33,7 +33,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     /// # Errors
     /// [`ClientDropped`] says why the datagram was dropped. It was counted, and any leader that it
     /// names is asked next; nothing else has changed.
-    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
+    pub fn step(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
         let taken = self.take(from, datagram);
         match taken {
             Ok(()) => {}
@@ -43,6 +43,15 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
             Err(ClientDropped::Unexpected) => count(&mut self.counters.unexpected),
         }
         taken
+    }
+
+    /// The older name of [`step`](Self::step).
+    ///
+    /// # Errors
+    /// See [`step`](Self::step).
+    #[inline(always)]
+    pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
+        self.step(from, datagram)
     }
 
     fn take(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {

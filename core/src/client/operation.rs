@@ -83,7 +83,7 @@ impl<A: Copy + PartialEq, S: Seal, R: Rng, const SERVERS: usize, const BYTES: us
     ///
     /// A change takes a second round trip, which binds it to the leader's current member list. A
     /// delayed copy therefore cannot undo a later change. That needs nine spare bytes in the
-    /// datagram, and a leader newer than 78343af.
+    /// datagram, and a leader newer than 0.1.0 build 2.
     ///
     /// # Errors
     /// [`StartError`]: nothing has changed.

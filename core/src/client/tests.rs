@@ -130,11 +130,11 @@ fn reply(asked: &Asked, answer: Answer<'_>) -> Vec<u8> {
 }
 
 fn answer(client: &mut Small, asked: &Asked, answer: Answer<'_>) {
-    client.receive(asked.to, &reply(asked, answer)).unwrap();
+    client.step(asked.to, &reply(asked, answer)).unwrap();
 }
 
 fn drops(client: &mut Small, asked: &Asked, answer: Answer<'_>) -> ClientDropped {
-    client.receive(asked.to, &reply(asked, answer)).unwrap_err()
+    client.step(asked.to, &reply(asked, answer)).unwrap_err()
 }
 
 fn entry(index: u64) -> EntryId {
@@ -397,7 +397,8 @@ fn a_response_that_fits_nowhere_is_reported_and_the_command_is_spent() {
 fn a_status_is_understood_with_what_later_versions_say_and_without_it() {
     let (plain, mut buffer) = (status_bytes(), [0; 300]);
     assert_eq!(Status::decode(plain), Some(status()));
-    let health = crate::status::Health { is_full: true, ..Default::default() };
+    let version = crate::Version::unnumbered(0);
+    let health = crate::status::Health { is_full: true, version, ..Default::default() };
     let longer = postcard::to_slice(&(status(), health, 7_u8), &mut buffer).unwrap();
     let decoded = Status::decode(longer);
     assert_eq!(
@@ -411,7 +412,9 @@ fn a_status_is_understood_with_what_later_versions_say_and_without_it() {
 #[test]
 fn what_a_status_says_of_witnesses_is_understood_with_levels_and_without_them() {
     let witness = crate::status::Witnessing { copies: Some(1), least_copies: 2, is_witness: false };
-    let (health, none) = (crate::status::Health::default(), crate::status::Upgrade::default());
+    let version = crate::Version::unnumbered(0);
+    let health = crate::status::Health { version, ..Default::default() };
+    let none = crate::status::Upgrade::default();
     for upgrade in [none, crate::status::Upgrade { level: 1, known: 2, ..none }] {
         let mut buffer = [0; 300];
         let crowding = crate::status::Crowding { times: 3, last: None };
@@ -422,4 +425,27 @@ fn what_a_status_says_of_witnesses_is_understood_with_levels_and_without_them() 
         let expected = Status { health, upgrade, witness, crowding, ..status() };
         assert_eq!(decoded, Some(expected));
     }
+}
+
+#[test]
+fn the_length_of_a_status_tells_the_builds_without_a_version_apart() {
+    use std::string::ToString;
+
+    let version = |status: &Status, more: &[u8]| {
+        let mut buffer = [0; 300];
+        let length = postcard::to_slice(status, &mut buffer).unwrap().len();
+        buffer[length..][..more.len()].copy_from_slice(more);
+        let version = Status::decode(&buffer[..length + more.len()]).unwrap().version();
+        (version.to_string(), version.lacks_safety_fixes())
+    };
+    let (mut server, mut small_witness) = (status(), status());
+    (server.limits.members.bound, small_witness.limits.members.bound) = (4, 0);
+    assert_eq!(version(&server, &[]), ("0.1.0 build 1".into(), true));
+    assert_eq!(version(&server, &[0; 15]), ("0.1.0 build 2".into(), true));
+    assert_eq!(version(&small_witness, &[0; 15]), ("0.1.0".into(), false));
+    for length in [21, 22, 24] {
+        assert_eq!(version(&server, &[0; 24][..length]), ("0.1.0 build 3".into(), false));
+    }
+    let later = [&[0; 24][..], &[1, 200, 3, 7]].concat();
+    assert_eq!(version(&server, &later), ("1.200.3".into(), false));
 }

@@ -152,13 +152,22 @@ where
         self.client.query_with(|room| encode(query, room))
     }
 
-    /// Handles a datagram; see [`Client::receive`].
+    /// Handles a datagram; see [`Client::step`].
     ///
     /// # Errors
     /// [`ClientDropped`] says why the datagram was dropped. It was counted; nothing else has
     /// changed.
+    pub fn step(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
+        self.client.step(from, datagram)
+    }
+
+    /// The older name of [`step`](Self::step).
+    ///
+    /// # Errors
+    /// See [`step`](Self::step).
+    #[inline(always)]
     pub fn receive(&mut self, from: A, datagram: &[u8]) -> Result<(), ClientDropped> {
-        self.client.receive(from, datagram)
+        self.step(from, datagram)
     }
 
     /// Sets the clock; see [`Node::tell_time`](crate::Node::tell_time).

@@ -17,7 +17,7 @@ use crate::wire;
 /// it gets a response. The command takes effect once, and queries are linearizable. It runs one
 /// operation at a time.
 ///
-/// It wraps the node: call its [`receive`](Self::receive), [`poll`](Self::poll) and
+/// It wraps the node: call its [`step`](Self::step), [`poll`](Self::poll) and
 /// [`next_timeout`](Self::next_timeout) instead of the node's, and [`finished`](Self::finished)
 /// once `poll` returns `None`. `BYTES` is the maximum size of a command, query, response or answer.
 ///
@@ -123,8 +123,8 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     /// Handles a datagram for the node or for this caller.
     ///
     /// # Errors
-    /// See [`Node::receive`]. Late replies to this caller are dropped silently.
-    pub fn receive<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
+    /// See [`Node::step`]. Late replies to this caller are dropped silently.
+    pub fn step<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
         &mut self,
         node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
         from: P::Address,
@@ -132,10 +132,24 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
     ) -> Result<(), crate::Dropped> {
         if self.is_for_us(datagram) {
             // The client counts what it drops.
-            let _late = self.client.receive((), datagram);
+            let _late = self.client.step((), datagram);
             return Ok(());
         }
-        node.receive(from, datagram)
+        node.step(from, datagram)
+    }
+
+    /// The older name of [`step`](Self::step).
+    ///
+    /// # Errors
+    /// See [`step`](Self::step).
+    #[inline(always)]
+    pub fn receive<const MEMBERS: usize, const SESSIONS: usize, const PENDING: usize>(
+        &mut self,
+        node: &mut Node<P, MEMBERS, SESSIONS, PENDING>,
+        from: P::Address,
+        datagram: &[u8],
+    ) -> Result<(), crate::Dropped> {
+        self.step(node, from, datagram)
     }
 
     fn is_for_us(&self, datagram: &[u8]) -> bool {
@@ -161,7 +175,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
                     // Our node either leads, or will reply that it knows no leader.
                     None => {
                         let request = buffer.get(..length).unwrap_or_default();
-                        let _dropped = node.receive(self.own, request);
+                        let _dropped = node.step(self.own, request);
                     }
                 }
             }
@@ -181,7 +195,7 @@ impl<P: Platform, R: Rng, const BYTES: usize> Caller<P, R, BYTES> {
                     if to != Destination::Client(self.own) || !self.is_for_us(datagram) {
                         return Ok(super::send(to, buffer, length));
                     }
-                    let _late = self.client.receive((), datagram);
+                    let _late = self.client.step((), datagram);
                 }
                 Yield::Event(event) => return Ok(Some(event)),
             }

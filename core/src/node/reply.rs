@@ -9,6 +9,7 @@ use crate::encode::encoded_length;
 use crate::machine::StateMachine;
 use crate::message::{AdminAnswer, Answer, Refusal, Reply};
 use crate::seal::Seal;
+use crate::version::Version;
 use crate::wire::body::Kind;
 use crate::wire::{self, ClientRoute, HEADER_BYTES, Header, MAX_NUMBER, Route};
 
@@ -110,14 +111,13 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         let host = Trailing(health.0.map(|health| (health.stale, health.date)));
         let alarms = Trailing(health.0.map(|it| (it.other_cluster, it.rolled_back)));
         #[cfg(feature = "alloc")]
-        let expires = health.0.and_then(|it| it.stale.certificate_expires);
-        let payload = (&status, health, upgrade, witness, crowding, host, alarms);
-        #[cfg(feature = "alloc")]
-        let payload = {
-            let machine = status.health.map(|it| (it.diverged_from, it.has_bad_snapshot));
-            let machine = machine.filter(|it| with_health && *it != (None, false));
-            (payload, Trailing(expires.or(machine.map(|_| 0))), Trailing(machine))
-        };
+        let servers = Trailing(health.0.map(|it| {
+            (it.stale.certificate_expires.unwrap_or(0), it.diverged_from, it.has_bad_snapshot)
+        }));
+        #[cfg(not(feature = "alloc"))]
+        let servers = Trailing(with_health.then_some([0_u8; 3]));
+        let version = Trailing(with_health.then_some(Version::CURRENT.numbers()));
+        let payload = (&status, health, upgrade, witness, crowding, host, alarms, servers, version);
         self.write_payload(asker, STATUS, &[], &payload, buffer)
     }
 

@@ -4,7 +4,7 @@
 //! heartbeats. While a quorum's promises last, minus the clock drift, it answers reads immediately.
 //! A voter keeps its promise regardless of its own options, and across a restart. A voter that
 //! cannot promise does not reply and is not counted: its heartbeat is shorter than the leader's, or
-//! it runs release 78343af.
+//! it runs 0.1.0 build 2.
 //!
 //! A lease ends with the leadership, or when the first transfer starts, because voters never refuse
 //! a successor that was told to campaign, however late its requests arrive.

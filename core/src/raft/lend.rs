@@ -11,7 +11,7 @@
 //!
 //! Only entries of terms below the candidate's are lent. An entry of its own term was written by the node that won
 //! that term, and may name new voters, who have not voted in it and would elect a second leader. Both sides check
-//! this, because release 78343af checks it on neither.
+//! this, because 0.1.0 build 2 checks it on neither.
 
 use rand_core::Rng;
 

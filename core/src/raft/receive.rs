@@ -66,7 +66,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// # Errors
     /// [`Dropped`] says why the datagram was dropped.
     #[inline]
-    pub fn receive<'d>(&mut self, datagram: &'d [u8]) -> Result<Received<'d>, Dropped> {
+    pub fn step<'d>(&mut self, datagram: &'d [u8]) -> Result<Received<'d>, Dropped> {
         if self.is_poisoned() {
             return Err(Dropped::Failed);
         }
@@ -82,10 +82,19 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         received
     }
 
+    /// The older name of [`step`](Self::step).
+    ///
+    /// # Errors
+    /// See [`step`](Self::step).
+    #[inline(always)]
+    pub fn receive<'d>(&mut self, datagram: &'d [u8]) -> Result<Received<'d>, Dropped> {
+        self.step(datagram)
+    }
+
     /// Checks that an already decoded client request is for this node.
     ///
     /// # Errors
-    /// See [`receive`](Self::receive).
+    /// See [`step`](Self::step).
     pub(crate) fn admit(&mut self, route: &ClientRoute) -> Result<(), Dropped> {
         if self.is_poisoned() {
             return Err(Dropped::Failed);
@@ -196,7 +205,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     ) -> Result<(), Dropped> {
         let message = body::read_for_member(kind, body)?;
         self.mark_inside(peer);
-        self.step(peer, number, &message)
+        self.step_message(peer, number, &message)
     }
 
     /// Decodes and handles a message with a full header.
@@ -368,7 +377,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         if !matches!(message, Message::PreVoteReply(_)) {
             self.mark_inside(peer);
         }
-        self.step(peer, number, message)
+        self.step_message(peer, number, message)
     }
 
     /// Checks the sender's incarnation, or learns it if the configuration lists no other.
@@ -386,7 +395,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Compares the message's term with ours, once (section 5.1), and calls one handler.
-    pub(super) fn step(
+    pub(super) fn step_message(
         &mut self,
         peer: usize,
         number: u64,

@@ -73,7 +73,7 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
         }
         self.meet(place, from.incarnation);
         self.mark_inside(place);
-        self.step(place, number, kind, body)?;
+        self.step_message(place, number, kind, body)?;
         Ok(place)
     }
 

@@ -41,7 +41,7 @@ fn tell_in(
     let header = Header { number: ECHO, route: Route::Full(introduction) };
     let mut datagram = [0; 512];
     let length = wire::encode(&header, message, &Checksum, &mut datagram).unwrap();
-    witness.receive(1, &datagram[..length])
+    witness.step(1, &datagram[..length])
 }
 
 /// A witness beside the servers 1 and 2. The first one leads in term 5, and has shown it entry 10.
@@ -121,7 +121,7 @@ fn answer(witness: &mut Third, want: Want<'_>, take: impl FnOnce(Answer<'_>)) {
     let (mut datagram, mut buffer) = ([0; 512], [0; 1200]);
     let header = Header { number: 4, route: Route::Client(route) };
     let length = wire::encode(&header, &request, &Checksum, &mut datagram).unwrap();
-    assert_eq!(witness.receive(8, &datagram[..length]), Ok(None));
+    assert_eq!(witness.step(8, &datagram[..length]), Ok(None));
     let Ok(Some(WitnessEvent::Send { to, datagram })) = witness.poll(&mut buffer) else { panic!() };
     assert_eq!((to, datagram.len() <= length), (Destination::Client(8), true));
     let Ok((header, Message::Reply(reply))) = wire::decode(datagram, &Checksum) else { panic!() };
@@ -154,6 +154,7 @@ fn a_client_is_told_how_a_witness_is() {
     assert_eq!((told.role, told.condition), (RoleName::Follower, Condition::Ready));
     assert_eq!((told.term, told.leader), (Term(u64::from(u32::MAX)), Some(LEADER.id)));
     assert_eq!((told.witness.unwrap().is_witness, told.health), (true, Some(Health::default())));
+    assert_eq!(told.version(), crate::Version::CURRENT);
     assert_eq!((told.upgrade, told.counters), (None, Counters::default()));
     witness.name_key(200);
     assert_eq!(status(&mut witness).health, Some(Health { key: 200, ..Health::default() }));
@@ -177,7 +178,7 @@ fn no_answer_of_a_witness_is_longer_than_the_request() {
             let (mut datagram, mut buffer) = ([0; 512], [0; 1200]);
             let header = Header { number: wire::MAX_NUMBER, route: Route::Client(route) };
             let length = wire::encode(&header, &request, &Checksum, &mut datagram).unwrap();
-            let taken = witness.receive(8, &datagram[..length]);
+            let taken = witness.step(8, &datagram[..length]);
             match witness.poll(&mut buffer).unwrap() {
                 Some(WitnessEvent::Send { datagram, .. }) => {
                     assert!(taken.is_ok() && datagram.len() <= length, "{want:?}, {room}");

@@ -14,7 +14,7 @@ use crate::wire::body::{self, Kind};
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Handles a message within the epoch.
-    pub(super) fn step(
+    pub(super) fn step_message(
         &mut self,
         place: usize,
         number: u64,

@@ -13,6 +13,7 @@ use crate::raft::Granted;
 use crate::seal::Seal;
 use crate::sizes::Sizes;
 use crate::types::{EntryId, Epoch, HardState, Incarnation, Index};
+use crate::version::Version;
 use crate::wire::body::{self, Kind};
 use crate::wire::writer::Writer;
 use crate::wire::{self, ClientRoute, Header, Route};
@@ -33,6 +34,11 @@ const REST: usize = 74;
 const IS_STORED: usize = 59;
 const KEY: usize = 64;
 const IS_WITNESS: usize = 69;
+/// The rest of the status: nine empty fields, and the version.
+const VERSION: [u8; 12] = {
+    let [major, minor, patch] = Version::CURRENT.numbers();
+    [0, 0, 0, 0, 0, 0, 0, 0, 0, major, minor, patch]
+};
 
 impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
     /// Writes the next datagram, if there is one.
@@ -187,6 +193,10 @@ impl<A: Copy, R: Rng, S: Seal, const N: usize> Witness<A, R, S, N> {
                 *rest.get_mut(IS_STORED)? = u8::from(is_stored);
                 *rest.get_mut(KEY)? = key;
                 *rest.get_mut(IS_WITNESS)? = 1;
+                // The length must fit one byte. Only huge ids together with a huge index prevent that.
+                if writer.written().wrapping_sub(from) < 128 - VERSION.len() {
+                    writer.put(&VERSION)?;
+                }
                 let [bytes, ..] = writer.written().wrapping_sub(from).to_le_bytes();
                 *length = [bytes];
             }

@@ -55,7 +55,7 @@ impl Programs {
             if !is_lost && self.cut != Some(to) && self.cut != Some(from) {
                 let (node, caller) = &mut self.members[to as usize - 1];
                 // It may be stale.
-                let _dropped = caller.receive(node, from, &datagram);
+                let _dropped = caller.step(node, from, &datagram);
             }
         }
         for ((node, caller), id) in self.members.iter_mut().zip(1..) {
@@ -168,5 +168,5 @@ fn an_answer_to_another_client_is_dropped_with_an_error() {
     let reply = Reply { echo: 1, from: NodeId(2), answer: Answer::Busy };
     let mut buffer = [0; 100];
     let length = wire::encode(&header, &Message::Reply(reply), &Checksum, &mut buffer).unwrap();
-    assert!(caller.receive(node, 2, &buffer[..length]).is_err());
+    assert!(caller.step(node, 2, &buffer[..length]).is_err());
 }

@@ -25,7 +25,7 @@ fn run(leader: &mut Leader, follower: &mut Node<Board<Sum, Volatile, 2048, 64>, 
                 Output::Transmit(datagram) => {
                     let length = datagram.write(&mut buffer).unwrap();
                     // It may belong to an earlier term.
-                    let _dropped = follower.receive(1, &buffer[..length]);
+                    let _dropped = follower.step(1, &buffer[..length]);
                 }
                 Output::Persist(write) => write.done(),
                 Output::Apply(command) => command.done(),
@@ -35,7 +35,7 @@ fn run(leader: &mut Leader, follower: &mut Node<Board<Sum, Volatile, 2048, 64>, 
         follower.tick(Ticks(1));
         while let Some(event) = follower.poll(&mut buffer).unwrap() {
             if let Event::Send { datagram, .. } = event {
-                let _dropped = leader.receive(datagram);
+                let _dropped = leader.step(datagram);
             }
         }
     }

@@ -125,7 +125,7 @@ fn a_new_cluster_names_its_members_by_ascending_id_with_the_address_that_each_ha
         for (to, datagram) in network.into_iter().filter(|(_, datagram)| !datagram.is_empty()) {
             let place = ids.iter().position(|id| NodeId(*id) == to).unwrap();
             // A message of an epoch may arrive before the receiver has joined it.
-            let _dropped = nodes[place].receive(&datagram);
+            let _dropped = nodes[place].step(&datagram);
         }
     }
     assert_eq!(nodes[1].role(), RoleName::Leader, "the lowest id coordinates");

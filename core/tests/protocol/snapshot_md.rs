@@ -142,7 +142,7 @@ impl Alone {
         let request = Message::Request(Request { want, padding: &[0; 60] });
         let mut buffer = [0; 256];
         let length = wire::encode(&header, &request, &Checksum, &mut buffer).expect("it fits");
-        self.node.receive(0, &buffer[..length]).expect("it is for this node");
+        self.node.step(0, &buffer[..length]).expect("it is for this node");
         assert_eq!(self.settle(), 1, "one answer");
     }
 

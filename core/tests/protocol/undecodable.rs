@@ -76,7 +76,7 @@ fn a_member_stops_before_a_committed_command_that_it_cannot_decode() {
                 coracle::Output::Transmit(datagram) => {
                     let length = datagram.write(&mut buffer).unwrap();
                     // It may be addressed to the third node.
-                    let _dropped = Node::receive(&mut follower, 0, &buffer[..length]);
+                    let _dropped = Node::step(&mut follower, 0, &buffer[..length]);
                 }
                 coracle::Output::Persist(write) => write.done(),
                 coracle::Output::Apply(command) => command.done(),
@@ -86,7 +86,7 @@ fn a_member_stops_before_a_committed_command_that_it_cannot_decode() {
         loop {
             match follower.poll(&mut buffer) {
                 Ok(Some(coracle::Event::Send { datagram, .. })) => {
-                    raft.receive(datagram).map(drop).unwrap();
+                    raft.step(datagram).map(drop).unwrap();
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return None,

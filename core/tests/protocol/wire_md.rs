@@ -667,7 +667,7 @@ fn last_after(run: &[u8]) -> Index {
         run,
     };
     let datagram = encode(&header, &Message::Append(append));
-    raft.receive(&datagram).expect("it is for this node");
+    raft.step(&datagram).expect("it is for this node");
     raft.last().index
 }
 

@@ -355,7 +355,7 @@ impl Inquiries {
         self.0.borrow().each(|wait| match &mut wait.subject {
             Subject::Request(client, _) if client.id() == id => {
                 is_ours = true;
-                if let Err(error) = client.receive(from, datagram) {
+                if let Err(error) = client.step(from, datagram) {
                     debug!("a reply from {from} is dropped: {error:?}");
                 }
             }

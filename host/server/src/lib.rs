@@ -140,7 +140,7 @@ pub use platform::{CLUSTER, Host, HostClient, HostNode, ThreadMachine, client, p
 #[doc(hidden)] // For the files of `coracle-http`.
 pub use reload::FileWatch;
 pub use reload::Staleness;
-pub use report::{Listing, Report, Warning};
+pub use report::{Listing, Report, Versions, Warning};
 pub use roster::{Naming, Peer, Roster, servers_on};
 pub use seal::FastChecksum;
 pub use sealing::{Addressee, ClientSealing, Sealing, Transmit};

@@ -76,7 +76,7 @@ use waiting::Waiting;
 /// A sans-IO member: everything that [`Steps`](crate::Steps) does, without its socket, clock and threads.
 ///
 /// Create it with [`Server::member`](crate::Server::member). In each round, call [`tick`](Self::tick), pass
-/// in datagrams and resolved names, and call [`poll`](Self::poll). Start the next round when input arrives, a
+/// datagrams to [`step`](Self::step), report resolved names, and call [`poll`](Self::poll). Start the next round when input arrives, a
 /// write completes, or the [`deadline`](Self::deadline) is reached. Times are microseconds since the member
 /// was created. The same seed and inputs give the same outputs. An [`Inbox`](crate::Inbox) provides handles.
 pub struct Member<M: ThreadMachine> {
@@ -253,13 +253,7 @@ impl<M: ThreadMachine> Member<M> {
     }
 
     /// Handles a datagram that was received at `now`. A sealed one is decrypted in place.
-    pub fn receive(
-        &mut self,
-        now: Ticks,
-        from: Endpoint,
-        datagram: &mut [u8],
-        out: &mut dyn Outbox,
-    ) {
+    pub fn step(&mut self, now: Ticks, from: Endpoint, datagram: &mut [u8], out: &mut dyn Outbox) {
         self.set_time(now);
         let Some(datagram) = self.port.open(from, datagram, now, out) else { return };
         if let Some(id) = self.node.raft().sender(datagram) {
@@ -278,6 +272,18 @@ impl<M: ThreadMachine> Member<M> {
         if let Err(error) = self.reorder.receive(&mut self.node, from, datagram) {
             self.on_dropped(from, datagram, error, out);
         }
+    }
+
+    /// The older name of [`step`](Self::step).
+    #[inline(always)]
+    pub fn receive(
+        &mut self,
+        now: Ticks,
+        from: Endpoint,
+        datagram: &mut [u8],
+        out: &mut dyn Outbox,
+    ) {
+        self.step(now, from, datagram, out);
     }
 
     /// The leader, if it is another member and its address is known.

@@ -3,6 +3,7 @@
 mod copies;
 mod members;
 mod text;
+mod versions;
 pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use copies::Copies;
 pub use members::Listing;
+pub use versions::Versions;
 pub use warnings::Warning;
 
 /// The output of `coracle status`: [`Display`](fmt::Display) gives the text, and serde the JSON,
@@ -32,6 +34,8 @@ pub struct Report {
     pub witnesses: Vec<NodeId>,
     /// The machines' names, for a caller that knows them.
     pub names: BTreeMap<NodeId, String>,
+    /// The other members' versions, for a caller that has asked them.
+    pub versions: Versions,
     /// Warnings about the state machine.
     added: Vec<Warning>,
 }
@@ -40,7 +44,14 @@ impl Report {
     /// Creates a report from a node's answers.
     #[must_use]
     pub const fn new(status: Status, peers: Vec<PeerStatus>) -> Self {
-        Self { status, peers, witnesses: Vec::new(), names: BTreeMap::new(), added: Vec::new() }
+        Self {
+            status,
+            peers,
+            witnesses: Vec::new(),
+            names: BTreeMap::new(),
+            versions: Versions::new(),
+            added: Vec::new(),
+        }
     }
 
     /// The problems that keep the node from serving, or soon may. Older nodes report none.
@@ -106,6 +117,9 @@ struct Form {
     #[serde(skip)]
     names: BTreeMap<NodeId, String>,
     incarnation: String,
+    version: String,
+    #[serde(skip)]
+    versions: Versions,
     epoch: Option<String>,
     role: String,
     #[serde(skip)]
@@ -209,6 +223,8 @@ impl Form {
             name: names.get(&status.member.id).cloned(),
             names: names.clone(),
             incarnation: status.member.incarnation.to_string(),
+            version: status.version().to_string(),
+            versions: report.versions.clone(),
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
             role: status.role.to_string(),
             is_first_candidate: is_first_candidate(status),
@@ -384,6 +400,7 @@ pub(crate) mod tests {
         let text = report().to_string();
         for line in [
             "node          1, incarnation 0000000000000abc",
+            "version       0.1.0 build 1",
             "epoch         0000000000000def",
             "role          leader in term 2",
             "condition     ready",

@@ -141,7 +141,7 @@ impl<M: ThreadMachine> Steps<M> {
         for _ in 0..MOST_AT_ONCE {
             let Some((length, from)) = self.event_loop.receive(&mut self.incoming) else { break };
             let datagram = self.incoming.get_mut(..length).unwrap_or_default();
-            self.member.receive(self.event_loop.now(), from, datagram, &mut self.event_loop);
+            self.member.step(self.event_loop.now(), from, datagram, &mut self.event_loop);
         }
         self.inbox.deliver(&mut self.member, || self.event_loop.now());
     }

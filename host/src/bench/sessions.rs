@@ -123,7 +123,7 @@ impl Flow for Sessions {
         else {
             return Ok(None);
         };
-        if let Err(error) = session.client.receive(from, datagram) {
+        if let Err(error) = session.client.step(from, datagram) {
             log::debug!("ignored a datagram from {from}: {error:?}");
             return Ok(None);
         }

@@ -200,7 +200,7 @@ impl Flow for Watchers {
         let Some(slot) = slot else { return Ok(None) };
         self.tell_time(slot, wire);
         if let Some(client) = self.clients.get_mut(slot)
-            && let Err(error) = client.receive(from, datagram)
+            && let Err(error) = client.step(from, datagram)
         {
             log::debug!("ignored a datagram from {from}: {error:?}");
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use coracle::{RoleName, Status};
 use coracle_server::address::{place, server};
-use coracle_server::{Failure, Session};
+use coracle_server::{Failure, Session, Versions};
 use serde::Serialize;
 
 use crate::lock::Line;
@@ -35,6 +35,8 @@ pub struct Health {
     pub survives: usize,
     /// The members, by ascending id.
     pub members: Vec<Member>,
+    #[serde(skip)]
+    versions: Versions,
     /// The locks that are held or awaited. `None` if they could not be read.
     pub locks: Option<Vec<Lock>>,
     /// How full the store is. `None` if that could not be read.
@@ -84,6 +86,8 @@ pub struct Member {
     pub stored: Option<bool>,
     /// The name of the key that it seals with; 0 for none.
     pub key: Option<u8>,
+    /// The version that it runs, such as `0.1.1` or `0.1.0 build 3`.
+    pub version: Option<String>,
     /// The latest level that its program knows.
     pub level: Option<u8>,
     /// When its TLS certificate expires, in seconds since 1970.

@@ -82,7 +82,7 @@ fn a_small_witness_shows_its_status() {
     thread::spawn(move || {
         let mut buffer = [0; 1200];
         while let Ok((length, from)) = socket.recv_from(&mut buffer) {
-            witness.receive(from, &buffer[..length]).unwrap();
+            witness.step(from, &buffer[..length]).unwrap();
             while let Some(event) = witness.poll(&mut buffer).unwrap() {
                 if let WitnessEvent::Send { to: Destination::Client(to), datagram } = event {
                     socket.send_to(datagram, to).unwrap();

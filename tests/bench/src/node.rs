@@ -84,7 +84,7 @@ impl<S: Seal + Copy, const CLIENTS: usize> NodeMember<S, CLIENTS> {
 impl<S: Seal + Copy, const CLIENTS: usize> Member for NodeMember<S, CLIENTS> {
     #[inline]
     fn receive(&mut self, from: NodeId, datagram: &[u8]) {
-        if let Err(why) = self.node.receive(from, datagram) {
+        if let Err(why) = self.node.step(from, datagram) {
             panic!("a datagram was dropped: {why:?}");
         }
     }

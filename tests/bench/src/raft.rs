@@ -49,7 +49,7 @@ impl<S: Seal> RaftMember<S> {
 impl<S: Seal> Member for RaftMember<S> {
     #[inline]
     fn receive(&mut self, _from: NodeId, datagram: &[u8]) {
-        if let Err(why) = self.raft.receive(datagram) {
+        if let Err(why) = self.raft.step(datagram) {
             panic!("a datagram was dropped: {why:?}");
         }
     }

@@ -95,7 +95,7 @@ fn main() -> ! {
         member.tell_time(Ticks(now));
         while let Some((from, length)) = line.receive(&mut buffer) {
             // What is dropped is counted in `member.status()`.
-            let _dropped = member.receive(from, buffer.get(..length).unwrap_or(&[]));
+            let _dropped = member.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         if now >= next_blink {
             next_blink = now + 1000;

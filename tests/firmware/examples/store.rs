@@ -77,7 +77,7 @@ fn serve(member: &mut Member, clock: &mut Clock) -> ! {
         member.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
             // What is dropped is counted in `member.status()`.
-            let _dropped = member.receive(from, buffer.get(..length).unwrap_or(&[]));
+            let _dropped = member.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         loop {
             match member.poll(buffer) {

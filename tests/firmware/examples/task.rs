@@ -82,7 +82,7 @@ async fn serve(
         if let Some((from, length)) = received {
             let [from, ..] = from.0.to_le_bytes();
             // What is dropped is counted.
-            let _dropped = node.receive(from, &arrived[..length]);
+            let _dropped = node.step(from, &arrived[..length]);
         }
     }
 }

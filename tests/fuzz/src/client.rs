@@ -35,7 +35,7 @@ pub fn run(bytes: &[u8]) {
             _ => {
                 let Some(address) = &asked else { continue };
                 let answer = forge(address, address[1], 1, input.run());
-                let is_taken = client.receive(kind / 64, &answer).is_ok();
+                let is_taken = client.step(kind / 64, &answer).is_ok();
                 assert!(is_busy || !is_taken, "an answer is taken that nobody waits for");
             }
         }

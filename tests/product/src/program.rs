@@ -97,7 +97,7 @@ impl<M: ThreadMachine> Process for Running<M> {
     ) -> io::Result<Option<End>> {
         self.member.tick(now)?;
         for (from, mut datagram) in inbox.drain(..) {
-            self.member.receive(now, from, &mut datagram, out);
+            self.member.step(now, from, &mut datagram, out);
         }
         self.requests.deliver(&mut self.member, || now);
         self.member.poll(out)

@@ -523,7 +523,7 @@ pub fn a_client_of_another_cluster_is_not_answered() {
     let request = Message::Request(Request { want: Want::Open, padding: &[0; 30] });
     let mut buffer = [0; DATAGRAM];
     let length = wire::encode(&header, &request, &Checksum, &mut buffer).expect("it fits");
-    assert!(cluster.nodes[0].receive(1, &buffer[..length]).is_err());
+    assert!(cluster.nodes[0].step(1, &buffer[..length]).is_err());
     assert_eq!(cluster.told(), None);
 }
 

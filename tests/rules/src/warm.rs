@@ -426,7 +426,7 @@ fn grants(node: &mut Plain, candidate: MemberId) -> bool {
     let mut buffer = [0; 256];
     let header = Header { number: 1, route };
     let length = wire::encode(&header, &request, &Checksum, &mut buffer).expect("it fits");
-    node.receive(0, &buffer[..length]).expect("a member's request");
+    node.step(0, &buffer[..length]).expect("a member's request");
     for _output in 0..10 {
         let Some(event) = node.poll(&mut buffer).expect("the node is well") else { break };
         let Event::Send { datagram, .. } = event else { continue };

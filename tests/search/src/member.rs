@@ -135,7 +135,7 @@ impl Member {
         match event {
             Event::Arrival(datagram) => {
                 // What a node does not take changes nothing.
-                let _dropped = self.core.receive(datagram);
+                let _dropped = self.core.step(datagram);
             }
             Event::Wait => self.pass(self.due().max(Ticks(1))),
             Event::Pause => self.pass(Ticks(self.due().0.saturating_sub(1))),

@@ -170,7 +170,7 @@ impl Client {
     /// A datagram arrived.
     pub fn receive(&mut self, from: Address, datagram: &[u8]) {
         // What it drops it counts itself.
-        let _dropped = self.core.receive(from, datagram);
+        let _dropped = self.core.step(from, datagram);
     }
 
     /// Lets it do what is due.

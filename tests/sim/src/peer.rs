@@ -121,7 +121,7 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
 
     fn receive(&mut self, from: Address, datagram: &[u8]) -> Result<(), Dropped> {
         match self.machine().long_bytes() {
-            0 => self.receive(from, datagram),
+            0 => self.step(from, datagram),
             _ => long::receive(self, from, datagram),
         }
     }

@@ -290,7 +290,7 @@ impl Client {
                 });
                 if let Ok(Some(length)) = opened {
                     // What is of no use is counted by the client.
-                    let _counted = self.client.receive(from, &self.incoming[..length]);
+                    let _counted = self.client.step(from, &self.incoming[..length]);
                 }
             }
             Err(error) => {

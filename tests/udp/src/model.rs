@@ -206,7 +206,7 @@ impl Model {
             busy += WORK;
             match arrival {
                 Arrival::Peer(datagram) => {
-                    let _counted = self.members[place].receive(&datagram);
+                    let _counted = self.members[place].step(&datagram);
                 }
                 Arrival::Command(command) => self.propose(place, command),
             }

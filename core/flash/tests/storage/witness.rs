@@ -55,7 +55,7 @@ impl World {
             servers.step(end).unwrap();
             witness.tick(Ticks(servers.now - before));
             while let Some(packet) = servers.receive(WITNESS) {
-                let _dropped = witness.receive(packet.from, &packet.datagram);
+                let _dropped = witness.step(packet.from, &packet.datagram);
             }
             while let Some(event) = witness.poll(&mut [0; 1200]).unwrap() {
                 match event {

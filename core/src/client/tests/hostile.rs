@@ -43,22 +43,22 @@ fn a_damaged_reply_changes_nothing() {
         let before = state(&client);
         let mut tried = 0;
         for length in 0..reply.len() {
-            client.receive(1, &reply[..length]).unwrap_err();
+            client.step(1, &reply[..length]).unwrap_err();
             tried += 1;
         }
         for bit in 0..reply.len() * 8 {
             let mut damaged = reply.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            let dropped = client.receive(1, &damaged).unwrap_err();
+            let dropped = client.step(1, &damaged).unwrap_err();
             assert!(matches!(dropped, ClientDropped::Undecodable(_)));
             tried += 1;
         }
         let mut longer = reply.clone();
         longer.push(0);
-        client.receive(1, &longer).unwrap_err();
+        client.step(1, &longer).unwrap_err();
         assert_eq!(state(&client), before);
         assert_eq!(client.counters().undecodable, tried + 1);
-        client.receive(1, &reply).unwrap();
+        client.step(1, &reply).unwrap();
     }
 }
 
@@ -77,7 +77,7 @@ fn random_bytes_change_nothing() {
                 let (content, seal) = bytes.split_at_mut(116);
                 Checksum.seal(content, seal);
             }
-            client.receive(1, &bytes).unwrap_err();
+            client.step(1, &bytes).unwrap_err();
         }
         assert_eq!(state(&client), before);
     }
@@ -102,7 +102,7 @@ fn what_is_for_others_is_dropped() {
             let mut buffer = [0; 600];
             let header = Header { number: 1, route };
             let length = wire::encode(&header, &message, &Checksum, &mut buffer).unwrap();
-            let dropped = client.receive(1, &buffer[..length]);
+            let dropped = client.step(1, &buffer[..length]);
             assert_eq!(dropped, Err(ClientDropped::Misdirected));
         }
         assert_eq!(state(&client), before);
@@ -144,7 +144,7 @@ fn a_session_or_an_epoch_of_zero_is_none() {
     let open = asked(&mut client);
     assert_eq!(drops(&mut client, &open, Answer::Opened(SessionId(0))), ClientDropped::Unexpected);
     let blank = reply_in(Epoch(0), &open, Answer::Opened(SessionId(7)));
-    assert_eq!(client.receive(1, &blank), Err(ClientDropped::Unexpected));
+    assert_eq!(client.step(1, &blank), Err(ClientDropped::Unexpected));
     assert_eq!(client.counters().unexpected, 2);
 }
 

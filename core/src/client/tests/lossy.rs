@@ -82,7 +82,7 @@ fn a_command_takes_effect_once_whatever_is_lost_doubled_or_late() {
                     if percent(80) {
                         late.remove(place);
                     }
-                    let _dropped = client.receive(from, &datagram);
+                    let _dropped = client.step(from, &datagram);
                 }
             }
             if percent(3) {

@@ -45,7 +45,7 @@ fn ids_are_learnt_from_answers() {
     let ids: Vec<_> = client.servers().iter().map(|server| server.id).collect();
     assert_eq!(ids, [Some(NodeId(10)), Some(NodeId(20)), None]);
     let moved = reply(&Asked { to: 1, ..third }, answered(1, b"a"));
-    client.receive(3, &moved).unwrap();
+    client.step(3, &moved).unwrap();
     let ids: Vec<_> = client.servers().iter().map(|server| server.id).collect();
     assert_eq!(ids, [None, Some(NodeId(20)), Some(NodeId(10))]);
 }
@@ -122,7 +122,7 @@ fn a_leader_that_is_named_too_late_is_asked_next() {
 fn a_redirect_from_another_epoch_is_a_redirect() {
     let mut client = client(3);
     let sent = asked_in_session(&mut client, b"one");
-    client.receive(1, &reply_in(Epoch(0), &sent, NOT_LEADER)).unwrap();
+    client.step(1, &reply_in(Epoch(0), &sent, NOT_LEADER)).unwrap();
     let again = asked(&mut client);
     assert_eq!((again.to, again.route.epoch, again.wanted), (2, EPOCH, sent.wanted));
 }

@@ -99,7 +99,7 @@ fn an_expired_session_is_reported_and_the_next_command_opens_another() {
     assert_eq!((open.route.epoch, &open.wanted), (Epoch(0), &Wanted::Open));
     assert_ne!(open.route.client, sent.route.client, "the same id could get the same session");
     assert_eq!(drops(&mut client, &open, Answer::SessionExpired), ClientDropped::Unexpected);
-    client.receive(1, &reply_in(Epoch(2), &open, Answer::Opened(SessionId(3)))).unwrap();
+    client.step(1, &reply_in(Epoch(2), &open, Answer::Opened(SessionId(3)))).unwrap();
     let sent = asked(&mut client);
     let first = Wanted::Command { session: 3, sequence: 1, command: b"two".to_vec() };
     assert_eq!((sent.route.epoch, sent.wanted), (Epoch(2), first));
@@ -110,7 +110,7 @@ fn a_session_whose_epoch_is_over_is_told_so_and_the_next_command_opens_another()
     let mut client = client(1);
     let sent = asked_in_session(&mut client, b"one");
     let gone = reply_in(Epoch(2), &sent, Answer::SessionExpired);
-    client.receive(1, &gone).unwrap();
+    client.step(1, &gone).unwrap();
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::EpochEnded);
     client.command(b"two").unwrap();
     let open = asked(&mut client);
@@ -127,11 +127,11 @@ fn an_answer_from_another_epoch_than_the_sessions_is_no_answer() {
     client.query(b"q").unwrap();
     let sent = asked(&mut client);
     let elsewhere = answered(3, b"empty");
-    client.receive(1, &reply_in(Epoch(2), &sent, elsewhere)).unwrap();
+    client.step(1, &reply_in(Epoch(2), &sent, elsewhere)).unwrap();
     assert_eq!(finished(&mut client, &mut [0; 600]), Outcome::EpochEnded);
     client.query(b"q").unwrap();
     let sent = asked(&mut client);
-    client.receive(1, &reply_in(Epoch(2), &sent, elsewhere)).unwrap();
+    client.step(1, &reply_in(Epoch(2), &sent, elsewhere)).unwrap();
     let told = Outcome::Answered { index: Index(3), answer: b"empty" };
     assert_eq!(finished(&mut client, &mut [0; 600]), told);
 }
@@ -160,7 +160,7 @@ fn a_command_applied_in_another_epoch_than_its_session_is_not_believed() {
     let mut client = client(1);
     let sent = asked_in_session(&mut client, b"one");
     let elsewhere = reply_in(Epoch(2), &sent, applied(9, b""));
-    assert_eq!(client.receive(1, &elsewhere), Err(ClientDropped::Unexpected));
+    assert_eq!(client.step(1, &elsewhere), Err(ClientDropped::Unexpected));
     answer(&mut client, &sent, applied(9, b""));
 }
 

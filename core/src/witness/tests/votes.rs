@@ -110,7 +110,7 @@ fn a_witness_lends_nothing_but_hope_to_a_candidate_that_lacks_what_it_has_seen()
         let length = wire::encode_with(&header, Kind::Ask, &Checksum, &mut datagram, |writer| {
             body::write_ask(&ask, writer)
         });
-        witness.receive(1, &datagram[..length.unwrap()]).unwrap();
+        witness.step(1, &datagram[..length.unwrap()]).unwrap();
         let expected = is_answered.then_some((Kind::Lend, None, None));
         assert_eq!(said(&mut witness), expected, "{is_heard}, {term}, {index}");
     }

@@ -111,7 +111,7 @@ impl Leader {
         let mut buffer = [0; 200];
         let header = Header { number: self.heard, route };
         let length = wire::encode(&header, message, &Checksum, &mut buffer).unwrap();
-        self.raft.receive(&buffer[..length]).unwrap();
+        self.raft.step(&buffer[..length]).unwrap();
     }
 
     /// The heartbeat at which datagrams to node 3 shrink, with this many commands before each.

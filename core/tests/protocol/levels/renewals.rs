@@ -19,7 +19,7 @@ pub fn ask(cluster: &mut Cluster, place: usize, want: Want<'_>, epoch: Epoch) ->
     let mut buffer = [0; 300];
     let length = wire::encode(&header, &Message::Request(request), &Checksum, &mut buffer).unwrap();
     cluster.answers.clear();
-    cluster.node(place).receive(9, &buffer[..length]).unwrap();
+    cluster.node(place).step(9, &buffer[..length]).unwrap();
     cluster.settle();
     cluster.pass(HEARTBEAT / 2);
     cluster.answers.pop()

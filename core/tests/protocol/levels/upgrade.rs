@@ -324,7 +324,7 @@ fn say_all(from: &mut Member, to: &mut Member) {
     while let Some(event) = from.poll(&mut buffer).unwrap() {
         if let Event::Send { datagram, .. } = event {
             // It may be addressed to a third node.
-            let _dropped = to.receive(0, datagram);
+            let _dropped = to.step(0, datagram);
         }
     }
 }

@@ -22,7 +22,7 @@ impl<M: FirstState, const ROOM: usize> ClusterOf<M, ROOM> {
         let length = wire::encode(&header, &message, &Checksum, &mut buffer).unwrap();
         let datagram = &buffer[..length];
         assert!(wire::is_request(datagram) && !wire::is_reply(datagram));
-        self.node(place).receive(9, datagram).unwrap();
+        self.node(place).step(9, datagram).unwrap();
         self.settle();
         length
     }

@@ -208,7 +208,7 @@ impl<
                 inbox.push_back(packet);
             } else if let Some(node) = self.nodes[to].as_mut().filter(|_| !self.is_cut[to]) {
                 // It may be for an earlier incarnation.
-                let _dropped = node.receive(u32::try_from(from + 1).unwrap(), &packet.datagram);
+                let _dropped = node.step(u32::try_from(from + 1).unwrap(), &packet.datagram);
                 (self.on_receive)(node);
             }
         }

@@ -111,7 +111,7 @@ impl Trio {
                 continue;
             }
             let member = &mut self.members[to];
-            let received = member.raft.receive(&datagram);
+            let received = member.raft.step(&datagram);
             self.dropped += usize::from(received.is_err());
             if let Ok(Received::Piece(piece)) = received {
                 let offset = usize::try_from(piece.offset).unwrap();

@@ -17,7 +17,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use coracle::{Condition, NodeId, RoleName, Status};
-use coracle_server::{Listing, Report};
+use coracle_server::{Listing, Report, Versions};
 use coracle_store::health::{Health, check};
 use serde::Serialize;
 
@@ -35,6 +35,9 @@ pub(super) fn routes(failovers: Arc<Failovers>) -> Routes {
         listing: CachedQuery::new(|client| Ok(client.session().listing(TIMEOUT)?)),
         health: CachedQuery::new(|client| Ok(check(client, HEALTH_STEP))),
         contents: CachedQuery::new(Contents::read),
+        versions: CachedQuery::new(|client| {
+            Ok(Versions::of(&client.session().statuses(VERSIONS_LIMIT)?))
+        }),
     };
     Routes::default()
         .route("/health", get(health))
@@ -53,6 +56,7 @@ struct Queries {
     listing: CachedQuery<Listing>,
     health: CachedQuery<Health>,
     contents: CachedQuery<Contents>,
+    versions: CachedQuery<Versions>,
 }
 
 async fn health(
@@ -108,9 +112,15 @@ async fn metrics(
     let report = queries.report.get(Arc::clone(&clients)).await.ok();
     // Only the leader reports contents, so that each has one series and a cut-off node answers at once.
     let leads = report.as_ref().is_some_and(|report| report.status.role == RoleName::Leader);
-    let contents = if leads { queries.contents.get(clients).await.ok() } else { None };
+    let (contents, versions) = if leads {
+        let (contents, versions) = (&queries.contents, &queries.versions);
+        let both = tokio::join!(contents.get(Arc::clone(&clients)), versions.get(clients));
+        (both.0.ok(), both.1.unwrap_or_default())
+    } else {
+        (None, Arc::default())
+    };
     let expiry = expiry.map(|expiry| expiry.0);
-    let page = metrics::page(report.as_deref(), traffic, contents.as_deref(), expiry);
+    let page = metrics::page(report.as_deref(), traffic, contents.as_deref(), &versions, expiry);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], page).into_response()
 }
 
@@ -149,3 +159,5 @@ fn object<T: Serialize>(result: Result<Arc<T>, String>) -> Response {
 
 /// The time limit of each step of a health check.
 const HEALTH_STEP: Duration = Duration::from_millis(700);
+/// How long a scrape waits for the version of a member that is down.
+const VERSIONS_LIMIT: Duration = Duration::from_millis(350);

@@ -139,7 +139,7 @@ impl<M: ThreadMachine> Member<M> {
             } else if !self.is_starting() {
                 // The node answers in the next round.
                 self.chores_due = self.now;
-                if let Err(error) = self.node.receive(to.into(), &datagram) {
+                if let Err(error) = self.node.step(to.into(), &datagram) {
                     log_dropped(to.into(), error);
                 }
             }

@@ -31,7 +31,7 @@ impl Reorder {
         datagram: &[u8],
     ) -> Result<(), Dropped> {
         let last = node.raft().last().index;
-        node.receive(from, datagram)?;
+        node.step(from, datagram)?;
         if datagram.len() >= LARGE_BYTES && node.raft().last().index == last {
             self.keep(datagram, node.raft().term(), last);
         } else if !self.early.is_empty() {
@@ -59,7 +59,7 @@ impl Reorder {
     #[cold]
     fn replay<M: StateMachine>(&mut self, node: &mut HostNode<M>, from: Endpoint) {
         while let Some(datagram) = self.take_ready(node.raft().term(), node.raft().last().index) {
-            if let Err(error) = node.receive(from, &datagram) {
+            if let Err(error) = node.step(from, &datagram) {
                 log_dropped(from, error);
             }
         }

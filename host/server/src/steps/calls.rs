@@ -51,7 +51,7 @@ impl Clients {
                 let answer = &buffer[..length];
                 let id = coracle::wire::client_of(answer).unwrap();
                 let client = self.all.iter_mut().find(|client| client.id() == id).unwrap();
-                client.receive(from, answer).unwrap();
+                client.step(from, answer).unwrap();
             }
         }
         allocated

@@ -225,7 +225,7 @@ impl LongClient {
         let now = transfer.now.plus(waited);
         let is_ours = |(echo, _): &(Echo, _)| echo.route.client == self.client.id();
         let Some((echo, answer)) = Echo::read(datagram).filter(is_ours) else {
-            return self.client.receive(from, datagram);
+            return self.client.step(from, datagram);
         };
         let is_current = echo.number >= transfer.first && !self.client.is_idle();
         let is_offer = transfer.upload.as_ref().is_some_and(|it| it.is_offered_by(echo.number));
@@ -249,7 +249,7 @@ impl LongClient {
             {
                 Answer::Refused(Refusal::AnswerLongerThanRequest(saturate(FULL_BYTES)))
             }
-            (None, _) => return self.client.receive(from, datagram),
+            (None, _) => return self.client.step(from, datagram),
         };
         self.pass_on(from, echo, answer)
     }
@@ -262,7 +262,7 @@ impl LongClient {
         answer: Answer<'_>,
     ) -> Result<(), ClientDropped> {
         let datagram = echo.write(answer, &mut self.transfer.buffer);
-        self.client.receive(from, datagram.ok_or(ClientDropped::Unexpected)?)
+        self.client.step(from, datagram.ok_or(ClientDropped::Unexpected)?)
     }
 
     /// `place` is the piece's index, and the length of the whole reply.

@@ -164,7 +164,7 @@ fn follow(service: &str, place: &Place, ttl: Duration, inbox: &Inbox) {
             }
             None if may_be_too_short && place.silence() > MIN_HOLD => {
                 is_told = true;
-                say(service, "no place in line yet; members of 78343af need --ttl 3s or more");
+                say(service, "no place in line yet; members below level 3 need --ttl 3s or more");
             }
             _ => {}
         }

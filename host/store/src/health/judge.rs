@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use coracle::{Condition, Part, PeerStatus, ProgressStatus, RoleName, Status};
 use coracle_server::address::place;
-use coracle_server::{Cause, Report, Warning};
+use coracle_server::{Cause, Report, Versions, Warning};
 
 use super::Severity::{Critical, Warning as Warn};
 use super::{Health, Member, Problem};
@@ -52,7 +52,8 @@ impl Observed {
             health.problems.extend(self.problems_of(listed, member, health.leader));
         }
         health.problems.extend(differences(&members));
-        if health.survives == 0 && health.problems.is_empty() {
+        let is_explained = health.problems.iter().any(|it| it.kind != "unsafe_version");
+        if health.survives == 0 && !is_explained {
             let text = "the cluster stops if one member fails".to_owned();
             let remedy = "run at least three voters, and more servers than --copies requires";
             health.problems.push(Problem::new(Warn, "no_redundancy", text, remedy));
@@ -61,7 +62,8 @@ impl Observed {
             Some(Cause::OnlyWitnesses) => "no server answers".to_owned(),
             _ => summary(&health),
         };
-        Health { members, ..health }
+        let versions = Versions::of(self.members.iter().filter_map(|it| self.status_of(it)));
+        Health { members, versions, ..health }
     }
 
     fn status_of(&self, member: &coracle::Member) -> Option<&Status> {
@@ -109,6 +111,7 @@ impl Observed {
             behind: behind.filter(|_| !witness),
             stored: health.map(|health| health.is_durable),
             key: health.map(|health| health.key),
+            version: status.map(|status| status.version().to_string()),
             level: status.filter(|_| !witness).map(|it| it.upgrade.map_or(1, |it| it.known)),
             certificate_expires: health.and_then(|health| health.stale.certificate_expires),
         }
@@ -181,6 +184,10 @@ impl Observed {
             let text = " stores nothing, unlike the others";
             problems.push(warn("not_stored", text, "restart it with --data-dir"));
         }
+        if status.version().lacks_safety_fixes() {
+            let text = format!(" runs {}, which predates important safety fixes", status.version());
+            problems.push(warn("unsafe_version", &text, "upgrade it"));
+        }
         problems.extend(certificate_problem(status));
         problems.into_iter().map(|problem| problem.at(member.id)).collect()
     }
@@ -235,7 +242,7 @@ fn certificate_problem(status: &Status) -> Option<Problem> {
     Some(Problem::new(severity, "certificate", format!(": its TLS certificate {when}"), remedy))
 }
 
-/// Reports members with different programs or keys.
+/// Reports members with different keys, and a mix of levels that includes an unsafe version.
 fn differences(members: &[Member]) -> impl Iterator<Item = Problem> {
     let differ = |kind, what: &str, of: fn(&Member) -> Option<u8>, remedy| {
         let values: BTreeSet<_> = members.iter().filter_map(of).collect();
@@ -245,6 +252,7 @@ fn differences(members: &[Member]) -> impl Iterator<Item = Problem> {
     };
     let levels = "run different versions: level";
     let versions = differ("mixed_versions", levels, |it| it.level, "finish the upgrade");
+    let versions = versions.filter(|_| members.iter().any(|it| matches!(it.level, Some(1 | 2))));
     let keys =
         differ("mixed_keys", "seal with different keys:", |it| it.key, "finish the key rotation");
     versions.into_iter().chain(keys)

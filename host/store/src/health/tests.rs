@@ -124,6 +124,33 @@ fn differences_between_members_are_warnings() {
     assert_eq!(judged(3, |it| health_of(it, 1).is_durable = false), "WARNING 1 not_stored");
 }
 
+/// Changes a status into one that ends after this many of its optional fields, as old ones do.
+fn truncate(status: &mut Status, fields: usize) {
+    let mut bytes = postcard::to_extend(&*status, Vec::new()).unwrap();
+    let first = (status.health.unwrap(), status.upgrade.unwrap(), status.witness.unwrap());
+    if fields > 0 {
+        bytes = postcard::to_extend(&(first, coracle::Crowding::default()), bytes).unwrap();
+    }
+    if fields > 4 {
+        bytes.extend([0; 6]);
+    }
+    *status = Status::decode(&bytes).unwrap();
+}
+
+#[test]
+fn only_a_version_without_the_safety_fixes_is_a_warning() {
+    let with = |fields| {
+        judged(3, |it| {
+            it.statuses[1].limits.members.bound = 9;
+            truncate(&mut it.statuses[1], fields);
+        })
+    };
+    assert_eq!(with(0), "WARNING 1 unsafe_version mixed_versions");
+    assert_eq!(with(4), "WARNING 1 unsafe_version");
+    assert_eq!(with(6), "OK 1");
+    assert_eq!(judged(3, |it| it.statuses[1].upgrade.as_mut().unwrap().known = 4), "OK 1");
+}
+
 #[test]
 fn a_certificate_is_a_warning_from_14_days_and_critical_from_2() {
     let expiring = |at| judged(3, |it| health_of(it, 1).stale.certificate_expires = Some(at));

@@ -9,6 +9,9 @@ impl fmt::Display for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.verdict, self.summary)?;
         self.members.iter().try_for_each(|member| write!(f, "\n{member}"))?;
+        if !self.versions.is_empty() {
+            write!(f, "\nversion: {}", self.versions)?;
+        }
         self.locks.iter().flatten().try_for_each(|lock| write!(f, "\n{lock}"))?;
         if let Some(Usage { keys, max_keys, bytes, max_bytes, .. }) = self.store {
             write!(f, "\nstore: {keys} of {max_keys} keys, {bytes} of {max_bytes} bytes")?;

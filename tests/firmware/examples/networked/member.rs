@@ -123,7 +123,7 @@ fn serve(
             let Some((from, text)) = network.receive(buffer) else { break };
             let datagram = &buffer[text];
             // What is dropped is counted in the member's status.
-            if member.receive(from, datagram).is_ok()
+            if member.step(from, datagram).is_ok()
                 && let Some(id) = member.raft().sender(datagram)
             {
                 network.hear(id, from);

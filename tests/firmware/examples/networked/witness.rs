@@ -85,7 +85,7 @@ fn serve(voter: &mut Voter, mut ballot: Ballot, mut network: Sealed, mut clock: 
         // With more at once, the answers to the first ones would be late.
         for _datagram in 0..8 {
             let Some((from, text)) = network.receive(buffer) else { break };
-            if let Ok(Some(id)) = voter.receive(from, &buffer[text]) {
+            if let Ok(Some(id)) = voter.step(from, &buffer[text]) {
                 network.hear(id, from);
             }
         }

@@ -192,7 +192,7 @@ impl Bench {
         (0..MEMBERS).for_each(|place| self.poll(place));
         while let Some(Packet { from, to, bytes }) = self.queue.pop_front() {
             let address = IDS[from].0.to_le_bytes()[0];
-            self.call(Call::Receive, to, |member| receive(member, address, &bytes));
+            self.call(Call::Receive, to, |member| step(member, address, &bytes));
             self.poll(to);
         }
     }
@@ -261,8 +261,8 @@ fn tick(member: &mut Member, elapsed: Ticks) {
 }
 
 #[inline(never)]
-fn receive(member: &mut Member, from: u8, datagram: &[u8]) {
-    assert!(member.receive(from, datagram).is_ok(), "members understand each other");
+fn step(member: &mut Member, from: u8, datagram: &[u8]) {
+    assert!(member.step(from, datagram).is_ok(), "members understand each other");
 }
 
 #[inline(never)]

@@ -33,7 +33,7 @@ fn serve(member: &mut Member, clock: &mut Clock) -> ! {
         member.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
             // What is dropped is counted.
-            let _dropped = member.receive(from, buffer.get(..length).unwrap_or(&[]));
+            let _dropped = member.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         while let Ok(Some(event)) = member.poll(buffer) {
             if let Event::Send { to, datagram } = event {

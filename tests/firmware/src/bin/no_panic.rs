@@ -139,7 +139,7 @@ fn serve(node: &mut Member) {
     for _ in 0..black_box(1000) {
         node.tick(Ticks(black_box(1)));
         let datagram = received.get(..black_box(100)).unwrap_or(&[]);
-        seen(node.receive(black_box([1; 6]), datagram));
+        seen(node.step(black_box([1; 6]), datagram));
         let command = Command::Set { key: black_box(b"key"), value: black_box(b"value") };
         seen(node.propose(&command));
         seen(node.read());
@@ -202,7 +202,7 @@ fn restart(options: &Options) {
     seen(raft.recover_run(black_box(&[0; 99])));
     for _ in 0..black_box(1000) {
         raft.tick(Ticks(black_box(1)));
-        seen(raft.receive(black_box(&buffer)));
+        seen(raft.step(black_box(&buffer)));
         seen((raft.command_limit(), raft.propose(black_box(b"command"))));
         match raft.poll() {
             Some(Output::Transmit(transmit)) => {
@@ -249,7 +249,7 @@ fn ask() {
         seen(client.command(black_box(&[1, 2])));
         seen(client.query(black_box(&[1, 2])));
         seen(client.status(black_box(None)));
-        seen(client.receive(1, black_box(&buffer)));
+        seen(client.step(1, black_box(&buffer)));
         black_box(client.poll(&mut buffer).is_some());
         black_box((client.cancel(), client.next_timeout(), client.is_idle()));
         seen(client.retry());

@@ -36,7 +36,7 @@ fn serve(raft: &mut Protocol, clock: &mut Clock) -> ! {
             // A client's request is a command here; what is dropped is counted.
             let _taken = match from {
                 0 => raft.propose(datagram).is_ok(),
-                _ => raft.receive(datagram).is_ok(),
+                _ => raft.step(datagram).is_ok(),
             };
         }
         while let Some(output) = raft.poll() {

@@ -36,7 +36,7 @@ fn serve(witness: &mut Third, clock: &mut Clock, mut line: Line) -> ! {
     loop {
         witness.tell_time(Ticks(clock.now()));
         while let Some((from, length)) = line.receive(buffer) {
-            let _dropped = witness.receive(from, buffer.get(..length).unwrap_or(&[]));
+            let _dropped = witness.step(from, buffer.get(..length).unwrap_or(&[]));
         }
         while let Ok(Some(event)) = witness.poll(buffer) {
             match event {

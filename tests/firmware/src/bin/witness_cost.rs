@@ -153,11 +153,11 @@ impl Bench {
         while let Some(Packet { to, bytes }) = self.queue.pop_front() {
             match to {
                 2 => self.call(|witness| {
-                    let _dropped = witness.receive(0, &bytes);
+                    let _dropped = witness.step(0, &bytes);
                 }),
                 _ if self.is_down[to] => {}
                 _ => {
-                    let _dropped = self.servers[to].receive(0, &bytes);
+                    let _dropped = self.servers[to].step(0, &bytes);
                 }
             }
             self.poll(to);

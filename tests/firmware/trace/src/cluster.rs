@@ -87,7 +87,7 @@ impl Cluster {
             self.hash.add_number(self.now);
             self.hash.add_number(as_number(packet.to));
             let taken = match self.members.get_mut(packet.to) {
-                Some(member) => member.receive(packet.from, &packet.bytes).is_ok(),
+                Some(member) => member.step(packet.from, &packet.bytes).is_ok(),
                 None => self.users[packet.to - MEMBERS].receive(packet.from, &packet.bytes),
             };
             self.hash.add_number(u64::from(taken));

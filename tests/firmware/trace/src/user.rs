@@ -67,7 +67,7 @@ impl User {
 
     /// Takes a datagram; whether it was one for this client, and new.
     pub fn receive(&mut self, from: usize, datagram: &[u8]) -> bool {
-        self.client.receive(from, datagram).is_ok()
+        self.client.step(from, datagram).is_ok()
     }
 
     /// What is to be sent, to whom; answers go into the hash.

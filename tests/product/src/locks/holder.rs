@@ -237,7 +237,7 @@ impl Holder {
         self.told = shown;
         for datagram in std::mem::take(&mut self.inbox) {
             let from = u32::from(datagram[0]);
-            let _dropped = self.client.receive(from, &datagram[1..]);
+            let _dropped = self.client.step(from, &datagram[1..]);
         }
         self.see_command(now, shown, deeds);
         let pause = loop {

@@ -194,7 +194,7 @@ impl Server {
         let Some(node) = &mut self.node else { return Ok(None) };
         for (from, datagram) in self.inbox.drain(..) {
             // What is dropped is counted there.
-            let _dropped = node.receive(from, &datagram);
+            let _dropped = node.step(from, &datagram);
         }
         let mut buffer = [0; 1200];
         while let Some(event) = node.poll(&mut buffer).map_err(|error| format!("{error:?}"))? {

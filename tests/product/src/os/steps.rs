@@ -105,7 +105,7 @@ impl<M: ThreadMachine> Steps<M> {
         self.system.complete_disk_work(now);
         self.member.tick(now)?;
         while let Some((from, mut datagram)) = self.port.receive() {
-            self.member.receive(now, from, &mut datagram, &mut self.port);
+            self.member.step(now, from, &mut datagram, &mut self.port);
         }
         for (name, result) in self.system.complete_lookups() {
             self.member.resolved(&name, &result);

@@ -196,8 +196,8 @@ impl<const N: usize> Cluster<N> {
             if !self.is_down[mail.to] && !self.is_cut[mail.from] && !self.is_cut[mail.to] {
                 // The receiver may drop it.
                 let _dropped = match &mut self.third {
-                    Some(third) if mail.to + 1 == N => third.receive(0, &mail.bytes).is_ok(),
-                    Some(_) | None => self.nodes[mail.to].receive(0, &mail.bytes).is_ok(),
+                    Some(third) if mail.to + 1 == N => third.step(0, &mail.bytes).is_ok(),
+                    Some(_) | None => self.nodes[mail.to].step(0, &mail.bytes).is_ok(),
                 };
                 self.drive(mail.to);
             }
@@ -301,7 +301,7 @@ impl<const N: usize> Cluster<N> {
         let header = Header { number: self.number, route: Route::Full(introduction) };
         let mut buffer = [0; DATAGRAM];
         let length = wire::encode(&header, &message, &Checksum, &mut buffer).expect("it fits");
-        self.nodes[place].receive(0, &buffer[..length]).expect("it is from a member");
+        self.nodes[place].step(0, &buffer[..length]).expect("it is from a member");
     }
 
     /// A client asks a node something, with enough padding for most answers.
@@ -344,8 +344,8 @@ impl<const N: usize> Cluster<N> {
         let length = wire::encode(&header, &request, &Checksum, &mut buffer).expect("it fits");
         let address = u8::try_from(client).expect("a few clients");
         let taken = match &mut self.third {
-            Some(third) if place + 1 == N => third.receive(address, &buffer[..length]).is_ok(),
-            Some(_) | None => self.nodes[place].receive(address, &buffer[..length]).is_ok(),
+            Some(third) if place + 1 == N => third.step(address, &buffer[..length]).is_ok(),
+            Some(_) | None => self.nodes[place].step(address, &buffer[..length]).is_ok(),
         };
         assert!(taken, "a client's request");
         length

@@ -91,7 +91,7 @@ impl<M: Memory> Driver<M> {
     /// # Errors
     /// The node's own.
     pub fn receive(&mut self, datagram: &[u8]) -> Result<(), Dropped> {
-        if let Received::Piece(piece) = self.raft.receive(datagram)? {
+        if let Received::Piece(piece) = self.raft.step(datagram)? {
             let is_kept = self.snapshots.stage(&piece);
             if self.raft.on_piece(&piece, is_kept) && !self.snapshots.has_head() {
                 self.raft.refuse_head();

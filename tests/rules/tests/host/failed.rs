@@ -51,7 +51,7 @@ fn a_node_that_has_failed_says_so_once_and_refuses_everything() {
         };
         let length =
             coracle::wire::encode(&header, &message, &coracle::Checksum, &mut buffer).unwrap();
-        assert_eq!(bench.raft.receive(&buffer[..length]), Err(Dropped::Failed));
+        assert_eq!(bench.raft.step(&buffer[..length]), Err(Dropped::Failed));
         if !is_told {
             assert!(matches!(bench.raft.poll(), Some(Output::Failed(Violation::Install))));
         }

@@ -70,7 +70,7 @@ fn founders_form_nothing_while_a_cluster_addresses_any_of_them() {
         }
         let beat = stranger(cluster.nodes[place].raft().member().id, heartbeat(3, at(3, 9), 9));
         for _ in 0..50 {
-            assert!(cluster.nodes[place].receive(0, &beat).is_err());
+            assert!(cluster.nodes[place].step(0, &beat).is_err());
             cluster.pass(HEARTBEAT);
         }
         assert!(cluster.nodes.iter().all(|node| node.raft().role() == RoleName::Blank));
@@ -87,9 +87,7 @@ fn a_member_reports_another_cluster_that_persists_and_goes_on() {
     let (id, term) =
         (cluster.nodes[leader].raft().member().id, cluster.nodes[leader].raft().term());
     for waited in (0..=ELECTION_MIN.0).step_by(10) {
-        assert!(
-            cluster.nodes[leader].receive(0, &stranger(id, heartbeat(9, at(9, 9), 9))).is_err()
-        );
+        assert!(cluster.nodes[leader].step(0, &stranger(id, heartbeat(9, at(9, 9), 9))).is_err());
         let expected = (waited == ELECTION_MIN.0).then_some(FIVE);
         assert_eq!(cluster.nodes[leader].raft().other_cluster(), expected, "after {waited} ticks");
         cluster.pass(Ticks(10));

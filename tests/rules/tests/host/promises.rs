@@ -142,7 +142,7 @@ impl Board {
 
     /// Returns the body of its answer of this kind, if there is one.
     fn answers(&mut self, datagram: &[u8], kind: u8) -> Option<Vec<u8>> {
-        self.0.receive(0, datagram).unwrap();
+        self.0.step(0, datagram).unwrap();
         let (mut buffer, mut found) = ([0; DATAGRAM], None);
         while let Some(event) = self.0.poll(&mut buffer).unwrap() {
             match event {

@@ -125,7 +125,7 @@ impl<const N: usize> Peer for Board<N> {
 
     fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
         // Only one that takes a datagram says from whom it is.
-        self.witness.clone().receive(Address::Client(0), datagram).ok().flatten()
+        self.witness.clone().step(Address::Client(0), datagram).ok().flatten()
     }
 
     fn tick(&mut self, elapsed: Ticks) {
@@ -142,7 +142,7 @@ impl<const N: usize> Peer for Board<N> {
     }
 
     fn receive(&mut self, from: Address, datagram: &[u8]) -> Result<(), Dropped> {
-        let received = self.witness.receive(from, datagram);
+        let received = self.witness.step(from, datagram);
         self.show();
         received.map(|_sender| ())
     }

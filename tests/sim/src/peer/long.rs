@@ -26,5 +26,5 @@ pub fn receive<const SESSIONS: usize, const PENDING: usize>(
         let request = ClientRequest { route, number, request, length: datagram.len() };
         return node.receive_request(from, &request);
     }
-    node.receive(from, datagram)
+    node.step(from, datagram)
 }

@@ -135,7 +135,7 @@ impl World {
     /// A client gets a datagram.
     pub fn answer(&mut self, client: usize, from: Address, datagram: &[u8]) -> Done {
         // What it drops it counts itself.
-        let _dropped = self.asker(client)?.core.receive(from, datagram);
+        let _dropped = self.asker(client)?.core.step(from, datagram);
         self.step_client(client)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle::{Condition, Gauge, PeerStatus, ProgressStatus, RoleName, Status};
-use coracle_server::{Counted, Report, Warning};
+use coracle_server::{Counted, Report, Versions, Warning};
 
 use super::contents::Contents;
 use super::counters::help;
@@ -16,6 +16,7 @@ pub fn page(
     report: Option<&Report>,
     traffic: Option<Counted>,
     contents: Option<&Contents>,
+    versions: &Versions,
     expiry: Option<Expiry>,
 ) -> String {
     let mut page = Page::default();
@@ -43,6 +44,10 @@ pub fn page(
     if let Some(contents) = contents {
         contents.write(&mut page);
     }
+    let versions: Vec<_> =
+        versions.iter().map(|(id, it)| (id.to_string(), it.to_string())).collect();
+    let labels = versions.iter().map(|(id, version)| [("member", id), ("version", version)]);
+    page.infos("coracle_member_version_info", "The version that a member runs.", labels);
     if let Some(Expiry(seconds)) = expiry {
         let help = "When the first certificate of the HTTPS chain expires, in seconds since 1970.";
         page.gauge("coracle_certificate_expiry_timestamp_seconds", help, seconds);
