@@ -11,6 +11,7 @@ mod notify;
 pub mod pages;
 mod process;
 pub mod prompt;
+pub mod relayed;
 mod system;
 mod witness;
 

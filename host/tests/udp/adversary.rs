@@ -14,8 +14,8 @@ use num_bigint::BigInt;
 use tempfile::TempDir;
 
 use crate::book::{Book, Until};
-use crate::cluster::{NODES, Relayed};
 use crate::flood::key_file;
+use crate::kit::relayed::{NODES, Relayed};
 use crate::kit::{CORACLE, PATIENCE, STEADY, awaited, eventually};
 
 /// Three nodes with a key that store everything, and what they store.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use coracle_udp::{Client, Failure, History, Ledger};
 
-use crate::cluster::Relayed;
+use crate::kit::relayed::Relayed;
 use crate::kit::{PATIENCE, SetOnDrop};
 
 /// How long a read may take, and a write.

@@ -11,8 +11,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::book::{READ_LIMIT, WRITE_LIMIT};
-use crate::cluster::{NODES, Relayed};
 use crate::kit::Signal;
+use crate::kit::relayed::{NODES, Relayed};
 
 #[test]
 fn changes_with_conditions_and_lists_are_linearizable_through_loss_kills_and_pauses() {

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use coracle_udp::{Client, Faults};
 
-use crate::cluster::{NODES, Relayed};
+use crate::kit::relayed::{NODES, Relayed};
 use crate::kit::{PATIENCE, eventually};
 use disks::Disks;
 use troubles::Troubles;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use coracle_udp::{Counts, Faults};
 
 use crate::book::{Book, Until};
-use crate::cluster::{NODES, Relayed};
+use crate::kit::relayed::{NODES, Relayed};
 
 /// Three clients have their commands done on such a network, and everything adds up.
 fn works(seed: u64, faults: Faults, rounds: usize) -> Counts {

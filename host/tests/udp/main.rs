@@ -5,7 +5,6 @@ mod adversary;
 mod book;
 mod changes;
 mod chaos;
-mod cluster;
 mod flood;
 mod hold;
 #[path = "../kit/mod.rs"]

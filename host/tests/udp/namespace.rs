@@ -9,8 +9,8 @@ use coracle_udp::Faults;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::book::{Book, Until};
-use crate::cluster::{NODES, Relayed};
 use crate::kit::PATIENCE;
+use crate::kit::relayed::{NODES, Relayed};
 
 /// A network namespace with a loopback interface; it goes with its guard.
 pub struct Namespace {

@@ -3,7 +3,7 @@
 
 use coracle_udp::{Faults, Way};
 
-use crate::cluster::{NODES, Relayed};
+use crate::kit::relayed::{NODES, Relayed};
 use crate::kit::{CALM, CORACLE, Process, client, eventually};
 use crate::namespace::{Namespace, run};
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use coracle::NodeId;
 use coracle_udp::Faults;
 
-use crate::cluster::{NODES, Relayed};
+use crate::kit::relayed::{NODES, Relayed};
 use crate::kit::{CORACLE, PATIENCE, Process, SetOnDrop, eventually};
 use load::Load;
 use usage::Used;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coracle_udp::{Faults, Stopwatch};
 
 use crate::book::{Book, Until};
-use crate::cluster::{NODES, Relayed};
+use crate::kit::relayed::{NODES, Relayed};
 use crate::kit::{CORACLE, Cluster, Process, eventually};
 
 #[test]

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::disks::Disks;
-use crate::cluster::{NODES, Relayed};
 use crate::kit::Process;
+use crate::kit::relayed::{NODES, Relayed};
 
 /// Who is a member, or on the way.
 pub struct Members {

@@ -10,7 +10,7 @@ use rand_core::{Rng, SeedableRng};
 
 use super::disks::Disks;
 use super::members::{Change, Members};
-use crate::cluster::Relayed;
+use crate::kit::relayed::Relayed;
 use crate::kit::{Signal, eventually};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
