@@ -2,7 +2,9 @@
 
 mod kit;
 
-use kit::{Cluster, Process, base_port};
+use coracle_udp::Faults;
+use kit::relayed::Relayed;
+use kit::{Cluster, PATIENCE, Process, base_port};
 
 /// Sends a line to a prompt, and checks how the answer starts.
 #[track_caller]
@@ -32,6 +34,24 @@ fn a_durable_node_keeps_its_keys_when_it_is_killed() {
     cluster[0].kill();
     cluster.start(0);
     assert_eq!(cluster.client(&["get", "colour"]).success(), "colour = blue\n");
+}
+
+/// `cargo test-udp` runs the whole suite of this kind.
+#[test]
+fn each_command_takes_effect_once_although_a_fifth_of_the_datagrams_is_lost() {
+    let cluster = Relayed::start(1, 3, 1, Faults { lost: 200, ..Faults::default() });
+    let mut client = cluster.client(0);
+    for number in 1..=20 {
+        client.add(&number.into(), PATIENCE).unwrap();
+    }
+    assert_eq!(client.integer(PATIENCE).unwrap(), 210.into());
+    assert!(cluster.relay.counts().lost >= 10, "{:?}", cluster.relay.counts());
+}
+
+#[test]
+fn the_version_is_the_second_word() {
+    let printed = kit::run(&["--version"]).success();
+    assert_eq!(printed.split_whitespace().nth(1), Some(env!("CARGO_PKG_VERSION")), "{printed}");
 }
 
 #[test]

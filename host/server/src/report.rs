@@ -224,7 +224,7 @@ impl Form {
             names: names.clone(),
             incarnation: status.member.incarnation.to_string(),
             version: status.version().to_string(),
-            versions: report.versions.clone(),
+            versions: report.versions.beside(status),
             epoch: (status.epoch != Epoch(0)).then(|| status.epoch.to_string()),
             role: status.role.to_string(),
             is_first_candidate: is_first_candidate(status),

@@ -94,6 +94,9 @@ fn every_metric_that_the_dashboard_the_alerts_and_the_page_name_is_there() {
     assert_eq!(value(&page, "coracle_members"), Some("3"));
     assert_eq!(value(&page, "coracle_warning{kind=\"no_leader\"}"), Some("0"));
     assert!(value(&page, "coracle_datagrams_sent_total").unwrap().parse::<u64>().unwrap() > 0);
+    let version = concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"} 1");
+    let members = page.lines().filter(|it| it.starts_with("coracle_member_version_info{member="));
+    assert_eq!(members.filter(|line| line.ends_with(version)).count(), 3);
     let known = names(&page);
     let (_, table) = PAGE.split_once("## Metrics").unwrap();
     for text in [DASHBOARD, ALERTS, table] {

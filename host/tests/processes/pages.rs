@@ -68,6 +68,7 @@ const LONG: &[(&str, &str)] = &[
     ("tests/run daemons", "daemons"),
     ("tests/run exhaustive", "exhaustive"),
     ("tests/run footprint", "footprint"),
+    ("tests/run full", "sim"),
     ("tests/run fuzz", "fuzz"),
     ("tests/run mixed", "mixed"),
     ("tests/run release", "planted"),

@@ -100,13 +100,13 @@ fn works_while_the_kernel_loses(of_thousand: u32, rounds: usize) {
 }
 
 #[test]
-#[ignore = "needs root, ip and nft: run tests/run namespaces"]
+#[ignore = "needs root, ip and nft: run tests/run loss"]
 fn in_a_namespace_that_loses_10_percent_every_acknowledged_command_is_applied_once() {
     works_while_the_kernel_loses(100, 30);
 }
 
 #[test]
-#[ignore = "needs root, ip and nft: run tests/run namespaces"]
+#[ignore = "needs root, ip and nft: run tests/run loss"]
 fn in_a_namespace_that_loses_30_percent_every_acknowledged_command_is_applied_once() {
     works_while_the_kernel_loses(300, 8);
 }

@@ -1,37 +1,20 @@
 //! A rolling upgrade: nodes of an earlier version are replaced by today's one by one, and one of them
 //! goes back, while clients are at work and leaders are killed.
 
+mod latest;
+mod older;
+
 use std::time::Duration;
 
 use coracle_udp::{Faults, Stopwatch};
 
 use crate::book::{Book, Until};
 use crate::kit::relayed::{NODES, Relayed};
-use crate::kit::{CORACLE, Cluster, Process, eventually};
-
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn an_upgrade_loses_no_command_and_leaves_a_leader() {
-    upgrade(1, "CORACLE_EARLIER", &[]);
-}
-
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn an_upgrade_from_the_oldest_version_loses_no_command_and_leaves_a_leader() {
-    upgrade(3, "CORACLE_OLDEST", &[]);
-}
-
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn an_upgrade_under_a_lease_gives_no_old_answer() {
-    upgrade(2, "CORACLE_EARLIER", &["--lease", "--clock-drift", "1%"]);
-}
+use crate::kit::{CORACLE, Cluster, Ended, Process, eventually, run};
 
 /// Two servers and a witness. Each of them is replaced, and after that each server is gone for a while.
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
-    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
+fn replace_beside_a_witness(release: &str) {
+    let earlier = program_of(release);
     let mut team = Cluster::of(3).durable().witness().no_console();
     // A leader counts on a server again when that lacks little, and not only when it lacks nothing.
     let await_whole = |team: &Cluster| {
@@ -61,29 +44,9 @@ fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
     }
 }
 
-#[cfg(target_os = "linux")]
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn hold_says_at_the_start_that_two_copies_prevent_failover_with_earlier_servers() {
-    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
-    for (copies, is_warned) in [("2", true), ("1", false)] {
-        let mut team = Cluster::of(3).witness().with(&["--copies", copies]);
-        NODES.iter().for_each(|place| team.start_as(*place, &earlier));
-        team.done(&["set", "a", "1"]);
-        let (all, path) = (team.servers(), team.folder.path());
-        let mut hold =
-            Process::start(&["hold", "--servers", &all, "--directory", path, "--wait", "1ms", "a"]);
-        assert!(!hold.status().success());
-        let warning = "a: no failover when a server dies: with --copies 2";
-        assert_eq!(hold.errors().contains(warning), is_warned, "{}", hold.errors());
-    }
-}
-
 /// The nodes store nothing, so each mix of versions is a new epoch. The versions take turns in opening its locks.
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn holders_of_two_versions_take_turns_with_growing_tokens() {
-    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
+fn take_turns_holding(release: &str) {
+    let earlier = program_of(release);
     let (old, new) = (earlier.as_str(), CORACLE);
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().to_str().unwrap();
@@ -121,52 +84,28 @@ fn holders_of_two_versions_take_turns_with_growing_tokens() {
     assert!(tokens.len() == 16 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
-/// An earlier member would stop at a long entry, so none may be appended while it is a member.
-#[test]
-#[ignore = "needs the program of an earlier version: run tests/run upgrade"]
-fn long_values_work_in_every_mix_and_long_transactions_wait_for_the_last_upgrade() {
-    let earlier = std::env::var("CORACLE_EARLIER").expect("the program of an earlier version");
-    let folder = tempfile::TempDir::new().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let arguments = |place: usize| vec!["--data-dir".to_owned(), path(&place.to_string())];
-    let mut cluster = Relayed::start_with(4, 3, 1, Faults::default(), &earlier, arguments);
-    let servers = cluster.nodes.servers();
-    let client = |program: &str, words: &[&str]| {
-        let options = ["client", "--timeout", "30s", "--servers", &servers];
-        Process::start_program(program, &[&options, words].concat())
-    };
-    let transaction = || {
-        let mut writer = client(CORACLE, &["txn"]);
-        (0..100).for_each(|key| writer.send(&format!("set many/{key} {}", "v".repeat(40))));
-        writer.end_input();
-        (writer.status().code(), writer.errors())
-    };
-    for upgraded in 0..=NODES.len() {
-        for (writer, reader) in [(CORACLE, earlier.as_str()), (&earlier, CORACLE)] {
-            let value = format!("{upgraded}{}", writer == CORACLE).repeat(20_000) + "\n";
-            std::fs::write(path("value"), &value).unwrap();
-            let mut set = client(writer, &["set", "--file", &path("value"), "long"]);
-            assert!(set.status().success(), "{}", set.errors());
-            assert!(client(reader, &["get", "--raw", "long"]).rest() == value, "{upgraded}");
-        }
-        let (status, errors) = transaction();
-        if upgraded == NODES.len() {
-            assert_eq!(status, Some(0), "{errors}");
-            break;
-        }
-        let node = &mut cluster.nodes[upgraded];
-        assert!(status == Some(1) && errors.contains("upgrade"), "{status:?}: {errors}");
-        node.end_input();
-        assert!(node.status().success(), "{}", node.errors());
-        cluster.start_again_as(upgraded, CORACLE);
-        cluster.client_of(upgraded).integer(SOON).expect("it has caught up");
-    }
-    assert_eq!(client(&earlier, &["list", "many/"]).rest().matches("many/").count(), 100);
+/// Runs node 3 of three with an earlier release, and returns the result of `health`.
+fn health_beside(release: &str, build: u8) -> Ended {
+    let mut trio = Cluster::of(3).no_console();
+    trio.start(0);
+    trio.start(1);
+    trio.start_as(2, &program_of(release));
+    trio.done(&["add", "1"]);
+    let versions = format!(" {VERSION} on nodes 1 and 2; 0.1.0 build {build} on node 3\n");
+    let status = run(&["status", "--server", &trio.server(0)]).success();
+    assert!(status.contains(&versions), "{status}");
+    let health = run(&["health", "--servers", &trio.servers()]);
+    assert!(health.output.contains(&versions), "{health:?}");
+    health
 }
 
-/// The variable names the earlier program.
-fn upgrade(seed: u64, variable: &str, more: &[&str]) {
-    let earlier = std::env::var(variable).expect("the program of an earlier version");
+/// The program that `tests/run` has built from this commit.
+fn program_of(release: &str) -> String {
+    std::env::var(format!("CORACLE_{release}")).expect("the program of an earlier release")
+}
+
+fn upgrade(seed: u64, release: &str, more: &[&str]) {
+    let earlier = program_of(release);
     let folder = tempfile::TempDir::new().unwrap();
     let arguments = |place: usize| {
         // Short logs, so that there are snapshots of both versions too.
@@ -222,6 +161,7 @@ fn goes_on(cluster: &Relayed, book: &Book, place: usize) {
     book.wait_for(10);
 }
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CLIENTS: usize = 3;
 /// The place of the third vote, where it has no data.
 const WITNESS: usize = 2;

@@ -2,7 +2,7 @@
 # Shared by all parts. tests/run starts each part in the repository's root, with an empty folder in PART_FOLDER.
 
 readonly work=${PART_FOLDER:?run this part with tests/run}
-# Holds the locks that the parts share.
+# Holds what the parts share.
 readonly parts=${work%/*}
 readonly target_dir=${CARGO_TARGET_DIR:-target}
 readonly TARGET=thumbv7m-none-eabi
@@ -17,11 +17,6 @@ readonly UNOPTIMISED=(--locked --config profile.dev.package.coracle.opt-level=0)
 # Runs what only computes. It leaves the processors to tests with timing.
 aside() {
     nice -n 19 "$@"
-}
-
-# Runs tests of real processes, or others with timing: never two at a time, whichever parts they belong to.
-timed() {
-    flock --close "$parts/timed" "$@"
 }
 
 # Runs what prints cargo's test results, and counts them. None at all is a failure.

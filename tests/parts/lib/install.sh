@@ -19,7 +19,7 @@ install_emulator() {
     [ ${#missing[@]} -eq 0 ] || install_packages "${missing[@]}"
     if ! command -v qemu-run >/dev/null; then
         echo 'installing qemu-run with cargo'
-        aside cargo install --quiet --locked qemu-run
+        aside cargo install --quiet --locked --debug --config profile.dev.debug=false qemu-run
     fi
     qemu-system-arm --version | head -n 1
     qemu-run --version
@@ -58,4 +58,15 @@ install_python_packages() {
         python3 -m venv --clear "$work/python"
     fi
     "$work/python/bin/pip" install --quiet "$@"
+}
+
+# Skips the part unless it can make such namespaces.
+need_namespaces() {
+    if [ "$(id -u)" -ne 0 ]; then
+        skip 'only root may make network namespaces'
+    elif ! command -v ip >/dev/null || ! command -v nft >/dev/null; then
+        skip 'the programs ip and nft are not both there'
+    elif ! probe_namespace; then
+        skip "the kernel refuses: $(tail -n 1 "$work/probe")"
+    fi
 }

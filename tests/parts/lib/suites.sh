@@ -1,47 +1,72 @@
-# shellcheck shell=bash disable=SC2154 # common.sh sets the variables.
-# Builds and runs the suites that `cargo test` leaves out.
+# shellcheck shell=bash disable=SC2154,SC2034 # common.sh sets the variables, and the parts use these.
+# Builds and runs the suites that `cargo test` leaves out. A list has a line for each test program: its path, and
+# the folder of its package.
 
-# These have real processes, threads and clocks.
+# These use real processes, threads and clocks.
 readonly WAITING=' (host|host/(http|server|store))$'
+# These compute for too long for the gate.
+readonly LONG=' tests/(bench|fuzz|model|product|sim|udp)$'
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
 # Gives each test a network namespace and a deadline.
 readonly ISOLATE=$PWD/tests/isolate
+# The programs of `cargo test`, and the others.
+readonly QUICK=$parts/quick.list SUITES=$parts/suites.list
 
-# Lists the test programs in `$work`: `quick` for `cargo test`, and `suites`, split into `waiting` and `computing`.
+# Writes both lists, once for all parts. Later parts need no cargo, which would wait for other builds.
 build_suites() {
+    [ ! -e "$SUITES" ] || return 0
     aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics >"$work/quick.json"
     aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics --test '*' >"$work/all.json"
     aside cargo build "${WHOLE[@]}" --examples
-    list_programs "$work/quick.json" >"$work/quick"
-    list_programs "$work/all.json" | comm -13 "$work/quick" - >"$work/suites"
-    [ -s "$work/quick" ] || fail 'cargo names no program of tests'
-    grep -E "$WAITING" "$work/suites" >"$work/waiting"
-    grep -vE "$WAITING" "$work/suites" >"$work/computing"
+    list_programs "$work/quick.json" >"$QUICK"
+    [ -s "$QUICK" ] || fail 'cargo names no test program'
+    list_programs "$work/all.json" | comm -13 "$QUICK" - >"$SUITES"
 }
 
-# Runs programs of tests one after another, each in the folder of its package, as cargo would.
+# Usage: run_tests LIST [ARGUMENT...]
+# Runs test programs in order, each in the folder of its package, as cargo would.
 run_tests() {
     local program package threads runner status=0
     while read -r program package; do
         printf '\n     Running %s (%s)\n' "$package" "${program##*/}"
         threads=$(nproc)
-        runner=("${DEADLINE[@]}")
+        runner=(aside "${DEADLINE[@]}")
         if [[ " $package" =~ $WAITING ]]; then
-            # These wait most of the time, except that HTTP's tests of load would starve each other.
+            # These wait most of the time, except that HTTP's load tests would starve each other.
             [[ $program == */http-* ]] || threads=$((3 * threads))
-            runner=("$ISOLATE")
+            runner=("${wrapper[@]}" "$ISOLATE")
         fi
-        (cd "$package" && RUST_TEST_THREADS=$threads "$2" "${runner[@]}" "$program" </dev/null) || {
+        (cd "$package" && RUST_TEST_THREADS=$threads "${runner[@]}" "$program" "${@:2}" </dev/null) || {
             echo "error: the tests of $package (${program##*/}) ended with status $?"
             status=1
         }
     done <"$1"
     return "$status"
 }
+# A part may set a command that runs each real-time suite.
+wrapper=()
+
+# Usage: run_ignored SUITE[|SUITE...] [FILTER...]
+# Runs and counts tests of the program's suites that need more than Rust.
+run_ignored() {
+    build_suites
+    grep -E "/($1)-[0-9a-f]+ host$" "$SUITES" >"$work/chosen"
+    count run_tests "$work/chosen" --ignored "${@:2}"
+}
 
 # Prints each test program in cargo's messages, and the folder of its package.
 list_programs() {
     sed -n 's|.*"manifest_path":"\([^"]*\)/Cargo.toml".*"test":true},"features":.*"executable":"\([^"]*\)".*|\2 \1|p' "$1" |
         sed "s| $PWD/| |" | sort
+}
+
+# Runs random sessions with the simulated program, from seed 1 to this one. `cargo test` runs seed 0.
+run_commands() {
+    local seed program
+    read -r program _ < <(grep -E '/coracle-[0-9a-f]+ host$' "$QUICK")
+    for seed in $(seq "$1"); do
+        SEED=$seed aside "$program" --quiet simulated::random::{machines,prompt}:: ||
+            fail "replay it with: SEED=$seed cargo test --bin coracle simulated::random"
+    done
 }

@@ -22,9 +22,11 @@ impl fmt::Display for Form {
         let epoch = self.epoch.as_deref().unwrap_or("none yet");
         let name = Beside(self.name.as_ref());
         writeln!(f, "node          {id}{name}, incarnation {incarnation}")?;
-        let others = self.versions.without(NodeId(*id));
-        let others = if others.is_empty() { String::new() } else { format!("; {others}") };
-        writeln!(f, "version       {}{others}", self.version)?;
+        if self.versions.is_empty() {
+            writeln!(f, "version       {}", self.version)?;
+        } else {
+            writeln!(f, "version       {}", self.versions)?;
+        }
         writeln!(f, "epoch         {epoch}")?;
         let is_witness = self.copies.is_some_and(|copies| copies.is_witness());
         let witness = if is_witness { ", a witness: it votes, and holds no data" } else { "" };

@@ -33,8 +33,10 @@ impl Versions {
         self.0.iter().map(|(id, version)| (*id, *version))
     }
 
-    pub(super) fn without(&self, id: NodeId) -> Self {
-        Self(self.iter().filter(|(other, _)| *other != id).collect())
+    /// Adds a node's own version, unless there is none to compare it with.
+    pub(super) fn beside(&self, own: &Status) -> Self {
+        let own = (!self.is_empty()).then_some((own.member.id, own.version()));
+        Self(self.iter().chain(own).collect())
     }
 }
 

@@ -1,0 +1,107 @@
+//! Clusters with nodes of 0.1.0 builds 1 and 2.
+
+use super::*;
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn an_upgrade_loses_no_command_and_leaves_a_leader() {
+    upgrade(1, BUILD_2, &[]);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn an_upgrade_under_a_lease_gives_no_old_answer() {
+    upgrade(2, BUILD_2, &["--lease", "--clock-drift", "1%"]);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn a_witness_and_servers_of_two_versions_stand_in_for_each_other() {
+    replace_beside_a_witness(BUILD_2);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn holders_of_two_versions_take_turns_with_growing_tokens() {
+    take_turns_holding(BUILD_2);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn an_upgrade_from_the_oldest_version_loses_no_command_and_leaves_a_leader() {
+    upgrade(3, BUILD_1, &[]);
+}
+
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn health_warns_about_members_without_the_safety_fixes() {
+    for (release, build) in [(BUILD_1, 1), (BUILD_2, 2)] {
+        let health = health_beside(release, build);
+        let warning = format!("WARNING: node 3 runs 0.1.0 build {build}, which predates");
+        assert!(health.code == Some(1) && health.output.contains(&warning), "{health:?}");
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn hold_says_at_the_start_that_two_copies_prevent_failover_with_earlier_servers() {
+    let earlier = program_of(BUILD_2);
+    for (copies, is_warned) in [("2", true), ("1", false)] {
+        let mut team = Cluster::of(3).witness().with(&["--copies", copies]);
+        NODES.iter().for_each(|place| team.start_as(*place, &earlier));
+        team.done(&["set", "a", "1"]);
+        let (all, path) = (team.servers(), team.folder.path());
+        let mut hold =
+            Process::start(&["hold", "--servers", &all, "--directory", path, "--wait", "1ms", "a"]);
+        assert!(!hold.status().success());
+        let warning = "a: no failover when a server dies: with --copies 2";
+        assert_eq!(hold.errors().contains(warning), is_warned, "{}", hold.errors());
+    }
+}
+
+/// An earlier member would stop at a long entry, so none may be appended while it is a member.
+#[test]
+#[ignore = "needs an earlier release: run tests/run upgrade-older"]
+fn long_values_work_in_every_mix_and_long_transactions_wait_for_the_last_upgrade() {
+    let earlier = program_of(BUILD_2);
+    let folder = tempfile::TempDir::new().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let arguments = |place: usize| vec!["--data-dir".to_owned(), path(&place.to_string())];
+    let mut cluster = Relayed::start_with(4, 3, 1, Faults::default(), &earlier, arguments);
+    let servers = cluster.nodes.servers();
+    let client = |program: &str, words: &[&str]| {
+        let options = ["client", "--timeout", "30s", "--servers", &servers];
+        Process::start_program(program, &[&options, words].concat())
+    };
+    let transaction = || {
+        let mut writer = client(CORACLE, &["txn"]);
+        (0..100).for_each(|key| writer.send(&format!("set many/{key} {}", "v".repeat(40))));
+        writer.end_input();
+        (writer.status().code(), writer.errors())
+    };
+    for upgraded in 0..=NODES.len() {
+        for (writer, reader) in [(CORACLE, earlier.as_str()), (&earlier, CORACLE)] {
+            let value = format!("{upgraded}{}", writer == CORACLE).repeat(20_000) + "\n";
+            std::fs::write(path("value"), &value).unwrap();
+            let mut set = client(writer, &["set", "--file", &path("value"), "long"]);
+            assert!(set.status().success(), "{}", set.errors());
+            assert!(client(reader, &["get", "--raw", "long"]).rest() == value, "{upgraded}");
+        }
+        let (status, errors) = transaction();
+        if upgraded == NODES.len() {
+            assert_eq!(status, Some(0), "{errors}");
+            break;
+        }
+        let node = &mut cluster.nodes[upgraded];
+        assert!(status == Some(1) && errors.contains("upgrade"), "{status:?}: {errors}");
+        node.end_input();
+        assert!(node.status().success(), "{}", node.errors());
+        cluster.start_again_as(upgraded, CORACLE);
+        cluster.client_of(upgraded).integer(SOON).expect("it has caught up");
+    }
+    assert_eq!(client(&earlier, &["list", "many/"]).rest().matches("many/").count(), 100);
+}
+
+const BUILD_1: &str = "98aa206";
+const BUILD_2: &str = "78343af";

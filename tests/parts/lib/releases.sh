@@ -1,0 +1,32 @@
+# shellcheck shell=bash disable=SC2154,SC2034 # common.sh sets the variables, and the parts use these.
+# Builds the programs of earlier releases from git's history.
+
+mapfile -t RELEASES < <(sed -n 's/^| .\([0-9a-f]\{7,\}\). |.*/\1/p' tests/promises/README.md)
+[ ${#RELEASES[@]} -gt 0 ] || fail 'tests/promises/README.md lists no release'
+readonly LATEST=${RELEASES[-1]} OLDER=("${RELEASES[@]:0:${#RELEASES[@]}-1}")
+
+has_commit() {
+    git cat-file -e "$1^{commit}" 2>/dev/null
+}
+
+# Builds a release's program unless it is there, and exports its path as CORACLE_<commit>.
+build_release() {
+    local commit=$1 source="$work/$1" program build
+    has_commit "$commit" || skip "the history here lacks commit $commit"
+    program=$(realpath -m "$target_dir-$commit/coracle")
+    export "CORACLE_$commit=$program"
+    [ ! -x "$program" ] || return 0
+    echo "building the program of $commit"
+    mkdir -p "$source" "${program%/*}"
+    # Fresh dates, so that cargo does not take another release's crates for these.
+    git archive "$commit" | tar --extract --touch --directory "$source"
+    # This shares our dependencies. Cargo keeps the release's own crates apart only if their version differs.
+    build=$(realpath -m "$target_dir")
+    [ "$(grep -m 1 '^version' "$source/Cargo.toml")" != "$(grep -m 1 '^version' Cargo.toml)" ] || build=$source/target
+    # Its nodes are asked over UDP only.
+    (cd "$source" && CARGO_TARGET_DIR=$source/target CARGO_BUILD_BUILD_DIR=$build CARGO_PROFILE_DEV_DEBUG=0 \
+        aside cargo build "${UNOPTIMISED[@]}" --quiet --no-default-features --bin coracle)
+    # Renamed, so that an interrupted copy is not taken for the program.
+    cp "$source/target/debug/coracle" "$program.new"
+    mv "$program.new" "$program"
+}
