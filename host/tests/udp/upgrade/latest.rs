@@ -52,7 +52,7 @@ fn leases_and_long_transactions_work_in_every_mix_and_after_a_rollback() {
             let options = ["client", "--timeout", "30s", "--servers", &trio.servers()];
             let mut writer = Process::start_program(client, &[&options[..], &["txn"]].concat());
             (0..10).for_each(|key| {
-                writer.send(&format!("set many/{round}/{key} {}", "v".repeat(500)))
+                writer.send(&format!("set many/{round}/{key} {}", "v".repeat(500)));
             });
             writer.end_input();
             assert!(writer.status().success(), "{round}: {}", writer.errors());
