@@ -1,6 +1,13 @@
 //! What users of earlier versions count on: the directories that their nodes have left, and the command
 //! lines of their scripts. `tests/promises/README.md` has the rules.
 
+#[cfg(any(feature = "etcd", all(feature = "service", target_os = "linux")))]
+mod answers;
+#[cfg(all(feature = "service", target_os = "linux"))]
+mod machines;
+#[cfg(feature = "etcd")]
+mod stores;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

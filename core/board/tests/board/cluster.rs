@@ -110,7 +110,7 @@ impl Cluster {
         self.servers.now / 1000
     }
 
-    fn run_until(&mut self, is_done: impl Fn(&mut Self) -> bool) {
+    pub fn run_until(&mut self, is_done: impl Fn(&mut Self) -> bool) {
         assert!((0..5000).any(|_| is_done(self.step())), "{}", send(&mut self.board, "status\n"));
     }
 

@@ -8,6 +8,7 @@ mod kit;
 #[path = "../../../flash/tests/storage/nor.rs"]
 mod nor;
 mod power;
+mod promises;
 mod seed;
 
 /// What `nor` imports.
