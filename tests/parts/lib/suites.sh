@@ -4,24 +4,36 @@
 
 # These use real processes, threads and clocks.
 readonly WAITING=' (host|host/(http|server|store))$'
-# These compute for too long for the gate.
-readonly LONG=' tests/(bench|fuzz|model|product|sim|udp)$'
+# The suites of the gate, as cargo selects them and as the lists name them.
+readonly GATE_TARGETS=(--test={processes,udp,protocol,storage,'since_*'})
+readonly GATE='/(processes|udp|protocol|since_[0-9a-f]+)-[0-9a-f]+ | core/flash$'
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
 # Gives each test a network namespace and a deadline.
 readonly ISOLATE=$PWD/tests/isolate
-# The programs of `cargo test`, and the others.
-readonly QUICK=$parts/quick.list SUITES=$parts/suites.list
+# The programs of `cargo test`, the suites of the gate, and the other suites.
+readonly QUICK=$parts/quick.list GATE_SUITES=$parts/gate.list FULL_SUITES=$parts/full.list
 
-# Writes both lists, once for all parts. Later parts need no cargo, which would wait for other builds.
+# Writes the first two lists, once for all parts. Later parts need no cargo, which would wait for other builds.
 build_suites() {
-    [ ! -e "$SUITES" ] || return 0
-    aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics >"$work/quick.json"
-    aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics --test '*' >"$work/all.json"
+    [ ! -e "$GATE_SUITES" ] || return 0
+    build_tests >"$QUICK"
+    build_tests "${GATE_TARGETS[@]}" | grep -E "$GATE" >"$GATE_SUITES"
+}
+
+# Writes all three lists. Both lanes may call it at once.
+build_all_suites() {
+    build_suites
+    [ ! -e "$FULL_SUITES" ] || return 0
+    build_tests --test '*' | comm -13 "$QUICK" - | comm -13 "$GATE_SUITES" - >"$work/full.list"
     aside cargo build "${WHOLE[@]}" --examples
-    list_programs "$work/quick.json" >"$QUICK"
-    [ -s "$QUICK" ] || fail 'cargo names no test program'
-    list_programs "$work/all.json" | comm -13 "$QUICK" - >"$SUITES"
+    mv "$work/full.list" "$FULL_SUITES"
+}
+
+# Builds test programs, and lists them.
+build_tests() {
+    aside cargo test "${WHOLE[@]}" --no-run --message-format=json-render-diagnostics "$@" >"$work/built.json"
+    list_programs "$work/built.json" | grep . || fail 'cargo names no test program'
 }
 
 # Usage: run_tests LIST [ARGUMENT...]
@@ -51,7 +63,8 @@ wrapper=()
 # Runs and counts tests of the program's suites that need more than Rust.
 run_ignored() {
     build_suites
-    grep -E "/($1)-[0-9a-f]+ host$" "$SUITES" >"$work/chosen"
+    grep -E "/($1)-[0-9a-f]+ host$" "$GATE_SUITES" >"$work/chosen"
+    [[ $1 != *http* ]] || build_tests --test http >>"$work/chosen"
     count run_tests "$work/chosen" --ignored "${@:2}"
 }
 

@@ -22,11 +22,6 @@ impl fmt::Display for Form {
         let epoch = self.epoch.as_deref().unwrap_or("none yet");
         let name = Beside(self.name.as_ref());
         writeln!(f, "node          {id}{name}, incarnation {incarnation}")?;
-        if self.versions.is_empty() {
-            writeln!(f, "version       {}", self.version)?;
-        } else {
-            writeln!(f, "version       {}", self.versions)?;
-        }
         writeln!(f, "epoch         {epoch}")?;
         let is_witness = self.copies.is_some_and(|copies| copies.is_witness());
         let witness = if is_witness { ", a witness: it votes, and holds no data" } else { "" };
@@ -81,6 +76,11 @@ impl fmt::Display for Form {
         let Counters { elections, leaderships, heartbeats, .. } = &self.counters;
         writeln!(f, "terms         candidate in {elections}, leader in {leaderships}")?;
         writeln!(f, "heartbeats    {heartbeats} rounds sent")?;
+        if self.versions.is_empty() {
+            writeln!(f, "version       {}", self.version)?;
+        } else {
+            writeln!(f, "version       {}", self.versions)?;
+        }
         if !self.peers.is_empty() {
             writeln!(f, "\n{PEERS}")?;
         }
