@@ -4,8 +4,9 @@
 
 # These use real processes, threads and clocks.
 readonly WAITING=' (host|host/(http|server|store))$'
-# The suites of the gate, as cargo selects them and as the lists name them.
-readonly GATE_TARGETS=(--test={processes,udp,protocol,storage,'since_*'})
+# The suites of the gate, as cargo selects them and as the lists name them. `product` is only there to make
+# cargo build that simulator's program.
+readonly GATE_TARGETS=(--test={processes,udp,protocol,storage,'since_*',product})
 readonly GATE='/(processes|udp|protocol|since_[0-9a-f]+)-[0-9a-f]+ | core/flash$'
 # Ends a suite that hangs. The tests that were still running have been named by then.
 readonly DEADLINE=(timeout --foreground --verbose 30m)
