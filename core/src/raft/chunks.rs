@@ -134,7 +134,9 @@ impl ChunkProgress {
         sent: u64,
         window: u32,
     ) -> bool {
-        if echo <= self.answered || upto > self.count {
+        // A chunk that was overtaken is acknowledged with the echo of the newest one.
+        let is_overtaken = echo == self.answered && held(upto, taken) > held(self.from, self.taken);
+        if echo <= self.answered && !is_overtaken || upto > self.count {
             return false;
         }
         self.answered = echo;
@@ -142,6 +144,10 @@ impl ChunkProgress {
         self.window = window;
         let is_news = upto != self.from || taken != self.taken;
         self.pace.on_answer(held(upto, taken).saturating_sub(held(self.from, self.taken)));
+        if echo <= self.repeated_at && upto >= self.again_end {
+            // The gaps closed before any retransmission arrived.
+            self.pace.on_reordered();
+        }
         if upto < self.from || upto == self.next {
             self.pace.forget();
         }

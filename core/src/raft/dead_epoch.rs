@@ -119,13 +119,16 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// Whether a round needs this link's answer. Without storage, a learner that has joined never
-    /// gets a vote. It may be down, or blank and deaf to nodes that it does not know.
+    /// gets a vote. It may be down, or blank and deaf to nodes that it does not know. A node whose
+    /// removal is committed has probably exited, but keeps its link if we led at the time.
     fn needs_answer_of(&self, peer: usize) -> bool {
         let id = self.id_of(peer);
         let is_learner = |it: &Member| it.member.id == id && it.part == Part::Learner;
-        let is_ignored = !self.hard.incarnation.is_stored()
-            && !self.others.contains(&id)
-            && self.configuration.members.iter().any(is_learner);
+        let members = &self.configuration.members;
+        let is_settled = !members.is_empty() && self.configuration.index <= self.commit;
+        let is_removed = is_settled && members.iter().all(|it| it.member.id != id);
+        let never_votes = !self.hard.incarnation.is_stored() && members.iter().any(is_learner);
+        let is_ignored = !self.others.contains(&id) && (is_removed || never_votes);
         self.is_first_of_id(peer) && !is_ignored
     }
 

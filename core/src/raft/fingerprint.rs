@@ -115,7 +115,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
                 hash.add(leader.first.0);
                 hash.add(self.succession_time().0);
                 hash.add(u64::from(leader.gone.bits()));
-                hash.add(u64::from(leader.chunks_left));
+                hash.add(u64::from(leader.chunks_left) | u64::from(leader.chunk_turn) << 16);
                 hash.add(u64::from(leader.may_lease));
                 hash.add(leader.asks_promise.bits().into());
                 if let Some(question) = leader.question {

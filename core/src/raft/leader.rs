@@ -36,6 +36,8 @@ pub(crate) struct Leader<const N: usize> {
     pub(crate) round: Option<Round>,
     /// The snapshot chunks that may still be sent before the next heartbeat.
     pub(crate) chunks_left: u16,
+    /// The first link that may get the next chunk, unless none from there on needs one.
+    pub(crate) chunk_turn: u8,
     /// Whether no transfer was ever started in this leadership.
     pub(crate) may_lease: bool,
     /// The voters due a promise request.
@@ -62,6 +64,7 @@ impl<const N: usize> Leader<N> {
             election_took: Ticks(0),
             round: None,
             chunks_left: chunks,
+            chunk_turn: 0,
             transfer: None,
             question: None,
             gone: PeerSet::EMPTY,

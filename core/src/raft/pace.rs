@@ -2,7 +2,8 @@
 //!
 //! An overloaded link drops datagrams, including commands and heartbeats. So the window grows with
 //! each acknowledged chunk, and is halved on a loss. As in TCP (RFC 5681), it doubles every round
-//! trip until the first loss, and then grows by one. Random loss is treated as congestion.
+//! trip until the first loss, and then grows by one. Random loss is treated as congestion, but a
+//! loss that turns out to be reordering is undone (RFC 4015).
 
 /// The congestion window of one snapshot transfer.
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +14,8 @@ pub(crate) struct Pace {
     in_flight: u16,
     /// The chunks acknowledged since the window last grew. Used only after a loss.
     taken: u16,
+    /// The window before the last loss, and whether slow start had ended by then.
+    before: Option<(u8, bool)>,
     /// Whether slow start has ended.
     has_lost: bool,
     /// Whether only one chunk may be in flight, at the start or after a timeout.
@@ -21,7 +24,7 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) const fn new() -> Self {
-        Self { most: FIRST, in_flight: 0, taken: 0, has_lost: false, is_probing: true }
+        Self { most: FIRST, in_flight: 0, taken: 0, before: None, has_lost: false, is_probing: true }
     }
 
     /// Whether a single chunk is being tried, and all others in flight count as lost.
@@ -39,7 +42,7 @@ impl Pace {
 
     /// Handles a timeout by allowing one probe.
     pub(crate) const fn on_silence(&mut self) {
-        (self.in_flight, self.is_probing) = (0, true);
+        (self.in_flight, self.is_probing, self.before) = (0, true, None);
     }
 
     /// Handles a reply that acknowledges `chunks` new chunks.
@@ -67,9 +70,18 @@ impl Pace {
     /// Handles the loss of `chunks` chunks. The first may be resent immediately.
     pub(crate) fn on_lost(&mut self, chunks: u32) {
         let chunks = u16::try_from(chunks).unwrap_or(u16::MAX);
+        self.before = u8::try_from(self.most).ok().map(|most| (most, self.has_lost));
+        self.before = self.before.filter(|_| chunks > 0);
         (self.has_lost, self.taken) = (true, 0);
         self.most = (self.most / 2).max(1);
         self.in_flight = self.in_flight.saturating_sub(chunks).min(self.most - 1);
+    }
+
+    /// Undoes the last loss, because its chunks have arrived after all.
+    pub(crate) fn on_reordered(&mut self) {
+        if let Some((most, has_lost)) = self.before.take() {
+            (self.most, self.has_lost) = (self.most.max(most.into()), has_lost);
+        }
     }
 
     /// Forgets the chunks in flight.
@@ -78,9 +90,10 @@ impl Pace {
     }
 
     /// The state to include in a fingerprint.
-    pub(crate) fn fingerprint_words(&self) -> [u64; 5] {
-        let Self { most, in_flight, taken, has_lost, is_probing } = *self;
-        [most, in_flight, taken, has_lost.into(), is_probing.into()].map(u64::from)
+    pub(crate) fn fingerprint_words(&self) -> [u64; 6] {
+        let Self { most, in_flight, taken, before, has_lost, is_probing } = *self;
+        let before = before.map_or(0, |(most, has_lost)| u16::from(most) << 1 | u16::from(has_lost));
+        [most, in_flight, taken, before, has_lost.into(), is_probing.into()].map(u64::from)
     }
 }
 

@@ -11,6 +11,7 @@ use super::progress::Probe;
 use super::role::Role;
 use crate::log::Memory;
 use crate::message::{Chunk, ChunkOutcome, ChunkReply};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
 use crate::types::{Index, Ticks};
@@ -112,13 +113,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     /// The next follower to send a chunk to. Responsive ones go first, because the quota is shared
-    /// and a dead follower is retried on every heartbeat.
+    /// and a dead follower is retried on every heartbeat. They take turns, so that none starves.
     #[inline]
     pub(super) fn next_chunk(&self) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
         let first = self.chunks.first().filter(|_| leader.chunks_left > 0)?;
         let heard = leader.heard_since(self.now.since(self.options.timing.election_min));
-        Some(self.chunks.both(heard).first().unwrap_or(first))
+        let ready = self.chunks.both(heard);
+        let later = ready.without(PeerSet::below(leader.chunk_turn.into()));
+        Some(later.first().or(ready.first()).unwrap_or(first))
     }
 
     /// The next chunk for this peer, without its data.
@@ -167,6 +170,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         let (now, limits) = (self.now, self.retransmission());
         let Role::Leader(leader) = &mut self.role else { return };
         leader.chunks_left = leader.chunks_left.saturating_sub(1);
+        leader.chunk_turn = u8::try_from(peer.saturating_add(1)).unwrap_or(0);
         let Some(progress) = leader.progress.get_mut(peer) else { return };
         let CatchUp::Sending(chunks) = &mut progress.catch_up else { return };
         chunks.on_sent(chunk);

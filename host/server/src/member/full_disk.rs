@@ -58,7 +58,7 @@ impl FullDisk {
         }
         if now >= self.ask_at && !self.statuses.is_running() {
             self.ask_at = now.plus(self.tolerance.times(PAUSE));
-            let voters = contacts.others(node, |it| it.part == Part::Voter && !it.is_witness());
+            let voters = contacts.others(node, |it| it.part == Part::Voter);
             let inquiries = self.inquiries.clone();
             self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
         }
@@ -75,7 +75,7 @@ impl FullDisk {
                 );
             }
         } else if is_full {
-            let mut able = others.iter().filter(|it| has_room(it)).map(|it| it.member.id);
+            let mut able = others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
             if let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
                 self.tried = Some(to);
                 warn!("Node {id} hands leadership over to node {to}: its own disk is full");
@@ -85,22 +85,29 @@ impl FullDisk {
 }
 
 /// A voter that a majority would elect, and whose whole log a majority holds, if full disks keep a majority from
-/// storing this leader's log.
+/// storing this leader's log. A witness counts as holding any log.
 fn median<M: StateMachine>(node: &HostNode<M>, others: &[&Status]) -> Option<NodeId> {
     let raft = node.raft();
     let voters = raft.configuration().members.iter().filter(|it| it.part == Part::Voter);
     let is_majority = |count: usize| 2 * count > voters.clone().count();
-    let is_stuck = |it: &Status| it.last < raft.last() && it.health.is_some_and(|it| it.is_full);
+    let is_stuck = |it: &Status| {
+        !is_witness(it) && it.last < raft.last() && it.health.is_some_and(|it| it.is_full)
+    };
     let count =
         |is_counted: &dyn Fn(&Status) -> bool| others.iter().filter(|it| is_counted(it)).count();
     if count(&is_stuck) == 0 || is_majority(1 + count(&|it| !is_stuck(it))) {
         return None;
     }
     let is_median = |candidate: &&&Status| {
-        is_majority(count(&|it| it.last <= candidate.last))
-            && is_majority(1 + count(&|it| it.last >= candidate.last))
+        !is_witness(candidate)
+            && is_majority(count(&|it| it.last <= candidate.last))
+            && is_majority(1 + count(&|it| is_witness(it) || it.last >= candidate.last))
     };
     others.iter().find(is_median).map(|it| it.member.id)
+}
+
+fn is_witness(status: &Status) -> bool {
+    status.witness.is_some_and(|it| it.is_witness)
 }
 
 /// Whether a member would accept commands if it led.

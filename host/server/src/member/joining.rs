@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 
-use coracle::{Change, ChangeError, Index, Member, RoleName, StateMachine, Storage, Ticks};
+use coracle::{Change, ChangeError, Index, Member, NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{info, warn};
 
 use super::contacts::Contacts;
@@ -23,6 +23,8 @@ pub struct Joining {
     /// The servers to ask, as the operator wrote them.
     names: String,
     is_voter: bool,
+    /// Whether it will be the only voter without a directory.
+    forgets_alone: bool,
     survey: Task<io::Result<Survey>>,
     request: Task<Result<(), ChangeError>>,
 }
@@ -45,7 +47,7 @@ impl Joining {
     ) -> Self {
         let raft = node.raft();
         let (survey, request) = (Task::NONE, Task::NONE);
-        let idle = Self { names: String::new(), is_voter: false, survey, request };
+        let idle = Self { names: String::new(), is_voter: false, forgets_alone: false, survey, request };
         match &settings.joining {
             _ if raft.role() != RoleName::Blank => idle,
             settings::Joining::Forms => idle,
@@ -121,21 +123,25 @@ impl Joining {
             let change = Change::Add { member, sizes, address: encode(own), is_voter };
             // Only a cluster that stores its state accepts a voter that it was not formed with.
             let is_new = list.members.iter().all(|it| it.member.id != id);
-            let forgets_alone = is_voter && is_new && !node.storage().is_durable();
+            self.forgets_alone = is_voter && is_new && !node.storage().is_durable();
             let inquiries = inquiries.clone();
             self.request = Task::new(async move {
                 let version = ask_to_join(&inquiries, &servers, change).await?;
                 info!("joined: the configuration has version {version}");
-                if forgets_alone {
-                    warn!(
-                        "node {id} gets a vote but stores nothing, unlike the other nodes: after a restart \
-                         its vote is missing until it has joined again; start it with a data directory"
-                    );
-                }
                 Ok(())
             });
         }
-        match self.request.poll() {
+        let outcome = self.request.poll();
+        // If the answer was lost, another copy of the request could undo a later removal.
+        if self.request.is_running() && is_added(node) {
+            self.request = Task::NONE;
+            info!("joined: the cluster has node {id} as a member");
+            self.warn_if_forgetful(id);
+        }
+        if let Some(Ok(())) = outcome {
+            self.warn_if_forgetful(id);
+        }
+        match outcome {
             // A member was only refused what it has already.
             Some(Err(why)) if raft.configuration().find(member).is_none() => {
                 Err(failed(ErrorKind::Other, &change_error(why)))
@@ -143,6 +149,24 @@ impl Joining {
             Some(_) | None => Ok(()),
         }
     }
+
+    fn warn_if_forgetful(&self, id: NodeId) {
+        if self.forgets_alone {
+            warn!(
+                "node {id} gets a vote but stores nothing, unlike the other nodes: after a restart \
+                 its vote is missing until it has joined again; start it with a data directory"
+            );
+        }
+    }
+}
+
+/// Whether a committed list names this node. A witness knows no list, so a leader must do as proof.
+fn is_added<M: StateMachine>(node: &HostNode<M>) -> bool {
+    let raft = node.raft();
+    if raft.is_witness() {
+        return raft.leader().is_some();
+    }
+    raft.applied_configuration().find(raft.member()).is_some()
 }
 
 async fn take_survey(
