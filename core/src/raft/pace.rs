@@ -24,7 +24,14 @@ pub(crate) struct Pace {
 
 impl Pace {
     pub(crate) const fn new() -> Self {
-        Self { most: FIRST, in_flight: 0, taken: 0, before: None, has_lost: false, is_probing: true }
+        Self {
+            most: FIRST,
+            in_flight: 0,
+            taken: 0,
+            before: None,
+            has_lost: false,
+            is_probing: true,
+        }
     }
 
     /// Whether a single chunk is being tried, and all others in flight count as lost.
@@ -92,7 +99,8 @@ impl Pace {
     /// The state to include in a fingerprint.
     pub(crate) fn fingerprint_words(&self) -> [u64; 6] {
         let Self { most, in_flight, taken, before, has_lost, is_probing } = *self;
-        let before = before.map_or(0, |(most, has_lost)| u16::from(most) << 1 | u16::from(has_lost));
+        let before =
+            before.map_or(0, |(most, has_lost)| u16::from(most) << 1 | u16::from(has_lost));
         [most, in_flight, taken, before, has_lost.into(), is_probing.into()].map(u64::from)
     }
 }

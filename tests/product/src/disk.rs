@@ -17,6 +17,8 @@ pub(crate) struct Disk {
     pub files: Fake,
     /// Present while a member has the directory open.
     pub stepper: Option<Stepper>,
+    /// The syncs that opening the directory took, until the machine has charged their time.
+    pub opening_syncs: u64,
     memory_tasks: Arc<Mutex<Vec<MemoryTask>>>,
     /// The capacity in bytes, if it is limited.
     limit: Option<usize>,
@@ -77,7 +79,7 @@ impl Disk {
 
     /// The process ends. What it has not written is lost.
     pub fn close(&mut self) {
-        self.stepper = None;
+        (self.stepper, self.opening_syncs) = (None, 0);
         self.memory_tasks = Arc::default();
     }
 }

@@ -32,6 +32,8 @@ pub struct Spec {
     pub has_disk: bool,
     /// A sync takes between half of this and all of it.
     pub sync: Duration,
+    /// How long a start waits for a name server or for the directory's lock, at most.
+    pub start_delay: Duration,
     pub timing: Timing,
     /// The capacity of the log, in bytes and in entries.
     pub log: (usize, usize),
@@ -47,6 +49,8 @@ pub struct Spec {
     pub lease: Option<Lease>,
     /// `--on-halt reset`.
     pub resets: bool,
+    /// `--never-lead`.
+    pub never_leads: bool,
 }
 
 /// The state machine of a member.
@@ -138,6 +142,8 @@ struct Running {
     /// The clock at its start.
     started: u64,
     inbox: Inbox,
+    /// Until then its loop is blocked, and datagrams queue.
+    blocked_until: Micros,
     /// The member's deadline, and the time of the earliest timer event.
     due: Option<Micros>,
     armed: Option<Micros>,
@@ -163,6 +169,7 @@ impl Default for Spec {
             naming: Naming::Addresses,
             has_disk: true,
             sync: Duration::from_millis(2),
+            start_delay: Duration::ZERO,
             timing: Timing { retransmit_min: Ticks(100), ..Timing::from_heartbeat(Ticks(50_000)) },
             log: (64 << 10, 256),
             window: 8 << 10,
@@ -173,6 +180,7 @@ impl Default for Spec {
             keys: None,
             lease: None,
             resets: false,
+            never_leads: false,
         }
     }
 }
@@ -250,9 +258,27 @@ impl Machine {
         };
         match trace::as_node(id_of(self.place), || program::start(&self.spec, self.host(), &name)) {
             Ok(process) => self.process = Some(process),
-            Err(error) => self.on_end(Err(error)),
+            Err(error) => return self.on_end(Err(error)),
         }
+        let longest = micros(self.spec.start_delay);
+        let delay = if longest > 0 { self.net.lock().chance.below(longest) } else { 0 };
+        self.block(Micros(delay));
         self.turn();
+    }
+
+    /// Blocks the member's loop for this long, and for the syncs with which it has opened its directory.
+    fn block(&mut self, delay: Micros) {
+        let syncs = std::mem::take(&mut self.disk.borrow_mut().opening_syncs);
+        if syncs > 0 || delay > Micros(0) {
+            let delay = delay.plus(self.sync_time().times(syncs));
+            self.run.blocked_until = self.now().plus(delay);
+            self.schedule(delay, Chore::Wake);
+        }
+    }
+
+    /// When its loop can run again.
+    fn runs_at(&self) -> Micros {
+        self.paused_until.max(self.run.blocked_until)
     }
 
     /// Ends the process at once. What it has written stays, synced or not.
@@ -311,7 +337,7 @@ impl Machine {
         let now = self.now();
         let is_disk = matches!(chore, Chore::DiskWrite | Chore::DiskTidy | Chore::Snapshot)
             && self.spec.has_disk;
-        let is_held = now < self.paused_until || is_disk && now < self.hung_until;
+        let is_held = now < self.runs_at() || is_disk && now < self.hung_until;
         if is_held && !matches!(chore, Chore::Wake) {
             return self.run.deferred.push(chore);
         }
@@ -375,10 +401,8 @@ impl Machine {
 
     /// Runs one round of the member's loop, unless its process is stopped.
     pub fn turn(&mut self) {
-        let (now, host) = (self.now(), self.host());
-        let Some(process) = self.process.as_mut().filter(|_| now >= self.paused_until) else {
-            return;
-        };
+        let (now, host, runs_at) = (self.now(), self.host(), self.runs_at());
+        let Some(process) = self.process.as_mut().filter(|_| now >= runs_at) else { return };
         let shown = self.clock.shows(now.0);
         let (ticks, inbox) = (Ticks(shown - self.run.started), &mut self.run.inbox);
         let socket = &mut Socket { host: &host, bound: process.listens_on() };
@@ -393,6 +417,7 @@ impl Machine {
             .map(|deadline| deadline.since(ticks).0.clamp(SHORTEST_WAIT, LONGEST_WAIT));
         self.run.due = wait.map(|wait| Micros(self.clock.when(shown + wait)));
         self.arm();
+        self.block(Micros(0));
         self.drive_disk();
     }
 

@@ -82,6 +82,18 @@ pub enum Dimension {
     Copies,
     /// Backups are taken under load, and a new cluster starts from one.
     Backups,
+    /// A start waits for up to three seconds, while datagrams queue.
+    SlowStarts,
+    /// Election timeouts are 3 to 4 s, with the usual heartbeat.
+    LongElections,
+    /// One server founds the cluster alone, and later starts with that command line but without its data.
+    Outgrowth,
+    /// Under read leases, voters restart with a shorter heartbeat while the leader is cut off.
+    Retuning,
+    /// A server has `--never-lead` while the leader hands over.
+    Reluctance,
+    /// Clients set keys to long values, some of them twice in one transaction, and list and watch them.
+    Ledger,
 }
 
 /// Dimensions that all runs have, and those that none has. The seed decides the rest.
@@ -114,7 +126,8 @@ impl Dimension {
             Self::Seals | Self::ReadLeases | Self::HungDisks | Self::FullStores => 200,
             Self::Profiles | Self::SlowDisks | Self::Upgrades | Self::Recoveries => 150,
             Self::Takeovers | Self::Roles | Self::Disasters | Self::Backups => 250,
-            Self::LargeStores => 50,
+            Self::SlowStarts | Self::Outgrowth | Self::Reluctance | Self::Ledger => 250,
+            Self::LargeStores | Self::LongElections | Self::Retuning => 50,
         }
     }
 }
@@ -126,18 +139,22 @@ impl Plan {
         // Each one is drawn, so that leaving one out changes no other.
         dimensions.retain(|it| {
             // Streams of their own keep the runs of the seeds that tests name.
-            let is_drawn = match it {
-                Dimension::Takeovers => Chance::new(seed, 9).permille(it.share()),
-                Dimension::Roles => Chance::new(seed, 10).permille(it.share()),
-                Dimension::Disasters => Chance::new(seed, 11).permille(it.share()),
-                Dimension::Copies => Chance::new(seed, 12).permille(it.share()),
-                Dimension::Backups => Chance::new(seed, 13).permille(it.share()),
-                _ => chance.permille(it.share()),
+            let is_drawn = match (*it as u64).checked_sub(Dimension::Takeovers as u64) {
+                Some(later) => Chance::new(seed, 9 + later).permille(it.share()),
+                None => chance.permille(it.share()),
             };
             (is_drawn || choice.with.contains(it)) && !choice.without.contains(it)
         });
         if !dimensions.contains(&Dimension::Witnesses) {
             dimensions.retain(|it| *it != Dimension::Copies);
+        }
+        if dimensions.contains(&Dimension::Retuning) {
+            dimensions.retain(|it| *it != Dimension::LongElections);
+            dimensions.extend([Dimension::ReadLeases, Dimension::Profiles]);
+        }
+        // Without disks the voters are fixed, and a first level has no witnesses that join.
+        if dimensions.iter().any(|it| matches!(it, Dimension::NoDisks | Dimension::Upgrades)) {
+            dimensions.retain(|it| *it != Dimension::Outgrowth);
         }
         let has = |dimension| dimensions.contains(&dimension);
         let (servers, witnesses) = if has(Dimension::Witnesses) {
@@ -152,7 +169,16 @@ impl Plan {
         let has_disk = !has(Dimension::NoDisks);
         let spec = Spec {
             has_disk,
-            timing: if has(Dimension::Profiles) { profile } else { usual.timing },
+            timing: match (has(Dimension::LongElections), has(Dimension::Profiles)) {
+                (true, _) => Timing {
+                    election_min: second.times(3),
+                    election_max: second.times(4),
+                    ..usual.timing
+                },
+                (false, true) => profile,
+                (false, false) => usual.timing,
+            },
+            start_delay: Duration::from_secs(if has(Dimension::SlowStarts) { 3 } else { 0 }),
             sync: if has_disk && has(Dimension::SlowDisks) { slow_sync } else { usual.sync },
             lease: has(Dimension::ReadLeases).then_some(Lease::new(25)),
             naming: match (has(Dimension::Names), has(Dimension::OwnNames), chance.coin()) {
@@ -184,6 +210,6 @@ impl Plan {
 
     /// The time within which a healthy majority completes any operation, elections included.
     pub fn bound(&self) -> Duration {
-        10 * self.election() + Duration::from_secs(3)
+        10 * self.election() + Duration::from_secs(3) + self.spec.start_delay
     }
 }

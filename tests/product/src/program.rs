@@ -223,6 +223,9 @@ fn place<M: ThreadMachine>(
     if spec.has_disk {
         server = server.data_dir(DIRECTORY);
     }
+    if spec.never_leads {
+        server = server.never_lead();
+    }
     if let Some(keys) = &spec.keys {
         server = server.keys(keys.clone());
     }

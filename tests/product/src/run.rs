@@ -5,10 +5,13 @@ mod backups;
 mod copies;
 mod counters;
 mod disasters;
+mod founders;
+mod handovers;
 mod load;
 mod operator;
 mod outages;
 mod probe;
+mod retuning;
 mod roles;
 mod samples;
 mod settle;
@@ -31,6 +34,7 @@ use crate::sim::{Outcome, Sim};
 use crate::task::TaskId;
 use crate::trace::{self, Trace};
 use crate::workload::history::History;
+use crate::workload::ledger::{self, Gateway, Native};
 use crate::workload::locks::Claim;
 use crate::workload::{bulk, expiry, locks, registers};
 
@@ -57,7 +61,14 @@ pub(crate) struct Run {
     failovers: RefCell<Vec<Duration>>,
     /// Whether a new epoch is no fault.
     may_lose_data: Cell<bool>,
+    /// How often the operator has started a new cluster from a survivor or a backup.
+    pub rebuilds: Cell<u32>,
+    /// Opens the gateway of a node, if clients use one.
+    gateways: Option<Gateways>,
 }
+
+/// Opens the gateway of the node with this id.
+pub type Gateways = fn(&Sim, u32) -> Rc<dyn Gateway>;
 
 type Episode = fn(&Rc<Run>);
 
@@ -86,6 +97,11 @@ const EPISODES: &[(Dimension, Episode)] = &[
     (Dimension::Copies, copies::episode),
     (Dimension::Copies, copies::episode),
     (Dimension::Backups, backups::episode),
+    (Dimension::Outgrowth, founders::episode),
+    (Dimension::Outgrowth, founders::episode),
+    (Dimension::Retuning, retuning::episode),
+    (Dimension::Retuning, retuning::episode),
+    (Dimension::Reluctance, handovers::episode),
 ];
 
 /// Plays the run of a seed.
@@ -93,6 +109,15 @@ const EPISODES: &[(Dimension, Episode)] = &[
 pub fn run(seed: u64, choice: &Choice, trace: Trace) -> Outcome {
     let plan = Plan::draw(seed, choice);
     Sim::run(seed, trace, move |sim| Rc::new(Run::new(sim.clone(), plan, seed)).play())
+}
+
+/// Like [`run`], but more clients write, list, watch and hold leases through the nodes' gateways.
+#[must_use]
+pub fn run_through(gateways: Gateways, seed: u64, choice: &Choice, trace: Trace) -> Outcome {
+    let plan = Plan::draw(seed, choice);
+    Sim::run(seed, trace, move |sim| {
+        Rc::new(Run { gateways: Some(gateways), ..Run::new(sim.clone(), plan, seed) }).play();
+    })
 }
 
 impl Run {
@@ -113,6 +138,8 @@ impl Run {
             healthy_since: Cell::new(Some(Duration::ZERO)),
             failovers: RefCell::default(),
             may_lose_data: Cell::new(false),
+            rebuilds: Cell::new(0),
+            gateways: None,
             sim,
             plan,
         }
@@ -148,8 +175,29 @@ impl Run {
         }
     }
 
-    /// Starts the founders in any order, some of them late.
     fn form(self: &Rc<Self>) {
+        let is_old = self.plan.has(Dimension::Upgrades);
+        if self.plan.has(Dimension::Outgrowth) {
+            founders::grow(self);
+        } else {
+            self.start_founders();
+        }
+        let mut client = self.client_of(&self.members());
+        self.persist("the first write", || registers::write(self, &mut client, 0, None));
+        if !is_old && !self.plan.has(Dimension::LateLevel) {
+            self.persist("raising the level", || client.need_versions());
+            self.use_versions();
+        }
+        if self.plan.has(Dimension::EarlyFailure) {
+            // A running node is taken in within round trips and syncs, whatever the heartbeat is.
+            self.sim.sleep(Duration::from_secs(1) + 40 * self.plan.spec.sync);
+            outages::minority(self);
+        }
+        self.settle();
+    }
+
+    /// Starts the founders in any order, some of them late.
+    fn start_founders(&self) {
         let Plan { servers, witnesses, .. } = self.plan;
         let is_old = self.plan.has(Dimension::Upgrades);
         let is_first_start = self.plan.has(Dimension::FirstStart) && self.plan.spec.has_disk;
@@ -170,18 +218,6 @@ impl Run {
             self.sim.configure(id, Spec::end_first_start);
             self.sim.sleep(self.up_to(self.plan.election()) * self.pick(&[0, 0, 1, 2]));
         }
-        let mut client = self.client_of(&self.members());
-        self.persist("the first write", || registers::write(self, &mut client, 0, None));
-        if !is_old && !self.plan.has(Dimension::LateLevel) {
-            self.persist("raising the level", || client.need_versions());
-            self.use_versions();
-        }
-        if self.plan.has(Dimension::EarlyFailure) {
-            // A running node is taken in within round trips and syncs, whatever the heartbeat is.
-            self.sim.sleep(Duration::from_secs(1) + 40 * self.plan.spec.sync);
-            outages::minority(self);
-        }
-        self.settle();
     }
 
     /// The options of a new member. Each has its own key file.
@@ -213,7 +249,27 @@ impl Run {
                 workloads.extend([bulk::work as fn(&Self), bulk::work, bulk::mirror]);
             }
         }
-        workloads.into_iter().map(|work| self.spawn(move |run| work(run))).collect()
+        let start = |work: fn(&Self)| self.spawn(move |run| work(run));
+        let mut tasks: Vec<TaskId> = workloads.into_iter().map(start).collect();
+        for gateway in self.open_gateways() {
+            for work in ledger::WORKLOADS {
+                let gateway = Rc::clone(&gateway);
+                tasks.push(self.spawn(move |run| work(run, &*gateway)));
+            }
+        }
+        tasks
+    }
+
+    /// The ways in which clients reach the ledger.
+    fn open_gateways(self: &Rc<Self>) -> Vec<Rc<dyn Gateway>> {
+        let mut all: Vec<Rc<dyn Gateway>> = Vec::new();
+        if self.uses_versions() && self.plan.has(Dimension::Ledger) {
+            all.push(Rc::new(Native(Rc::clone(self))));
+        }
+        if let Some(open) = self.gateways.filter(|_| self.uses_versions()) {
+            all.extend(self.shuffled(self.servers()).iter().take(2).map(|id| open(&self.sim, *id)));
+        }
+        all
     }
 
     fn spawn(self: &Rc<Self>, body: impl FnOnce(&Rc<Self>) + 'static) -> TaskId {

@@ -4,5 +4,6 @@ pub mod bulk;
 pub mod expiry;
 pub(crate) mod frontend;
 pub mod history;
+pub mod ledger;
 pub mod locks;
 pub mod registers;

@@ -75,7 +75,8 @@ impl FullDisk {
                 );
             }
         } else if is_full {
-            let mut able = others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
+            let mut able =
+                others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
             if let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
                 self.tried = Some(to);
                 warn!("Node {id} hands leadership over to node {to}: its own disk is full");

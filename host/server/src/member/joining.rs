@@ -47,7 +47,8 @@ impl Joining {
     ) -> Self {
         let raft = node.raft();
         let (survey, request) = (Task::NONE, Task::NONE);
-        let idle = Self { names: String::new(), is_voter: false, forgets_alone: false, survey, request };
+        let idle =
+            Self { names: String::new(), is_voter: false, forgets_alone: false, survey, request };
         match &settings.joining {
             _ if raft.role() != RoleName::Blank => idle,
             settings::Joining::Forms => idle,

@@ -36,14 +36,7 @@ pub(super) fn restart_all(run: &Rc<Run>) {
         }
         run.settle();
         if run.voters().contains(&id) && !run.is_witness(id) && run.permille(600) {
-            let mut session = run.operator();
-            run.persist("a transfer", || match run.sim.leader() {
-                Some(leader) if leader == id => Ok(()),
-                Some(_) | None => {
-                    run.expect_failover();
-                    session.transfer(Some(NodeId(id))).map(drop)
-                }
-            });
+            run.hand_to(id);
         }
     }
 }
@@ -155,6 +148,7 @@ pub(super) fn rebuild_around(run: &Run, survivor: u32, found: impl FnOnce()) {
     let mut others = run.members.replace(vec![survivor]);
     others.iter().for_each(|id| run.sim.crash(*id));
     others.retain(|id| *id != survivor);
+    run.rebuilds.update(|count| count + 1);
     found();
     run.sim.configure(survivor, |spec| {
         spec.entry = Entry::Forms { peers: Vec::new(), is_first_start: false }

@@ -94,9 +94,7 @@ pub(super) fn full_disks(run: &Rc<Run>) {
     client.session().limit(run.plan.bound() / 2);
     if 2 * full.len() < run.voters().len() {
         run.set_healthy(true);
-        for _ in 0..FILLERS {
-            run.persist("a write beside a full disk", || fill(&mut client));
-        }
+        run.overflow_log(&mut client, "a write beside a full disk");
     } else if let Some(error) = (0..FILLERS).find_map(|_| fill_unless_full(run, &mut client).err())
     {
         let is_named = full.iter().any(|id| run.warns(*id, &["disk_full"]));
@@ -140,11 +138,7 @@ fn fill_unless_full(run: &Run, client: &mut Client) -> Result<(), StoreError> {
 impl Run {
     /// Makes these members fail for good, each in its own way.
     pub(super) fn take_down(&self, ids: &[u32]) {
-        // A server that a witness stands in for has failed already, and one more would be too many.
-        self.sim.until("no witness stands in for a server", || {
-            let copies = self.sim.leader().and_then(|id| self.sim.status(id)?.witness?.copies);
-            copies.is_none_or(|copies| usize::from(copies) == self.servers().len())
-        });
+        self.await_all_copies();
         for id in ids {
             self.expect_failover();
             match self.between(0, 4) {
@@ -155,6 +149,21 @@ impl Run {
                 _ if self.plan.spec.has_disk => self.sim.hang_disk(*id, FOREVER),
                 _ => self.sim.kill(*id),
             }
+        }
+    }
+
+    /// A server that a witness stands in for has failed already, and one more would be too many.
+    pub(super) fn await_all_copies(&self) {
+        self.sim.until("no witness stands in for a server", || {
+            let copies = self.sim.leader().and_then(|id| self.sim.status(id)?.witness?.copies);
+            copies.is_none_or(|copies| usize::from(copies) == self.servers().len())
+        });
+    }
+
+    /// Writes more than any log holds.
+    pub(super) fn overflow_log(&self, client: &mut Client, what: &str) {
+        for _ in 0..FILLERS {
+            self.persist(what, || fill(client));
         }
     }
 
@@ -183,7 +192,7 @@ impl Run {
     }
 }
 
-const FOREVER: Duration = Duration::from_secs(3000);
+pub(super) const FOREVER: Duration = Duration::from_secs(3000);
 /// Enough writes to use up what a full disk has allocated.
 const FILLERS: usize = 260;
 const RETRIES: usize = 3;

@@ -30,9 +30,8 @@ impl Samples {
         let mut client = run.patient_client();
         // After an earlier recovery, an id is a bare index, which does not depend on the epoch.
         let is_bare = self.lease.0 < self.records[0].1.version;
-        let is_valid = run.persist("renewing an old lease", || client.renew(self.lease)).is_some();
-        if is_valid != is_bare {
-            run.sim.fail(format!("{:?} is valid after a restore: {is_valid}", self.lease));
+        if run.persist("renewing an old lease", || client.renew(self.lease)).is_some() {
+            run.sim.fail(format!("{:?} can be renewed after a restore", self.lease));
         }
         if !is_bare && run.persist("revoking an old lease", || client.release(self.lease)) {
             run.sim.fail(format!("{:?} can be revoked after a restore", self.lease));

@@ -3,14 +3,21 @@
 use coracle_product::{Choice, Dimension, Trace, locks, run};
 
 /// The dimensions that would change the runs of the seeds named below.
-const LATER: [Dimension; 5] = [
+const LATER: [Dimension; 11] = [
     Dimension::Takeovers,
     Dimension::Roles,
     Dimension::Disasters,
     Dimension::Copies,
     Dimension::Backups,
+    Dimension::SlowStarts,
+    Dimension::LongElections,
+    Dimension::Outgrowth,
+    Dimension::Retuning,
+    Dimension::Reluctance,
+    Dimension::Ledger,
 ];
-const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies,backups";
+const WITHOUT_LATER: &str = "--without takeovers,roles,disasters,copies,backups,\
+    slow-starts,long-elections,outgrowth,retuning,reluctance,ledger";
 
 #[test]
 fn the_first_seeds_keep_every_promise() {
