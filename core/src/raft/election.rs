@@ -5,6 +5,7 @@ use rand_core::Rng;
 use super::Raft;
 use super::link::{Link, Owed};
 use super::role::{Campaign, Role, VOTE_PATIENCE};
+use super::transfer::DECLINED;
 use crate::log::Memory;
 use crate::message::{VoteReply, VoteRequest};
 use crate::peer_set::PeerSet;
@@ -126,6 +127,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     }
 
     pub(super) fn on_vote_reply(&mut self, peer: usize, reply: VoteReply) {
+        if reply.asked == DECLINED {
+            return self.on_declined(peer);
+        }
         let Role::Candidate(campaign) = &mut self.role else { return self.count_stale() };
         if reply.asked != self.hard.term || reply.term != self.hard.term {
             return self.count_stale();

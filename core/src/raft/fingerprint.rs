@@ -179,7 +179,7 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             hash.add(asked.map_or(0, |asked| asked.nonce.0));
         }
         progress.path.fingerprint_words().into_iter().for_each(|word| hash.add(word));
-        hash.add(u64::from(progress.is_wait_owed));
+        hash.add(u64::from(progress.is_wait_owed) | u64::from(progress.has_failed) << 1);
         hash.add(progress.doubted);
         let Wait { until, again_from } = progress.wait;
         for time in

@@ -462,6 +462,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             && self.log.last() == EntryId::default()
     }
 
+    /// Whether we have formed the epoch, and may be the only node that knows its members. After a
+    /// restart nothing is known to be committed, so the log must be as short as such a node's.
+    pub(super) fn is_forming(&self) -> bool {
+        let last = self.log.last();
+        self.commit == Index::ZERO
+            && self.hard.vote == Some(self.member())
+            && (!self.is_restarted || last.index.0 <= last.term.0)
+    }
+
     /// Marks a new incarnation with its durability and its command level, before any other node has seen it.
     pub(crate) fn mark_incarnation(&mut self, is_stored: bool, level: u8) {
         let is_new = matches!(self.role, Role::Blank(_)) && self.now == Ticks(0);

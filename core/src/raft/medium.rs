@@ -10,6 +10,7 @@ use rand_core::Rng;
 use super::Raft;
 use super::role::Role;
 use crate::log::Memory;
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::types::{Index, Ticks};
 
@@ -130,8 +131,12 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return;
         }
         // Do not wait for a membership change: it may need our storage to complete.
+        let mut able = PeerSet::EMPTY;
+        (0..self.links.len())
+            .filter(|it| self.has_written_more(*it))
+            .for_each(|it| able.insert(it));
         if !self.is_transferring()
-            && let Some(peer) = self.best_successor().filter(|peer| self.has_written_more(*peer))
+            && let Some(peer) = self.best_successor_among(able)
         {
             // Every member's storage may be full, so that each successor transfers in turn.
             let is_in_turn =

@@ -33,6 +33,8 @@ pub(crate) struct Progress {
     pub(crate) beat: bool,
     /// Whether its last transfer was cut short, so that our next snapshot should wait for it.
     pub(crate) is_wait_owed: bool,
+    /// Whether a transfer of leadership to it has failed, so that the others are tried first.
+    pub(crate) has_failed: bool,
     pub(crate) timer: RetransmissionTimer,
     /// Until then every datagram repeats the previous run, because a loss was seen.
     pub(crate) lossy_until: Ticks,
@@ -92,6 +94,7 @@ impl Progress {
             resent_from: Index::ZERO,
             beat: false,
             is_wait_owed: false,
+            has_failed: false,
             timer: RetransmissionTimer::new(),
             lossy_until: Ticks(0),
             doubted: 0,

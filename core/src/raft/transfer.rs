@@ -4,15 +4,17 @@
 use rand_core::Rng;
 
 use super::Raft;
+use super::election::Granted;
 use super::leader::Leader;
-use super::link::Link;
+use super::link::{Link, Owed};
 use super::role::Role;
 use crate::admin::TransferError;
 use crate::log::Memory;
 use crate::message::{Message, TimeoutNow};
+use crate::peer_set::PeerSet;
 use crate::seal::Seal;
 use crate::status::count;
-use crate::types::{Index, NodeId, Ticks};
+use crate::types::{Index, NodeId, Term, Ticks};
 
 /// A transfer in progress.
 #[derive(Clone, Copy, Debug)]
@@ -25,11 +27,14 @@ pub(crate) struct Transfer {
     is_told: bool,
     /// Whether the successor must first store our whole log.
     needs_log: bool,
+    /// The peers that may take the successor's place if it declines.
+    others: PeerSet,
 }
 
 impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
     /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the successor's
-    /// id.
+    /// id. Without `to`, voters that have failed to take over come last, and if the successor
+    /// declines because it [never leads](Self::never_lead), the next one takes its place.
     ///
     /// The node refuses proposals until the successor leads or the transfer times out. The timeout
     /// is the shortest election timeout or three broadcast times, whichever is longer. It is extended
@@ -80,18 +85,29 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.begin_transfer(peer, self.write_time());
         if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
             transfer.needs_log = needs_log;
+            if to.is_some() {
+                transfer.others = PeerSet::EMPTY;
+            }
         }
         Ok(self.id_of(peer))
     }
 
     /// Stops this node from ever campaigning, for a slow or distant server. It still votes. If it
-    /// has formed the cluster, it leads until another voter can.
+    /// has formed the cluster, it leads, or campaigns, until another voter can.
     ///
     /// Its log is still useful: it lends the next leader any entries that only it and the lost
     /// leader held. A transfer to it fails. If all other voters are gone, the cluster has no
     /// leader.
     pub const fn never_lead(&mut self) {
         self.never_leads = true;
+    }
+
+    /// Whether this node leads, and would try other successors before `id` because a transfer to it
+    /// has failed.
+    #[must_use]
+    pub fn has_failed_to_succeed(&self, id: NodeId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        self.links.iter().zip(&leader.progress).any(|(link, it)| link.id == id && it.has_failed)
     }
 
     /// Whether a leadership transfer is in progress, during which proposals are refused.
@@ -112,8 +128,9 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         count(&mut self.counters.transfers);
         self.end_lease();
         let ends_at = self.succession_deadline().plus(to_catch_up);
+        let others = self.everybody();
         let Role::Leader(leader) = &mut self.role else { return };
-        leader.transfer = Some(Transfer { peer, ends_at, is_told: false, needs_log: true });
+        leader.transfer = Some(Transfer { peer, ends_at, is_told: false, needs_log: true, others });
         self.sends.insert(peer);
         self.arm(ends_at);
     }
@@ -136,14 +153,20 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         self.keeps_up(peer, self.options.window_bytes)
     }
 
-    /// The most up-to-date voter that can succeed us.
+    /// The most up-to-date voter that can succeed us, preferring those that have not failed to.
     pub(super) fn best_successor(&self) -> Option<usize> {
+        self.best_successor_among(self.everybody())
+    }
+
+    #[inline(never)]
+    pub(super) fn best_successor_among(&self, peers: PeerSet) -> Option<usize> {
         let Role::Leader(leader) = &self.role else { return None };
-        let (mut best, mut most) = (None, Index::ZERO);
+        let (mut best, mut most) = (None, (false, Index::ZERO));
         for (peer, progress) in leader.progress.iter().enumerate() {
-            let is_voter = self.quorums.new.peers.contains(peer);
-            if is_voter && progress.matched >= most && self.can_succeed(peer) {
-                (best, most) = (Some(peer), progress.matched);
+            let is_voter = self.quorums.new.peers.contains(peer) && peers.contains(peer);
+            let rank = (!progress.has_failed, progress.matched);
+            if is_voter && rank >= most && self.can_succeed(peer) {
+                (best, most) = (Some(peer), rank);
             }
         }
         best
@@ -190,16 +213,45 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
-    /// Aborts a transfer that has timed out. We keep leading, unless we are no longer a voter.
+    /// Aborts a transfer that has timed out.
     pub(super) fn on_transfer_time(&mut self) {
-        let Role::Leader(leader) = &mut self.role else { return };
-        let is_over = leader.transfer.is_some_and(|transfer| self.now >= transfer.ends_at);
-        if !is_over {
-            return;
+        if let Role::Leader(Leader { transfer: Some(transfer), .. }) = self.role
+            && self.now >= transfer.ends_at
+        {
+            self.fail_transfer(transfer.peer, PeerSet::EMPTY);
         }
-        leader.transfer = None;
+    }
+
+    /// Handles a peer's refusal to campaign.
+    pub(super) fn on_declined(&mut self, peer: usize) {
+        match self.role {
+            Role::Leader(Leader { transfer: Some(mut transfer), .. }) if transfer.peer == peer => {
+                transfer.others.remove(peer);
+                self.fail_transfer(peer, transfer.others);
+            }
+            _ => self.count_stale(),
+        }
+    }
+
+    /// Remembers that `peer` has not taken over, and tries the best of `others`. Without one we keep
+    /// leading, unless we are no longer a voter.
+    #[inline(never)]
+    fn fail_transfer(&mut self, peer: usize, others: PeerSet) {
         count(&mut self.counters.transfers_failed);
-        if !self.quorums.new.has_us {
+        let next = self.best_successor_among(others);
+        let Role::Leader(leader) = &mut self.role else { return };
+        leader.transfer = None;
+        // After a second failure, all the others get another turn.
+        let is_again = leader.progress.get(peer).is_some_and(|progress| progress.has_failed);
+        for (other, progress) in leader.progress.iter_mut().enumerate() {
+            progress.has_failed = other == peer || progress.has_failed && !is_again;
+        }
+        if let Some(next) = next {
+            self.begin_transfer(next, Ticks(0));
+            if let Role::Leader(Leader { transfer: Some(transfer), .. }) = &mut self.role {
+                transfer.others = others;
+            }
+        } else if !self.quorums.new.has_us {
             self.become_follower(self.hard.term, None);
         }
     }
@@ -221,9 +273,15 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
             return count(&mut self.counters.impossible);
         }
         let Role::Follower(follower) = &self.role else { return };
-        if number <= follower.newest || !self.quorums.new.has_us || self.never_leads {
+        if number <= follower.newest || !self.quorums.new.has_us {
             return self.count_stale();
+        }
+        if self.never_leads {
+            return self.owe(peer, Owed::Vote(Granted { asked: DECLINED, granted: false }));
         }
         self.become_candidate(true);
     }
 }
+
+/// A vote reply for this term, which no candidate requests, declines a `TimeoutNow`.
+pub(super) const DECLINED: Term = Term(0);

@@ -98,3 +98,12 @@ fn what_is_known_of_the_pace_is_in_its_words() {
     }
     assert!(known.len() > 100);
 }
+
+#[test]
+fn chunks_that_were_only_reordered_do_not_shrink_the_window() {
+    let mut pace = Pace::new();
+    bursts(&mut pace, 5);
+    pace.on_lost(1);
+    pace.on_reordered();
+    assert_eq!(bursts(&mut pace, 1), [64]);
+}

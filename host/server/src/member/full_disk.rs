@@ -20,21 +20,12 @@ pub struct FullDisk {
     new_since: Option<Ticks>,
     ask_at: Ticks,
     statuses: Task<Statuses>,
-    /// The last successor tried. The next id is tried after it, since it may never lead.
-    tried: Option<NodeId>,
 }
 
 impl FullDisk {
     pub const fn new(timing: Timing, inquiries: Inquiries) -> Self {
         let tolerance = timing.election_max.times(TIMEOUTS);
-        Self {
-            inquiries,
-            tolerance,
-            new_since: None,
-            ask_at: Ticks(0),
-            statuses: Task::NONE,
-            tried: None,
-        }
+        Self { inquiries, tolerance, new_since: None, ask_at: Ticks(0), statuses: Task::NONE }
     }
 
     pub fn update<M: StateMachine>(
@@ -65,11 +56,10 @@ impl FullDisk {
         let Some(told) = self.statuses.poll() else { return };
         let epoch = raft.hard_state().epoch;
         let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
-        others.sort_by_key(|it| Some(it.member.id) <= self.tried);
+        others.sort_by_key(|it| raft.has_failed_to_succeed(it.member.id));
         let id = raft.member().id;
         if is_blocked && let Some(to) = median(node, &others) {
             if node.nominate(to).is_ok() {
-                self.tried = Some(to);
                 warn!(
                     "Node {id} hands leadership over to node {to}: the others have no room for its entries"
                 );
@@ -78,7 +68,6 @@ impl FullDisk {
             let mut able =
                 others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
             if let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
-                self.tried = Some(to);
                 warn!("Node {id} hands leadership over to node {to}: its own disk is full");
             }
         }

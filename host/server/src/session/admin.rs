@@ -206,11 +206,14 @@ impl Session {
         let Done::Transferring(successor) = self.request_transfer(to)? else {
             return Err(beside_the_point());
         };
+        // If the leader chooses, another node may take the place of one that declines.
+        let former = self.answered_by.filter(|_| to.is_none());
+        let has_succeeded = |id: &NodeId| *id == successor || former.is_some_and(|it| it != *id);
         let deadline = self.now().saturating_add(self.limits.write);
         loop {
             let leader = self.leader();
-            if leader == Some(successor) {
-                return Ok(successor);
+            if let Some(leader) = leader.filter(has_succeeded) {
+                return Ok(leader);
             }
             if self.now() >= deadline {
                 let now = leader.map_or_else(
