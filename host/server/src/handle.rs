@@ -306,10 +306,10 @@ impl<M: ThreadMachine> Handle<M> {
         Pending::on(self.thread(), broken)
     }
 
-    /// A request to a member that has ended is dropped, and its `Pending` fails.
+    /// A request to a member that has ended fails at once.
     fn ask(&self, request: Request<M>) {
-        if self.requests.send(request).is_err() {
-            return;
+        if let Err(unsent) = self.requests.send(request) {
+            return unsent.0.refuse();
         }
         if let Some(on_queued) = &self.on_queued {
             on_queued.wake_by_ref();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use coracle::{Epoch, Outcome};
 
 use crate::failure::Failure;
+use crate::pending::HAS_ENDED;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::submission::Submission;
 use crate::transfer::TooLong;
@@ -26,6 +27,15 @@ pub enum Request<M: ThreadMachine> {
     Leave(String),
     /// End at once.
     Kill,
+}
+
+impl<M: ThreadMachine> Request<M> {
+    /// Ends a request that no member will see. Dropping a command would leave its outcome unknown.
+    pub fn refuse(self) {
+        if let Self::Submit(_, done) = self {
+            done(Ending::Failed(Failure::Refused(HAS_ENDED.to_owned()), None));
+        }
+    }
 }
 
 /// How a submission has ended.

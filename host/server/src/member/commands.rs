@@ -14,6 +14,7 @@ use rand_chacha::ChaCha8Rng;
 use crate::address::server;
 use crate::failure::{Effect, Failure, not_started};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
+use crate::pending::HAS_ENDED;
 use crate::platform::{HostNode, forked_client};
 use crate::request::{Done, Ending};
 use crate::session::{encode_token, ticks};
@@ -249,6 +250,13 @@ impl Commands {
                 self.idle.push(ended.client);
             }
         }
+    }
+}
+
+/// Gives the callers of commands in flight their tokens.
+impl Drop for Commands {
+    fn drop(&mut self) {
+        self.fail_all(HAS_ENDED);
     }
 }
 
