@@ -261,6 +261,11 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
         self.raft.set_millisecond(millisecond);
     }
 
+    /// See [`Raft::keep_promise`].
+    pub fn keep_promise(&mut self, duration: Ticks) {
+        self.raft.keep_promise(duration);
+    }
+
     /// See [`Raft::was_down_for`].
     pub const fn was_down_for(&mut self, downtime: Ticks) {
         self.raft.was_down_for(downtime);

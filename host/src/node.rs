@@ -171,6 +171,10 @@ fn open<M: ThreadMachine>(
     let steps = once_it_is_there(arguments, || {
         let mut server =
             server().roster(roster.clone()).timing(timing).patience(arguments.patience());
+        // The program that controls a node never forgets its directory.
+        if !arguments.faults.controlled {
+            server = server.listen_before_forming();
+        }
         #[cfg(feature = "http")]
         if let Some(faults) = &faults {
             server = server.observe(faults.tap.observer());

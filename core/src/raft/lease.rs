@@ -47,6 +47,17 @@ impl<M: Memory, R: Rng, S: Seal, const N: usize> Raft<M, R, S, N> {
         }
     }
 
+    /// Makes a recovered node elect nobody for at least `duration`. Call it before the first tick, and
+    /// before [`was_down_for`](Self::was_down_for).
+    ///
+    /// By itself the node waits for three of its present heartbeats. If its heartbeat was longer
+    /// before the restart, pass three of those: a leader's [`Lease`] may still rely on them.
+    pub fn keep_promise(&mut self, duration: Ticks) {
+        if self.now.0 == 0 && self.is_restarted {
+            self.loyal_until = self.loyal_until.max(duration);
+        }
+    }
+
     /// Whether reads may currently skip the confirmation round.
     #[inline]
     pub(super) fn has_lease(&self) -> bool {

@@ -1,11 +1,13 @@
 //! A member without a socket, a clock or threads.
 
+mod beacon;
 mod chores;
 mod commands;
 mod comparison;
 mod contacts;
 mod downloads;
 mod forward;
+mod founder;
 mod full_disk;
 mod gate;
 mod guards;
@@ -14,10 +16,12 @@ mod journal;
 mod leaving;
 mod membership;
 mod moving;
+mod node_clock;
 mod other_cluster;
 mod output;
 mod paths;
 mod port;
+mod promise;
 mod reads;
 mod removal;
 mod reorder;
@@ -65,6 +69,7 @@ use journal::Journal;
 use leaving::Leaving;
 use membership::Membership;
 use moving::Moving;
+use node_clock::NodeClock;
 use paths::Paths;
 use port::Port;
 use reads::Reads;
@@ -88,6 +93,7 @@ pub struct Member<M: ThreadMachine> {
     /// Creates the state machine of a blank node that replaces this one.
     constructor: Option<Constructor<M>>,
     now: Ticks,
+    node_clock: NodeClock,
     port: Port,
     /// Holds one datagram, or a whole long reply.
     outgoing: Box<[u8]>,
@@ -154,9 +160,10 @@ impl<M: ThreadMachine> Member<M> {
         let node =
             settings.node(&roster, moving.address(), machine, &mut *environment, &mut random)?;
         let patience = u64::try_from(settings.patience.as_micros()).map_or(Ticks::NEVER, Ticks);
-        Ok(Self {
+        let mut member = Self {
             constructor,
             now: Ticks(0),
+            node_clock: NodeClock::Stopped,
             port,
             outgoing: vec![0; usize::from(DATAGRAM_BYTES) + settings.command_bytes].into(),
             contacts: Contacts::new(&roster, &settings, &inquiries),
@@ -190,7 +197,25 @@ impl<M: ThreadMachine> Member<M> {
             roster,
             settings,
             node,
-        })
+        };
+        member.prepare_node()?;
+        Ok(member)
+    }
+
+    /// Prepares a node that has not run yet.
+    fn prepare_node(&mut self) -> io::Result<()> {
+        let Self { chores, node, roster, settings, .. } = self;
+        // Only a cluster that stores its state can outgrow its founders, but they may forget to.
+        let is_durable = settings.data_dir.is_some();
+        if !settings.is_witness
+            && (is_durable || settings.listens_first && roster.others.is_empty())
+        {
+            node.listen_before_forming(beacon::listening_time(settings));
+        }
+        self.node_clock = NodeClock::Stopped;
+        chores.founder.open(node, roster, settings)?;
+        chores.promise = promise::Promise::keep(node, settings.timing)?;
+        Ok(())
     }
 
     /// The member's Raft node.
@@ -248,7 +273,8 @@ impl<M: ThreadMachine> Member<M> {
 
     fn set_time(&mut self, now: Ticks) {
         self.node.storage_mut().tick(now);
-        self.node.tick(now.since(self.now));
+        let elapsed = self.node_clock.count(&self.node, now.since(self.now));
+        self.node.tick(elapsed);
         self.now = now;
     }
 

@@ -37,6 +37,8 @@ pub type ClientSealing = Sealing<0>;
 struct Waiting {
     to: Addressee,
     datagram: Vec<u8>,
+    /// The last greeting that it was sent.
+    greeting: Option<[u8; MEETING_BYTES]>,
 }
 
 /// The receiver of a datagram.
@@ -122,24 +124,29 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
     pub fn send(&mut self, to: Addressee, datagram: &[u8], now: Ticks, transmit: Transmit<'_>) {
         self.pass_time(now);
         let mut greeting = [0; MEETING_BYTES];
-        let is_greeted = self.envelope.greet(to.destination(), &mut greeting);
-        if is_greeted {
-            transmit(to.at, &greeting);
-        }
+        let is_new = self.envelope.greet(to.destination(), &mut greeting);
+        let greeting = if is_new { Some(greeting) } else { self.repeat_greeting(to) };
+        greeting.iter().for_each(|greeting| transmit(to.at, greeting));
         // A known member that needs another handshake may have restarted. Its new process cannot
         // open this datagram, so it is sent again after the handshake.
-        let may_be_lost = is_greeted && to.id.is_some();
+        let may_be_lost = greeting.is_some() && to.id.is_some();
         if self.seal(to, datagram, transmit) && !may_be_lost {
             return;
         }
         let waiting = self.waiting.iter_mut().find(|waiting| waiting.to.is(&to.destination()));
         if let Some(waiting) = waiting {
-            waiting.to = to;
+            (waiting.to, waiting.greeting) = (to, greeting.or(waiting.greeting));
             waiting.datagram.clear();
             waiting.datagram.extend_from_slice(datagram);
         } else if self.waiting.len() < MAX_NODES {
-            self.waiting.push(Waiting { to, datagram: datagram.to_vec() });
+            self.waiting.push(Waiting { to, datagram: datagram.to_vec(), greeting });
         }
+    }
+
+    /// The envelope limits greetings per member, but a member may be looked for at several addresses.
+    fn repeat_greeting(&self, to: Addressee) -> Option<[u8; MEETING_BYTES]> {
+        let waiting = self.waiting.iter().find(|waiting| waiting.to.is(&to.destination()))?;
+        waiting.greeting.filter(|_| waiting.to.at.remote != to.at.remote)
     }
 
     /// Whether a datagram for this receiver is queued until a handshake completes.
@@ -189,7 +196,7 @@ impl<const CLIENTS: usize> Sealing<CLIENTS> {
         };
         let at = met.and_then(|met| self.waiting.iter().position(|waiting| waiting.to.is(&met)));
         if let Some(at) = at {
-            let Waiting { to, datagram } = self.waiting.swap_remove(at);
+            let Waiting { to, datagram, .. } = self.waiting.swap_remove(at);
             self.seal(to, &datagram, transmit);
         }
         Ok(None)

@@ -149,6 +149,16 @@ impl<M: ThreadMachine> Server<M> {
         self
     }
 
+    /// Makes a member without peers and without a directory listen for half a second, with the default
+    /// timing, before it forms a cluster. A member with a directory always does.
+    ///
+    /// Use it if the directory comes from an option that an operator can forget. The founder of a
+    /// cluster that has since grown would otherwise form a second one.
+    pub const fn listen_before_forming(mut self) -> Self {
+        self.settings.listens_first = true;
+        self
+    }
+
     /// Joins the running cluster of these members, given as `HOST:PORT,...`, as a voter or a
     /// learner.
     pub fn join(mut self, members: impl Into<String>, is_voter: bool) -> Self {

@@ -44,6 +44,8 @@ pub struct Settings {
     pub snapshot_bytes: usize,
     pub data_dir: Option<PathBuf>,
     pub is_first_start: bool,
+    /// Whether it listens for an existing cluster even without a directory.
+    pub listens_first: bool,
     pub advertised: Option<String>,
     pub joining: Joining,
     /// The keys that seal its datagrams, if any.
@@ -101,6 +103,7 @@ impl Default for Settings {
             snapshot_bytes: usize::try_from(64_u64 << 30).unwrap_or(usize::MAX),
             data_dir: None,
             is_first_start: false,
+            listens_first: false,
             advertised: None,
             joining: Joining::default(),
             keys: None,
@@ -177,10 +180,6 @@ impl Settings {
         self.tell(roster.id, recovered.hard.as_ref());
         let raft = raft(&options, &others, memory, random, &recovered)?;
         let mut node = self.assemble(raft, storage, machine);
-        // Only a cluster that stores its state can outgrow its founders.
-        if self.data_dir.is_some() {
-            node.listen_before_forming(listening_time(self.timing));
-        }
         node.need_copies(self.least_copies);
         node.storage_mut().verify_with(self.verifier.clone().filter(|_| !self.trusts_snapshots));
         if self.never_leads {
@@ -286,13 +285,6 @@ impl Settings {
             (true, false, false) | (false, ..) => {}
         }
     }
-}
-
-/// How long a blank node listens before it forms a cluster: until a living majority has elected a leader and
-/// addressed it. With slow timers that would delay every first start too much, so only a heartbeat is awaited.
-fn listening_time(Timing { heartbeat, election_min, election_max, .. }: Timing) -> Ticks {
-    let longest = MILLISECOND.times(2000).max(heartbeat.plus(Ticks(heartbeat.0 / 6)));
-    election_max.plus(election_min).plus(heartbeat).min(longest)
 }
 
 pub fn memory(bytes: usize, entries: usize) -> Memory {

@@ -4,7 +4,8 @@ mod area;
 mod clock;
 mod memory;
 mod metered;
-mod peers;
+mod notes;
+pub(crate) mod peers;
 mod stored;
 mod unsaved;
 mod unwritten;
@@ -33,7 +34,8 @@ use crate::verifier::{self, Verifier};
 use clock::{Clock, elapsed};
 use memory::Snapshots;
 use metered::Metered;
-pub use peers::{PeerFile, Peers};
+pub use notes::{Note, Notes};
+pub use peers::Peers;
 pub use stored::{log_needed, members, restore, stated_log};
 use unsaved::Unsaved;
 use unwritten::Unwritten;
@@ -71,6 +73,7 @@ struct Stopwatch {
 /// A disk, and when its current snapshot started.
 pub struct Timed {
     disk: Disk<Metered>,
+    notes: Notes,
     verifier: Option<Verifier>,
     clock: Clock,
     saving: Stopwatch,
@@ -138,8 +141,8 @@ impl HostStorage {
     ) -> Result<(Self, Recovered), DiskError> {
         let options = Options::new(DATAGRAM_BYTES, random.next_u64());
         let files = Metered::new(take(path)?, traffic.clone());
-        let (disk, recovered) = Disk::open(files, identity, options, wake)?;
-        Ok((Self::on_disk(disk, traffic, &recovered, path, true), recovered))
+        let (disk, recovered) = Disk::open(files.clone(), identity, options, wake)?;
+        Ok((Self::on_disk(disk, files, traffic, &recovered, path, true), recovered))
     }
 
     /// Like [`open`](Self::open), but on any files and without threads: the [`Stepper`] writes.
@@ -154,14 +157,15 @@ impl HostStorage {
         let path = files.path("");
         let traffic = Traffic::default();
         let files = Metered::new(files, traffic.clone());
-        let (disk, stepper, recovered) = Disk::open_stepped(files, identity, options)?;
-        let mut storage = Self::on_disk(disk, traffic, &recovered, Path::new(&path), false);
+        let (disk, stepper, recovered) = Disk::open_stepped(files.clone(), identity, options)?;
+        let mut storage = Self::on_disk(disk, files, traffic, &recovered, Path::new(&path), false);
         storage.tick(Ticks(0));
         Ok((storage, stepper, recovered))
     }
 
     fn on_disk(
         disk: Disk<Metered>,
+        files: Metered,
         traffic: Traffic,
         recovered: &Recovered,
         path: &Path,
@@ -181,6 +185,7 @@ impl HostStorage {
         }
         let timed = Timed {
             disk,
+            notes: Notes::new(files, is_real),
             verifier: None,
             clock: Clock::default(),
             saving: Stopwatch { is_real, started: None },
@@ -206,7 +211,7 @@ impl HostStorage {
         let Some(path) = path else { return Ok((Self::Witness(Box::default()), None)) };
         let files = Metered::new(take(path)?, traffic);
         let (disk, ballot) = WitnessDisk::open(files.clone(), identity, wake)?;
-        Ok((Self::on_witness_disk(disk, PeerFile::new(files, true), ballot, path), ballot))
+        Ok((Self::on_witness_disk(disk, Notes::new(files, true), ballot, path), ballot))
     }
 
     /// Like [`witness`](Self::witness), but on any files and without a thread: the [`Stepper`] writes.
@@ -218,23 +223,23 @@ impl HostStorage {
         identity: Identity,
     ) -> Result<(Self, Stepper, Option<Ballot>), DiskError> {
         let path = files.path("");
-        let peers = PeerFile::new(Metered::new(files.clone(), Traffic::default()), false);
+        let notes = Notes::new(Metered::new(files.clone(), Traffic::default()), false);
         let (disk, stepper, ballot) = WitnessDisk::open_stepped(files, identity)?;
-        let mut storage = Self::on_witness_disk(disk, peers, ballot, Path::new(&path));
+        let mut storage = Self::on_witness_disk(disk, notes, ballot, Path::new(&path));
         storage.tick(Ticks(0));
         Ok((storage, stepper, ballot))
     }
 
     fn on_witness_disk(
         disk: WitnessDisk,
-        peers: PeerFile,
+        notes: Notes,
         ballot: Option<Ballot>,
         path: &Path,
     ) -> Self {
         if ballot.is_some_and(|ballot| ballot.is_repaired) {
             warn_of_repair(path);
         }
-        Self::Witness(Box::new(Ballots::on(disk, peers)))
+        Self::Witness(Box::new(Ballots::on(disk, notes)))
     }
 
     /// Sets the member's time in microseconds, by which slow and full disks are measured. Until the
@@ -281,11 +286,12 @@ impl HostStorage {
         matches!(self, Self::Disk(timed) if timed.is_log_full())
     }
 
-    /// The file for the addresses that a witness with a directory learns.
-    pub(crate) fn peer_file(&mut self) -> Option<&mut PeerFile> {
+    /// The small files of a member with a directory.
+    pub(crate) fn notes(&mut self) -> Option<&mut Notes> {
         match self {
-            Self::Memory(_) | Self::Background(_) | Self::Disk(_) => None,
-            Self::Witness(ballots) => ballots.peers.as_mut(),
+            Self::Memory(_) | Self::Background(_) => None,
+            Self::Disk(timed) => Some(&mut timed.notes),
+            Self::Witness(ballots) => ballots.notes.as_mut(),
         }
     }
 

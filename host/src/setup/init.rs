@@ -104,7 +104,7 @@ fn create(arguments: &InitArguments, site: &Site) -> io::Result<ConfigFile> {
     let (account, key) = (site.account()?, key::new()?);
     files::replace(&pending, &draft.text, 0o644, None)?;
     site::hand_over(&data_dir, account)?;
-    form(&data_dir, bound, &own, &Keyring::new(&[key]))?;
+    form(&data_dir, bound, &own, &Keyring::new(&[key]), is_resumed)?;
     site::hand_over(&data_dir, account)?;
     site.write_key(&key, account)?;
     files::rename(&pending, &site.path).map_err(files::named(&site.path))?;
@@ -133,10 +133,17 @@ fn check_silence(socket: &UdpSocket) -> io::Result<()> {
 }
 
 /// Runs the first node until it has stored its cluster.
-fn form(data_dir: &Path, bound: Bound, own: &Machine, keys: &Keyring) -> io::Result<()> {
+fn form(
+    data_dir: &Path,
+    bound: Bound,
+    own: &Machine,
+    keys: &Keyring,
+    is_resumed: bool,
+) -> io::Result<()> {
     let store = machine(&BigInt::ZERO, Capacity { keys: STORE_KEYS, bytes: STORE_BYTES });
     let node = Server::new(store).id(own.id).listen(bound.address.to_string());
     let node = node.data_dir(data_dir).keys(keys.clone());
+    let node = if is_resumed { node } else { node.first_start() };
     let mut steps = os::open_member(node, bound.socket, None::<SharedFaults>)?;
     let client = Client::new(os::session(&[server(bound.address)], Some(keys))?);
     let (member, own) = (steps.handle(), own.clone());

@@ -4,10 +4,13 @@ use std::io;
 
 use coracle::{StateMachine, Ticks};
 
+use super::beacon::{self, Beacons};
+use super::founder::Founder;
 use super::full_disk::FullDisk;
 use super::joining::Joining;
 use super::moving::{Moving, hello};
 use super::other_cluster::OtherCluster;
+use super::promise::Promise;
 use super::removal::{Finding, Removal};
 use super::witnesses::Witnesses;
 use super::{Member, log_dropped};
@@ -25,6 +28,9 @@ pub struct Chores {
     pub joining: Joining,
     pub moving: Moving,
     pub other_cluster: OtherCluster,
+    pub founder: Founder,
+    pub promise: Promise,
+    beacons: Beacons,
     full_disk: FullDisk,
     removal: Removal,
     witnesses: Witnesses,
@@ -43,6 +49,9 @@ impl Chores {
             moving,
             witnesses: Witnesses::new(settings.timing, inquiries.clone()),
             other_cluster: OtherCluster::new(settings, inquiries.clone()),
+            founder: Founder::new(inquiries.clone()),
+            promise: Promise::NONE,
+            beacons: Beacons::new(settings),
             full_disk: FullDisk::new(settings.timing, inquiries.clone()),
             removal: Removal::new(settings, roster.listen, inquiries.clone()),
         }
@@ -78,12 +87,15 @@ impl<M: ThreadMachine> Member<M> {
         chores.moving.update(node, leader, contacts, network, now);
         chores.full_disk.update(node, contacts, now);
         chores.witnesses.update(node, contacts, now);
+        chores.promise.update(node, now);
+        let other = chores.other_cluster.take_sender();
+        chores.founder.update(node, other, &mut chores.moving, network, now)?;
         let is_asking = chores.joining.is_asking();
         let mut greeted = Vec::new();
         match chores.removal.update(node, contacts, is_asking, now) {
             Some(Finding::Removed) => self.end = Some(End::Removed),
             Some(Finding::NotRemoved(listing)) => {
-                greeted = chores.moving.on_listing(node, &listing, network);
+                greeted = chores.moving.on_listing(node, &listing, contacts, network);
                 for (id, address) in &mut greeted {
                     if listing.told.contains_key(id) {
                         contacts.confirm(*id, *address, now);
@@ -110,6 +122,7 @@ impl<M: ThreadMachine> Member<M> {
                 self.send_outgoing(Addressee { id: Some(id), at: address.into() }, length, out);
             }
         }
+        self.send_beacons(out);
         self.start_over_if_halted()?;
         if self.view.is_outdated(&self.node) {
             self.view = View::of(&self.node);
@@ -117,10 +130,20 @@ impl<M: ThreadMachine> Member<M> {
         }
         self.chores_due = if self.update_guards() { now } else { self.contacts.deadline() };
         self.send_inquiries(out);
-        let due = [self.journal.deadline(), self.inquiries.deadline()];
+        let due =
+            [self.journal.deadline(), self.inquiries.deadline(), self.chores.beacons.deadline()];
         self.chores_due = due.into_iter().flatten().fold(self.chores_due, Ticks::min);
         self.chores_at = now.plus(INTERVAL).min(self.chores_due);
         Ok(())
+    }
+
+    fn send_beacons(&mut self, out: &mut dyn Outbox) {
+        let due = self.chores.beacons.poll(&self.node, &self.roster, &self.contacts, self.now);
+        for (to, address) in due {
+            if let Some(length) = beacon::write(&self.node, to, &mut self.outgoing) {
+                self.send_outgoing(Addressee { id: Some(to.id), at: address.into() }, length, out);
+            }
+        }
     }
 
     fn update_joining(&mut self) -> io::Result<()> {

@@ -60,6 +60,10 @@ struct Contact {
     stated: Option<SocketAddr>,
     /// The last address at which a witness has found it, even before a restart.
     learned: Option<SocketAddr>,
+    /// The source of its last datagram, unless the log has stated another address since.
+    source: Option<SocketAddr>,
+    /// The last address at which a node of another cluster has answered for it.
+    foreign: Option<SocketAddr>,
     /// The address at which it has answered an inquiry.
     confirmed: Option<SocketAddr>,
     /// The destination of its datagrams. If `None`, the address in the log is used.
@@ -83,6 +87,20 @@ impl Contact {
     /// Whether the member itself was last heard at this address.
     fn is_at(&self, address: SocketAddr) -> bool {
         self.address == Some(address) && self.newcomer.is_none() && !self.is_lost
+    }
+
+    /// The addresses at which it may be, without repetitions.
+    fn candidates(&self, stated: Option<SocketAddr>) -> Vec<SocketAddr> {
+        // With keys, that node would take the place of the member in the next handshake.
+        let likeliest = self.source.or(stated);
+        let taken = self.foreign.filter(|foreign| likeliest.is_some_and(|it| it != *foreign));
+        let mut all = Vec::new();
+        for address in [self.told, stated.or(self.learned), self.source].into_iter().flatten() {
+            if !all.contains(&address) && Some(address) != taken {
+                all.push(address);
+            }
+        }
+        all
     }
 
     fn is_silent(&self, now: Ticks, silence: Ticks) -> bool {
@@ -171,6 +189,17 @@ impl Contacts {
         self.all.iter().any(|contact| contact.address.is_none())
     }
 
+    /// The addresses at which a member may be, whose address in the log is `stated`.
+    pub fn candidates(&self, id: NodeId, stated: Option<SocketAddr>) -> Vec<SocketAddr> {
+        let known = self.all.iter().find(|contact| contact.id == id);
+        known.map(|contact| contact.candidates(stated)).unwrap_or_default()
+    }
+
+    /// When a member was last heard; zero if never.
+    pub fn last_heard(&self, id: NodeId) -> Ticks {
+        self.all.iter().find(|contact| contact.id == id).map_or(Ticks(0), |contact| contact.heard)
+    }
+
     /// The address at which a member was recently heard.
     pub fn heard_at(&self, id: NodeId, now: Ticks) -> Option<SocketAddr> {
         let known = self.all.iter().find(|contact| contact.id == id)?;
@@ -214,6 +243,8 @@ impl Contacts {
     ) -> bool {
         let Ok((header, message)) = decode(datagram, &FastChecksum) else { return false };
         if is_foreign(epoch, sender_epoch(&header.route, &message)) {
+            let known = self.all.iter_mut().filter(|known| known.id == id);
+            known.for_each(|known| known.foreign = Some(from.remote));
             return false;
         }
         let is_unnamed = |member: &MemberId| members.find(*member).is_none();
@@ -250,6 +281,7 @@ impl Contacts {
         }
         (known.address, known.own) = (Some(from.remote), from.local);
         (known.heard, known.is_lost, known.newcomer) = (now, false, newcomer);
+        known.source = known.address.filter(|_| newcomer.is_none()).or(known.source);
         false
     }
 
@@ -283,7 +315,7 @@ impl Contacts {
                 // This member may have lost that address since.
                 contact.own = None;
                 if before.is_some() && stated.is_some() && before != stated {
-                    contact.address = stated;
+                    (contact.address, contact.source) = (stated, None);
                 }
             }
         }
@@ -301,13 +333,11 @@ impl Contacts {
             if contact.confirmed.take().is_some_and(|it| Some(it) == contact.address) {
                 continue;
             }
-            // Either address may be stale, so they are tried in turn.
-            let listed = contact.stated.or(contact.learned);
-            let other = if contact.address == contact.told {
-                listed
-            } else {
-                contact.told.or(contact.learned)
-            };
+            // Any of them may be stale, so they are tried in turn.
+            let all = contact.candidates(contact.stated);
+            let next =
+                all.iter().position(|it| Some(*it) == contact.address).map_or(0, |it| it + 1);
+            let other = all.get(next).or(all.first()).copied();
             if let Some(other) = other.filter(|it| !is_first && Some(*it) != contact.address) {
                 debug!("node {} is looked for at {other} too", contact.id);
                 contact.address = Some(other);

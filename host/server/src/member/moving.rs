@@ -123,9 +123,13 @@ impl Moving {
         &mut self,
         node: &HostNode<M>,
         listing: &Listing,
+        contacts: &Contacts,
         network: &dyn Network,
     ) -> Vec<(NodeId, SocketAddr)> {
         let mut others = listing.list.places();
+        // A founder that listens on all interfaces is listed without an address at first.
+        let unplaced = listing.list.members.iter().filter(|it| it.address == Address::EMPTY);
+        others.extend(unplaced.filter_map(|it| Some((it.member.id, contacts.told(it.member.id)?))));
         others.retain(|(id, _)| *id != self.id);
         let Some(named) = listing.list.find(node.raft().member()) else { return Vec::new() };
         if !named.is_witness() {

@@ -29,7 +29,9 @@ pub struct OtherCluster {
     answer_at: Ticks,
     /// A leader that has addressed an earlier incarnation of this blank node, and its address.
     leader: Option<(NodeId, SocketAddr)>,
-    /// When to ask it; never while the node waits for an operator to add it.
+    /// The address of another cluster's node that has addressed this member.
+    sender: Option<SocketAddr>,
+    /// When to ask the leader; never while the node waits for an operator to add it.
     ask_at: Ticks,
     /// Why the request to be taken back has failed, if it has.
     outcome: Task<Result<(), String>>,
@@ -42,6 +44,7 @@ impl OtherCluster {
             heartbeat: settings.timing.heartbeat,
             answer_at: Ticks(0),
             leader: None,
+            sender: None,
             ask_at: if matches!(settings.joining, Joining::Waits) {
                 Ticks::NEVER
             } else {
@@ -79,6 +82,7 @@ impl OtherCluster {
             }
             return None;
         }
+        self.sender = Some(from);
         if now < self.answer_at {
             return None;
         }
@@ -96,6 +100,11 @@ impl OtherCluster {
     /// The leader that has addressed this blank node since the last [`rejoin`](Self::rejoin).
     pub const fn leader(&self) -> Option<(NodeId, SocketAddr)> {
         self.leader
+    }
+
+    /// The node of another cluster that has addressed this member since the last call.
+    pub const fn take_sender(&mut self) -> Option<SocketAddr> {
+        self.sender.take()
     }
 
     /// The node was a member a moment ago, so it need not wait for an operator.

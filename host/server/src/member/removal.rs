@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use coracle::{Epoch, Index, Member, MemberId, Part, RoleName, StateMachine, Ticks};
+use coracle::{Epoch, Index, MemberId, RoleName, StateMachine, Ticks};
 use log::{info, warn};
 
 use super::contacts::Contacts;
@@ -118,24 +118,16 @@ impl Known {
     /// Whether the leader has committed a list without this member, and a majority of that list's voters
     /// follows the leader, so that no other one can have added the member again.
     fn is_removed_by(self, listing: &Listing) -> bool {
-        let Listing { list, told, is_current, .. } = listing;
-        let Some((term, leader, _)) = listing.leader() else { return false };
-        let voters = || list.members.iter().filter(|member| member.part == Part::Voter);
-        let follows = |voter: &&Member| {
-            told.get(&voter.member.id).is_some_and(|status| {
-                (status.member, status.epoch) == (voter.member, self.epoch)
-                    && (status.term, status.leader) == (term, Some(leader))
-            })
-        };
+        let list = &listing.list;
         // It may be the very list that the member applied last.
-        let is_latest = *is_current && list.is_settled() && list.version >= self.version;
+        let is_latest = list.is_settled() && list.version >= self.version;
         // A node that never was a member may be about to replace its earlier incarnation.
         let is_named = if self.was_member {
             list.find(self.member).is_some()
         } else {
             list.members.iter().any(|it| it.member.id == self.member.id)
         };
-        is_latest && !is_named && 2 * voters().filter(follows).count() > voters().count()
+        is_latest && !is_named && listing.is_confirmed(self.epoch)
     }
 }
 
@@ -152,7 +144,7 @@ const ANSWER_LIMIT: Ticks = Ticks(2_000_000);
 
 #[cfg(test)]
 mod tests {
-    use coracle::{Address, Incarnation, LogSize, NodeId, Sizes, Status, Term};
+    use coracle::{Address, Incarnation, LogSize, Member, NodeId, Part, Sizes, Status, Term};
 
     use super::*;
     use crate::report::tests::status;

@@ -90,6 +90,7 @@ impl<M: ThreadMachine> Member<M> {
         }
         self.node = blank(&self.settings)?;
         self.node.storage_mut().tick(self.now);
+        self.prepare_node()?;
         self.reads.retry_all();
         self.waiting.end_all();
         self.restart_journal();

@@ -95,6 +95,8 @@ pub struct Waiting<M: ThreadMachine> {
     last_number: u64,
     /// How far the state was when it was looked at.
     looked_at: Index,
+    /// The number of snapshots that the node had saved then.
+    snapshots: u64,
     /// Those that the node is to answer.
     over: VecDeque<Kept>,
     /// What was found at the last look; empty between two.
@@ -117,6 +119,7 @@ impl<M: ThreadMachine> Waiting<M> {
             numbers: BTreeMap::new(),
             last_number: 0,
             looked_at: Index::ZERO,
+            snapshots: 0,
             over: VecDeque::new(),
             ready: Vec::new(),
         }
@@ -148,6 +151,7 @@ impl<M: ThreadMachine> Waiting<M> {
         }
         if self.kept.is_empty() {
             self.looked_at = node.raft().applied();
+            self.snapshots = node.raft().counters().snapshots_saved.into();
         }
         self.last_number = number;
         self.numbers.insert(client, number);
@@ -160,6 +164,11 @@ impl<M: ThreadMachine> Waiting<M> {
     fn look(&mut self, node: &HostNode<M>, now: Ticks) {
         if self.kept.is_empty() {
             return;
+        }
+        // A member that catches up by this snapshot knows nothing earlier, so clients must get past it.
+        let snapshots = node.raft().counters().snapshots_saved.into();
+        if std::mem::replace(&mut self.snapshots, snapshots) != snapshots {
+            return self.end_all();
         }
         let applied = node.raft().applied();
         if self.looked_at != applied
@@ -178,7 +187,7 @@ impl<M: ThreadMachine> Waiting<M> {
         }
     }
 
-    /// None of them waits any longer: the state has begun anew.
+    /// Leaves all queries to the node.
     pub fn end_all(&mut self) {
         while let Some((number, _)) = self.kept.first_key_value() {
             self.end(*number);

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use coracle::{Epoch, Health, Member, NodeId, Term, Ticks};
+use coracle::{Epoch, Health, Member, NodeId, Part, Term, Ticks};
 use serde::{Serialize, Serializer};
 
 use super::text::Beside;
@@ -43,6 +43,20 @@ impl Listing {
             told: Statuses::new(),
             is_asked: false,
         }
+    }
+
+    /// Whether this is the leader's list, and a majority of its voters has just said that it follows
+    /// that leader in this epoch.
+    pub(crate) fn is_confirmed(&self, epoch: Epoch) -> bool {
+        let Some((term, leader, _)) = self.leader() else { return false };
+        let voters = || self.list.members.iter().filter(|member| member.part == Part::Voter);
+        let follows = |voter: &&Member| {
+            self.told.get(&voter.member.id).is_some_and(|status| {
+                (status.member, status.epoch) == (voter.member, epoch)
+                    && (status.term, status.leader) == (term, Some(leader))
+            })
+        };
+        self.is_current && 2 * voters().filter(follows).count() > voters().count()
     }
 
     /// Follows a node's list to the leader's own, and asks its members for their status.

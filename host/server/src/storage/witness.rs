@@ -4,22 +4,22 @@ use coracle::{Persisted, Receipt, Ticks, Write};
 use coracle_disk::{DiskError, News, WitnessDisk};
 
 use super::clock::Clock;
-use super::peers::PeerFile;
+use super::notes::Notes;
 use super::unwritten::Unwritten;
 
 /// A witness's directory, if it has one.
 #[derive(Default)]
 pub struct Ballots {
     disk: Option<WitnessDisk>,
-    pub(super) peers: Option<PeerFile>,
+    pub(super) notes: Option<Notes>,
     unwritten: Unwritten,
     pub(super) clock: Clock,
 }
 
 impl Ballots {
     /// Stores the vote in this directory.
-    pub fn on(disk: WitnessDisk, peers: PeerFile) -> Self {
-        Self { disk: Some(disk), peers: Some(peers), ..Self::default() }
+    pub fn on(disk: WitnessDisk, notes: Notes) -> Self {
+        Self { disk: Some(disk), notes: Some(notes), ..Self::default() }
     }
 
     pub const fn is_durable(&self) -> bool {

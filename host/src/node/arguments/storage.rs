@@ -22,7 +22,7 @@ pub struct StorageArguments {
     ///
     /// Remove it once the cluster has formed. A node that later lost its directory could otherwise
     /// help form a second cluster during a partition. A node that resumes from its directory
-    /// ignores it.
+    /// ignores it, unless it has stopped as a second cluster: the option then lets it run.
     #[arg(long, requires = "data_dir", conflicts_with_all = ["join", "wait_to_be_added"])]
     first_start: bool,
 }

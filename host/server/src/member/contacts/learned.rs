@@ -8,7 +8,7 @@ use coracle::{NodeId, RoleName, StateMachine, Ticks};
 use super::{Contact, Contacts};
 use crate::platform::HostNode;
 use crate::roster::Roster;
-use crate::storage::Peers;
+use crate::storage::{Peers, peers};
 
 impl Contacts {
     /// Loads a witness's addresses on the first call, and stores them whenever they change.
@@ -18,10 +18,11 @@ impl Contacts {
         roster: &Roster,
         now: Ticks,
     ) {
-        let is_blank = node.raft().role() == RoleName::Blank;
-        let Some(file) = node.storage_mut().peer_file() else { return };
+        let (is_blank, is_witness) =
+            (node.raft().role() == RoleName::Blank, node.raft().is_witness());
+        let Some(notes) = node.storage_mut().notes().filter(|_| is_witness) else { return };
         if self.stored.is_none() {
-            let peers = file.load();
+            let peers = peers::load(notes);
             // The file of a blank witness is left over from another cluster.
             self.restore(if is_blank { &[] } else { &peers });
             self.stored = Some(peers);
@@ -29,7 +30,7 @@ impl Contacts {
         if !is_blank && self.learn(roster, now) {
             let peers = self.latest(roster);
             if self.stored.as_ref() != Some(&peers) {
-                file.store(peers.clone());
+                peers::store(notes, &peers);
                 self.stored = Some(peers);
             }
         }

@@ -87,8 +87,11 @@ impl Outside {
                 "Node {id} waits until a running cluster takes it in: see `coracle member add`"
             );
         }
-        if raft.is_expected() && raft.peers().next().is_none() {
-            return warn!("{EXPECTED}");
+        if raft.peers().next().is_none() {
+            if raft.is_expected() {
+                return warn!("{EXPECTED}");
+            }
+            return info!("Node {} listens for an existing cluster before it forms one", roster.id);
         }
         if raft.lacks_storage() {
             return warn!(

@@ -1,0 +1,124 @@
+//! Small text files that a member keeps in its directory, beside its log. Earlier versions ignore them.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+
+use coracle_disk::{File, Files};
+use log::warn;
+
+use super::metered::Metered;
+
+/// One such file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Note {
+    pub name: &'static str,
+    /// What follows if it cannot be written.
+    pub unwritten: &'static str,
+}
+
+/// Reads and replaces the notes of a directory. Dropping it waits for the last write.
+pub struct Notes {
+    files: Metered,
+    /// Whether a thread writes, so that a slow disk delays no vote. A simulation has none.
+    is_threaded: bool,
+    queued: Arc<Mutex<Queue>>,
+    writer: Option<JoinHandle<()>>,
+}
+
+/// The contents that no thread has begun to write yet. `None` removes the file.
+type Queue = BTreeMap<Note, Option<String>>;
+
+impl Notes {
+    pub fn new(files: Metered, is_threaded: bool) -> Self {
+        Self { files, is_threaded, queued: Arc::default(), writer: None }
+    }
+
+    pub fn path(&self, note: Note) -> String {
+        self.files.path(note.name)
+    }
+
+    /// Reads a note, if it exists.
+    pub fn read(&self, note: Note) -> io::Result<Option<String>> {
+        let file = match self.files.open(note.name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            file => file?,
+        };
+        let length = usize::try_from(file.length()?).ok().filter(|length| *length <= MAX_BYTES);
+        let mut bytes = vec![0; length.ok_or_else(|| io::Error::other("it is too long"))?];
+        file.read_at(0, &mut bytes)?;
+        Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// Replaces or removes a note, and waits for the disk. A failure is logged.
+    pub fn write_now(&mut self, note: Note, text: Option<&str>) {
+        join(self.writer.take());
+        report(&self.files, note, write(&self.files, note, text));
+    }
+
+    /// Like [`write_now`](Self::write_now), without waiting.
+    pub fn write(&mut self, note: Note, text: Option<String>) {
+        if !self.is_threaded {
+            return self.write_now(note, text.as_deref());
+        }
+        if lock(&self.queued).insert(note, text).is_some() {
+            return;
+        }
+        let (files, queued) = (self.files.clone(), Arc::clone(&self.queued));
+        let previous = self.writer.take();
+        let spawned = thread::Builder::new().name(note.name.to_owned()).spawn(move || {
+            join(previous);
+            let text = lock(&queued).remove(&note);
+            if let Some(text) = text {
+                report(&files, note, write(&files, note, text.as_deref()));
+            }
+        });
+        match spawned {
+            Ok(writer) => self.writer = Some(writer),
+            Err(error) => {
+                lock(&self.queued).remove(&note);
+                report(&self.files, note, Err(error));
+            }
+        }
+    }
+}
+
+impl Drop for Notes {
+    fn drop(&mut self) {
+        join(self.writer.take());
+    }
+}
+
+fn write(files: &Metered, note: Note, text: Option<&str>) -> io::Result<()> {
+    if let Some(text) = text {
+        let new_name = format!("{}.new", note.name);
+        let file = files.create(&new_name)?;
+        file.write_at(0, text.as_bytes())?;
+        file.sync()?;
+        files.rename(&new_name, note.name)?;
+    } else {
+        match files.remove(note.name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            removed => removed?,
+        }
+    }
+    files.sync_names()
+}
+
+fn report(files: &Metered, note: Note, written: io::Result<()>) {
+    if let Err(error) = written {
+        warn!("{} cannot be written ({error}): {}", files.path(note.name), note.unwritten);
+    }
+}
+
+fn lock(queued: &Mutex<Queue>) -> MutexGuard<'_, Queue> {
+    queued.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn join(writer: Option<JoinHandle<()>>) {
+    // The panic hook has already reported a panic.
+    let _ended = writer.map(JoinHandle::join);
+}
+
+const MAX_BYTES: usize = 4096;
