@@ -85,6 +85,15 @@ pub const LOCK_PREFIX: &[u8] = b"\0lock\0";
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 pub struct LeaseId(pub u64);
 
+impl LeaseId {
+    /// Whether a lease that is named after its entry was granted before a recovery or a restore, as
+    /// seen at the entry `version`. Both skip at least 2^40 indexes.
+    #[must_use]
+    pub const fn predates_recovery(self, version: u64) -> bool {
+        version.saturating_sub(self.0) >> 40 > 0
+    }
+}
+
 /// A command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
@@ -498,6 +507,20 @@ pub enum Query<K = crate::Key> {
     /// The time until a lease of [`Command::Mvcc`] expires, which only the leader knows; answered by
     /// `Lease`. It renews nothing.
     TimeLeft(LeaseId),
+    /// Reads the value that one change gave a key, even if its transaction changed the key again;
+    /// answered by `Piece`. Nodes before 0.1.1 refuse it.
+    ReadChange {
+        /// The key.
+        key: K,
+        /// A position in the change's version, at or before the change.
+        from: Cursor,
+        /// How many changes to the key lie between that position and this change.
+        passed: u32,
+        /// The offset of the piece.
+        offset: u32,
+        /// Whether a host answers with all the rest of the value.
+        is_long: bool,
+    },
 }
 
 /// The answer to a query, borrowed from the state or from the datagram.

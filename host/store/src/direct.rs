@@ -165,7 +165,7 @@ impl Recorded {
             None if self.has_expired => What::Ended,
             None => What::Deleted,
         };
-        Event { version: self.version, key: self.key.to_vec(), what }
+        Event { version: self.version, key: self.key.to_vec(), what, place: self.place }
     }
 }
 

@@ -87,7 +87,7 @@ pub fn item(item: &Item, with_value: bool) -> Value {
 /// Renders a watch event.
 #[must_use]
 pub fn event(event: &Event) -> Value {
-    let Event { version, key, what } = event;
+    let Event { version, key, what, .. } = event;
     let mut object = Map::new();
     object.insert("version".to_owned(), json!(version));
     object.insert("event".to_owned(), json!(what.name()));

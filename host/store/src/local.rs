@@ -16,7 +16,7 @@ use coracle_server::{Failure, Handle, Submission, Submitted, system_clock};
 
 use crate::direct::{self, Stored};
 use crate::json::Unmet;
-use crate::{Applied, Change, Store, StoreError, lease_id};
+use crate::{Applied, Change, Event, Store, StoreError, lease_id};
 use feed::Feed;
 pub use watch::LocalWatch;
 
@@ -49,6 +49,7 @@ pub struct LocalClient {
     cluster: Arc<Mutex<Option<Cluster>>>,
     /// Exists while there are watches.
     feed: Arc<Mutex<Weak<Feed>>>,
+    is_simulated: bool,
 }
 
 /// The cluster's state according to the last result.
@@ -84,7 +85,15 @@ impl LocalClient {
     /// Creates a client of this member, with a timeout of 5 seconds.
     #[must_use]
     pub fn new(member: Handle<Store>) -> Self {
-        Self { member, timeout: TIMEOUT, cluster: Arc::default(), feed: Arc::default() }
+        let (cluster, feed) = Default::default();
+        Self { member, timeout: TIMEOUT, cluster, feed, is_simulated: false }
+    }
+
+    /// Serves watches without a thread, so that a simulation repeats exactly. A watch then looks for
+    /// changes whenever it is polled, and does not notice a member that is cut off.
+    #[must_use]
+    pub fn simulated(self) -> Self {
+        Self { is_simulated: true, ..self }
     }
 
     /// Sets how long each command or read may wait for the cluster.
@@ -138,6 +147,25 @@ impl LocalClient {
         });
         let stored = pending.await?.ok_or(StoreError::FormedAnew)?;
         Ok(stored.map(|stored| with_lease_id(stored, epoch)))
+    }
+
+    /// Fetches the value of an event that a [`LocalWatch`] of this member has given only by its
+    /// length, or `None` if that has left the history. Unlike [`get_at`](Self::get_at), it tells
+    /// apart the values of a transaction that has changed the key more than once.
+    ///
+    /// # Errors
+    /// As for [`get_at`](Self::get_at).
+    pub async fn value_of(
+        &self,
+        event: &Event,
+        epoch: Epoch,
+    ) -> Result<Option<Arc<[u8]>>, StoreError> {
+        let (key, version, place) = (event.key.clone(), event.version, event.place);
+        let pending = self.member.begin_look(move |node| {
+            let is_current = node.raft().hard_state().epoch == epoch;
+            is_current.then(|| node.machine().value_of(&key, version, place))
+        });
+        pending.await?.ok_or(StoreError::FormedAnew)
     }
 
     /// Raises the cluster to level 2 if necessary, so that keys have versions. Returns the epoch

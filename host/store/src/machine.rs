@@ -31,6 +31,7 @@ use coracle_machines::{
 use coracle_disk::Later;
 
 pub use key::Key;
+pub(crate) use reading::Place;
 pub use reading::{Changes, Recorded, Stored};
 
 use exports::Exports;
@@ -78,6 +79,8 @@ pub struct Store {
     renewals: Renewals,
     exports: Exports,
     receipts: Receipts,
+    /// Whether the last write that this node has admitted came close to the capacity of level 1.
+    is_cramped: bool,
     /// The buffer for the lease list in the leader's own commands.
     errand: Vec<u8>,
 }
@@ -103,6 +106,7 @@ impl Store {
             renewals: Renewals::default(),
             exports: Exports::default(),
             receipts: Receipts::default(),
+            is_cramped: false,
             errand: Vec::new(),
         }
     }
@@ -157,6 +161,13 @@ impl Store {
     /// would stop.
     const fn may_have_small_member(&self) -> bool {
         self.wanted.keys < MAX_LEASE_KEYS as u64 && self.wanted.bytes < MAX_VALUE_BYTES as u64
+    }
+
+    /// Whether the writes in flight may exceed level 1, while this node is configured for more.
+    const fn outgrows_first_level(&self) -> bool {
+        let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
+        self.wanted.keys > keys && self.len() as u64 >= keys - keys / 16
+            || self.wanted.bytes > bytes && self.used_bytes() >= bytes - bytes / 16
     }
 
     /// The last applied entry and its time. Right after a restore, only the era knows them.
@@ -248,10 +259,14 @@ impl StateMachine for Store {
                 Answer::Value(record.map(|record| &*record.value))
             }
             Query::Read { key, offset, version } => {
-                Answer::Piece(self.read(key.as_ref(), *version, *offset, MAX_PIECE_BYTES))
+                self.read(self.record_at(key.as_ref(), *version), *offset, MAX_PIECE_BYTES)
             }
             Query::LongRead { key, version } => {
-                Answer::Piece(self.read(key.as_ref(), *version, 0, MAX_VALUE_BYTES))
+                self.read(self.record_at(key.as_ref(), *version), 0, MAX_VALUE_BYTES)
+            }
+            Query::ReadChange { key, from, passed, offset, is_long } => {
+                let most = if *is_long { MAX_VALUE_BYTES } else { MAX_PIECE_BYTES };
+                self.read(self.history.value_of(key.as_ref(), *from, *passed), *offset, most)
             }
             Query::LongList { prefix, after, most, has_long_values } => {
                 let after = after.as_ref().map(AsRef::as_ref);
@@ -323,6 +338,9 @@ impl StateMachine for Store {
         if matches!(command, Command::Piece { .. } | Command::Mvcc(_)) {
             return !self.may_have_small_member();
         }
+        if matches!(command, Command::Set { .. }) && !self.has_versions() {
+            self.is_cramped = self.outgrows_first_level();
+        }
         command.lock_leases().for_each(|lease| self.renewals.protect(lease));
         let Command::Release(id) = command else { return true };
         let mut keys = self.records.leases().get(id).into_iter().flat_map(|lease| &lease.keys);
@@ -341,7 +359,7 @@ impl StateMachine for Store {
         let Capacity { keys, bytes } = limits::FIRST_CAPACITY;
         // Until the capacity is agreed, a smaller member would stop at commands that others accept.
         let is_smaller = self.wanted.keys < keys || self.wanted.bytes < bytes;
-        if is_smaller { 2 } else { 1 }
+        if is_smaller || self.is_cramped { 2 } else { 1 }
     }
 
     fn advance(&mut self, moment: Moment) {
@@ -369,7 +387,7 @@ impl StateMachine for Store {
         if self.renewals.is_ending(*id) {
             return false;
         }
-        let terms = self.live_lease(*id).map(|lease| lease.terms);
+        let terms = self.renewable_lease(*id).map(|lease| lease.terms);
         terms.is_none_or(|terms| self.renewals.renew(*id, terms, now))
     }
 

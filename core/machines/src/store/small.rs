@@ -259,6 +259,8 @@ where
                 let used = Capacity { keys: wide(size.keys), bytes: wide(size.bytes) };
                 Answer::Usage { used, capacity: self.capacity, leases: wide(self.leases.len()) }
             }
+            // It has no history, so no watcher has learned of a change here.
+            Query::ReadChange { .. } => Answer::Piece(None),
             Query::TimeLeft(_) => Answer::Lease(None),
             Query::Backup { .. } => Answer::Backup(super::BackupReply::Unable),
         }

@@ -1,6 +1,6 @@
 //! Reads values: in one answer, or in pieces from a node that has only short ones.
 
-use coracle_machines::store::{Answer, Life, Piece, Query};
+use coracle_machines::store::{Answer, Cursor, Life, Piece, Query};
 use coracle_server::Session;
 
 use super::{Client, Fallback, Progress, StoreError, ask};
@@ -69,19 +69,9 @@ pub(super) fn read(
 ) -> Result<Option<Found>, StoreError> {
     for _ in 0..MOST_ATTEMPTS {
         let queries = [Query::LongRead { key, version }, Query::Read { key, offset: 0, version }];
-        let Some((mut found, length)) = fallback.ask(session, queries, piece)? else {
-            return Ok(None);
-        };
-        while found.value.len() < length {
-            progress.tell(found.value.len(), length);
-            let offset = u32::try_from(found.value.len()).unwrap_or(u32::MAX);
-            let more = ask(session, &Query::Read { key, offset, version: found.version }, piece)?;
-            let Some((more, _)) = more.filter(|(more, _)| found.is_continued_by(more)) else {
-                break;
-            };
-            found.value.extend(more.value);
-        }
-        if found.value.len() == length {
+        let Some(first) = fallback.ask(session, queries, piece)? else { return Ok(None) };
+        let rest = |offset, version| Query::Read { key, offset, version };
+        if let Some(mut found) = complete(session, first, rest, progress)? {
             found.life = named(found.life, session.epoch());
             return Ok(Some(found));
         }
@@ -91,6 +81,39 @@ pub(super) fn read(
         }
     }
     Err(StoreError::Restless)
+}
+
+/// Reads the value of the change to `key` that follows `passed` others after the cursor.
+pub(super) fn read_change(
+    session: &mut Session,
+    key: &[u8],
+    from: Cursor,
+    passed: u32,
+) -> Result<Option<Found>, StoreError> {
+    let query = |offset, is_long| Query::ReadChange { key, from, passed, offset, is_long };
+    let first = Fallback::default().ask(session, [query(0, true), query(0, false)], piece)?;
+    let Some(first) = first else { return Ok(None) };
+    complete(session, first, |offset, _| query(offset, false), &Progress::default())
+}
+
+/// Reads the remaining pieces of a value, unless it leaves the history. `rest` makes the query for an
+/// offset and a version.
+fn complete<'k>(
+    session: &mut Session,
+    (mut found, length): (Found, usize),
+    rest: impl Fn(u32, u64) -> Query<&'k [u8]>,
+    progress: &Progress,
+) -> Result<Option<Found>, StoreError> {
+    while found.value.len() < length {
+        progress.tell(found.value.len(), length);
+        let offset = u32::try_from(found.value.len()).unwrap_or(u32::MAX);
+        let more = ask(session, &rest(offset, found.version), piece)?;
+        let Some((more, _)) = more.filter(|(more, _)| found.is_continued_by(more)) else {
+            return Ok(None);
+        };
+        found.value.extend(more.value);
+    }
+    Ok((found.value.len() == length).then_some(found))
 }
 
 impl Found {

@@ -1,14 +1,17 @@
 //! Watches, which deliver each change once and in order, across server failures.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use coracle::Epoch;
 use coracle_machines::store::{Answer, Became, Changed, Cursor, Query};
 use coracle_server::{Failure, Session};
 
-use super::{Client, Content, Fallback, Progress, StoreError, another, ask, no_epoch, value};
+use super::{
+    Client, Content, Fallback, Found, Progress, StoreError, another, ask, no_epoch, value,
+};
 use crate::Version;
+use crate::machine::Place;
 
 /// A change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +23,21 @@ pub struct Event {
     pub key: Vec<u8>,
     /// The kind of change.
     pub what: What,
+    pub(crate) place: Place,
+}
+
+impl Event {
+    /// The number of earlier changes in its transaction, for a long value of a
+    /// [`LocalWatch`](crate::LocalWatch). With the version it identifies the change, as a cache needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn position(&self) -> Option<u32> {
+        self.place.0.map(|(from, _)| from.skip)
+    }
+
+    pub(crate) const fn new(version: u64, key: Vec<u8>, what: What) -> Self {
+        Self { version, key, what, place: Place(None) }
+    }
 }
 
 /// The kind of change to a key; also available as [`EventKind`](crate::EventKind).
@@ -239,7 +257,8 @@ impl Watch {
         self.session.now().saturating_sub(earlier)
     }
 
-    fn take(&mut self, next: Cursor, events: Vec<Event>) {
+    fn take(&mut self, next: Cursor, mut events: Vec<Event>) {
+        place_long_values(&mut events, self.next, next);
         self.silence = Silence::default();
         self.asked = self.next;
         self.next = next;
@@ -305,18 +324,17 @@ impl Watch {
 
     /// Fetches the next change's value if it is long. On failure the change stays buffered.
     fn complete_next(&mut self) -> Result<(), StoreError> {
-        let Some(Event { version, key, what: What::Set(content @ Content::Long(_)) }) =
+        let Some(Event { version, key, what: What::Set(content @ Content::Long(_)), place }) =
             self.buffered.front_mut()
         else {
             return Ok(());
         };
-        match value::read(
-            &mut self.reader,
-            &mut self.short_answers,
-            key,
-            *version,
-            &Progress::default(),
-        ) {
+        let (reader, fallback) = (&mut self.reader, &mut self.short_answers);
+        let found = match place.0 {
+            None => value::read(reader, fallback, key, *version, &Progress::default()),
+            Some((from, passed)) => read_change(reader, fallback, key, from, passed),
+        };
+        match found {
             Ok(Some(found)) => *content = Content::Whole(found.value),
             // The value has left the history, so only its length remains.
             Ok(None) => {}
@@ -340,6 +358,53 @@ impl Iterator for Watch {
             return None;
         }
         self.next_within(Duration::MAX).transpose()
+    }
+}
+
+/// Records the place of each long value that its key and version may not identify. `events` are all
+/// changes between the two cursors.
+fn place_long_values(events: &mut [Event], from: Cursor, next: Cursor) {
+    let is_long = |event: &Event| matches!(event.what, What::Set(Content::Long(_)));
+    for changes in events.chunk_by_mut(|a, b| a.version == b.version) {
+        if !changes.iter().any(is_long) {
+            continue;
+        }
+        let mut places = HashMap::<Vec<u8>, Vec<usize>>::new();
+        for (place, event) in changes.iter().enumerate() {
+            places.entry(event.key.clone()).or_default().push(place);
+        }
+        for of_key in places.values() {
+            for (passed, place) in (0..).zip(of_key) {
+                let event = &mut changes[*place];
+                let is_last = Some(place) == of_key.last() && event.version < next.version;
+                let start = from.max(Cursor { version: event.version, skip: 0 });
+                event.place = Place((!is_last).then_some((start, passed)));
+            }
+        }
+    }
+}
+
+/// Reads the value of a change that its transaction may have replaced.
+fn read_change(
+    session: &mut Session,
+    fallback: &mut Fallback,
+    key: &[u8],
+    from: Cursor,
+    passed: u32,
+) -> Result<Option<Found>, StoreError> {
+    match value::read_change(session, key, from, passed) {
+        Err(StoreError::OldMember) => {}
+        found => return found,
+    }
+    // An earlier version can read only the last value that a transaction gave the key.
+    let Fetched::Changes { next, events, .. } = changes(session, key, false, from)? else {
+        return Ok(None);
+    };
+    let count = events.iter().filter(|event| event.version == from.version).count();
+    if next.version > from.version && count == passed as usize + 1 {
+        value::read(session, fallback, key, from.version, &Progress::default())
+    } else {
+        Ok(None)
     }
 }
 
@@ -398,7 +463,7 @@ fn event(Changed { version, key, to }: Changed<'_>) -> Option<Event> {
         Became::Ended => What::Ended,
         _ => return None,
     };
-    Some(Event { version, key: key.to_vec(), what })
+    Some(Event::new(version, key.to_vec(), what))
 }
 
 /// The minimum interval between queries that return nothing.

@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use coracle::Epoch;
 use coracle_machines::store::Cursor;
-use coracle_server::{Failure, Handle};
+use coracle_server::{Failure, Handle, Pending};
 
 use super::backlog::{Backlog, Entry};
 use super::inbox::{Fetched, Inbox};
-use super::lock;
+use super::{LocalClient, lock};
 use crate::direct::Changes;
 use crate::{Store, StoreError};
 
@@ -33,7 +33,12 @@ pub(super) struct Feed {
     /// The watches that wait for changes from the history.
     fetching: Mutex<VecDeque<Weak<Subscription>>>,
     signal: SyncSender<()>,
+    /// The member and the signals, if there is no thread to take them.
+    simulated: Option<(Handle<Store>, Mutex<Receiver<()>>)>,
 }
+
+/// The new changes, and the history that watches have asked for; `None` if the epoch has ended.
+type Looked = Option<(Backlog, Vec<(Result<Changes, u64>, Arc<Subscription>)>)>;
 
 /// The part of a watch that the feed shares.
 #[derive(Debug)]
@@ -65,12 +70,16 @@ impl Subscription {
 impl Feed {
     /// Starts a feed at `version`, which must not be beyond the member's next one.
     pub(super) fn start(
-        member: Handle<Store>,
+        client: &LocalClient,
         epoch: Epoch,
         version: u64,
         first: &Arc<Subscription>,
     ) -> Result<Arc<Self>, StoreError> {
-        let (signal, signals) = sync_channel(1);
+        let (member, (signal, signals)) = (client.member.clone(), sync_channel(1));
+        let (simulated, signals) = match client.is_simulated {
+            true => (Some((member.clone(), Mutex::new(signals))), None),
+            false => (None, Some(signals)),
+        };
         let mut index = Index::default();
         index.insert(first);
         let backlog = Arc::new(Mutex::new(Backlog::new(version)));
@@ -81,12 +90,13 @@ impl Feed {
             index: Mutex::new(Some(index)),
             fetching: Mutex::default(),
             signal: signal.clone(),
+            simulated,
         });
         member.follow(move |node| {
             lock(&backlog).collect(node.machine());
             signal.try_send(()) != Err(TrySendError::Disconnected(()))
         });
-        let weak = Arc::downgrade(&feed);
+        let (weak, Some(signals)) = (Arc::downgrade(&feed), signals) else { return Ok(feed) };
         thread::Builder::new()
             .name("watches".to_owned())
             .spawn(move || run(&weak, &member, &signals))
@@ -124,11 +134,25 @@ impl Feed {
         let _sent = self.signal.try_send(());
     }
 
+    /// Does the thread's work in a simulation.
+    pub(super) fn advance_without_thread(self: &Arc<Self>) {
+        if let Some((member, signals)) = &self.simulated
+            && lock(signals).try_recv().is_ok()
+        {
+            let feed = Arc::clone(self);
+            self.look(member).then(move |looked| {
+                if let Err(error) = feed.distribute(looked) {
+                    feed.fail(&error);
+                }
+            });
+        }
+    }
+
     /// Reads the new changes and some watches' history from one state of the store, so that a
     /// watch that catches up joins the live changes without a gap.
-    fn advance(&self, member: &Handle<Store>) -> Result<(), StoreError> {
+    fn look(&self, member: &Handle<Store>) -> Pending<Looked> {
         let (epoch, backlog, batch) = (self.epoch, Arc::clone(&self.backlog), self.take_fetches());
-        let pending = member.begin_look(move |node| {
+        member.begin_look(move |node| {
             let store = node.machine();
             let fetch = |(watch, cursor): (Arc<Subscription>, Cursor)| {
                 (store.changes_since(&watch.key, watch.is_prefix, cursor, FETCHED_CHANGES), watch)
@@ -136,8 +160,11 @@ impl Feed {
             (node.raft().hard_state().epoch == epoch).then(|| {
                 (lock(&backlog).take(store), batch.into_iter().map(fetch).collect::<Vec<_>>())
             })
-        });
-        let (live, fetched) = pending.wait()?.ok_or(StoreError::FormedAnew)?;
+        })
+    }
+
+    fn distribute(&self, looked: Result<Looked, Failure>) -> Result<(), StoreError> {
+        let (live, fetched) = looked?.ok_or(StoreError::FormedAnew)?;
         live.entries.iter().for_each(|entry| self.dispatch(entry));
         if let Some(missed) = live.missed {
             // Each watch finds out whether that affects it.
@@ -192,7 +219,7 @@ fn run(feed: &Weak<Feed>, member: &Handle<Store>, signals: &Receiver<()>) {
         // A timeout is as good as a signal: it only leads to another look.
         let _signal = signals.recv_timeout(CHECK_INTERVAL.saturating_sub(checked.elapsed()));
         let Some(feed) = feed.upgrade() else { return };
-        if let Err(error) = feed.advance(member) {
+        if let Err(error) = feed.distribute(feed.look(member).wait()) {
             return feed.fail(&error);
         }
         // Silence on a member that is cut off would look like "no changes".

@@ -202,7 +202,7 @@ mod tests {
                 }
                 for number in 0..changes {
                     let what = What::Set(Content::Whole(vec![0; 1000]));
-                    let event = Arc::new(Event { version, key: number.to_string().into(), what });
+                    let event = Arc::new(Event::new(version, number.to_string().into(), what));
                     if !is_missed {
                         inbox.push(&event);
                     }

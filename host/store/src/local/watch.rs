@@ -68,7 +68,7 @@ impl LocalClient {
         let mut current = lock(&self.feed);
         let feed = match current.upgrade().filter(|feed| feed.epoch() == epoch) {
             Some(feed) if feed.subscribe(&subscription) => feed,
-            _ => Feed::start(self.member.clone(), epoch, now, &subscription)?,
+            _ => Feed::start(self, epoch, now, &subscription)?,
         };
         *current = Arc::downgrade(&feed);
         Ok(LocalWatch { feed, subscription, start })
@@ -90,7 +90,7 @@ impl LocalWatch {
 
     /// Waits for the next change. Dropping the future loses nothing.
     ///
-    /// A value over 1 KiB is given only by its length; fetch it with [`LocalClient::get_at`].
+    /// A value over 1 KiB is given only by its length; fetch it with [`LocalClient::value_of`].
     ///
     /// # Errors
     /// Every error is final. After a [`StoreError::Failure`], which means that the member has not
@@ -107,6 +107,9 @@ impl LocalWatch {
         drop(inbox);
         if must_fetch {
             self.feed.fetch_for(&self.subscription);
+        }
+        if next.is_pending() {
+            self.feed.advance_without_thread();
         }
         next
     }

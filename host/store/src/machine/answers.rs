@@ -14,22 +14,21 @@ use super::{
 
 impl Store {
     /// Reads up to `most` bytes of a value.
-    pub(super) fn read(
+    pub(super) fn read<'a>(
         &self,
-        key: &[u8],
-        version: u64,
+        record: Option<&'a Record>,
         offset: u32,
         most: usize,
-    ) -> Option<Piece<'_>> {
-        let record = self.record_at(key, version)?;
+    ) -> Answer<'a> {
+        let Some(record) = record else { return Answer::Piece(None) };
         let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(record.value.len());
         let rest = &record.value[offset..];
-        Some(Piece {
+        Answer::Piece(Some(Piece {
             version: self.version_of(record),
             life: self.life_of(record),
             length: u32::try_from(record.value.len()).unwrap_or(u32::MAX),
             bytes: &rest[..rest.len().min(most)],
-        })
+        }))
     }
 
     pub(super) fn list(&self, prefix: &[u8], after: Option<&[u8]>) -> Answer<'_> {
@@ -59,7 +58,7 @@ impl Store {
 
     pub(super) fn changes(&self, key: &[u8], is_prefix: bool, from: Cursor) -> Answer<'_> {
         let mut page = Page::default();
-        let replayed = self.replay(key, is_prefix, from, MAX_ITEMS, |change| {
+        let replayed = self.replay(key, is_prefix, from, MAX_ITEMS, |_, change| {
             let changed = changed(change);
             let value = if let Became::Set(value) = &changed.to { Some(value) } else { None };
             page.push(changed.key, value, changed)
@@ -72,7 +71,7 @@ impl Store {
 
     pub(super) fn long_changes(&self, key: &[u8], is_prefix: bool, from: Cursor) -> Answer<'_> {
         let mut page = Vec::new();
-        let take = |change| append(&mut page, &changed(change));
+        let take = |_, change| append(&mut page, &changed(change));
         match self.replay(key, is_prefix, from, LONG_PAGE_CHANGES, take) {
             Ok((next, has_more)) => Answer::LongChanges { next, has_more, changes: page.into() },
             Err(from) => Answer::Forgotten { from },
@@ -81,7 +80,7 @@ impl Store {
 
     /// The span of a lease, if it is certain to last that long from now.
     pub(super) fn assured_span(&self, lease: LeaseId) -> Option<u64> {
-        let Terms { span, limit, .. } = self.live_lease(lease)?.terms;
+        let Terms { span, limit, .. } = self.renewable_lease(lease)?.terms;
         let is_covered = self.renewals.takeover.covers(limit, span, self.era.time());
         (is_covered && !self.renewals.is_ending(lease)).then_some(span)
     }

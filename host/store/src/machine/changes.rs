@@ -111,6 +111,12 @@ impl Store {
         self.records.leases().get(&id).filter(|lease| !lease.terms.began.is_some_and(is_stranded))
     }
 
+    /// Like `live_lease`, but for all kinds of leases. Only queries use it, since logged commands
+    /// must keep their results.
+    pub(super) fn renewable_lease(&self, id: LeaseId) -> Option<&Lease> {
+        self.live_lease(id).filter(|_| is_granted(id) || !id.predates_recovery(self.version()))
+    }
+
     /// Lifts the limit of a lease that was renewed.
     pub(super) fn confirm(&mut self, lease: LeaseId) {
         self.records.lift_limit(lease);

@@ -268,6 +268,12 @@ impl History {
         passed
     }
 
+    /// The value of a key's change in the cursor's version, after `passed` others from the cursor on.
+    pub(crate) fn value_of(&self, key: &[u8], from: Cursor, passed: u32) -> Option<&Record> {
+        let number = self.by_key.get(key)?.since(self.number_at(from)).nth(passed as usize)?;
+        self.set_by(number).filter(|record| record.version == from.version)
+    }
+
     /// The value that a key was given at a version, if that is in the history.
     pub(crate) fn value_at(&self, key: &[u8], version: u64) -> Option<&Record> {
         let behind = self.number_at(Cursor { version, skip: u32::MAX });

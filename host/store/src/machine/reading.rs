@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use coracle_machines::store::{Cursor, Life};
+use coracle_machines::store::{Cursor, Life, MAX_SHOWN_BYTES};
 
 use super::{
     Store,
@@ -11,6 +11,7 @@ use super::{
     map::Bytes,
     records::{End, Record},
 };
+use crate::numbers::DISTANT;
 
 /// A key with its value, which it shares with the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,20 @@ pub struct Recorded {
     pub value: Option<Arc<[u8]>>,
     /// Whether it was removed because its TTL or lease expired.
     pub has_expired: bool,
+    pub(crate) place: Place,
+}
+
+/// Tells a change with a long value from others to the same key in its transaction. `None` if it is
+/// known to be the last one, or its value is short.
+///
+/// It depends on how the change was fetched, so all places count as equal.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub(crate) struct Place(pub(crate) Option<(Cursor, u32)>);
+
+impl PartialEq for Place {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl Store {
@@ -88,13 +103,24 @@ impl Store {
         most: usize,
     ) -> Result<Changes, u64> {
         let mut changes = Vec::new();
-        let (next, has_more) = self.replay(key, is_prefix, from, most, |change| {
+        let (next, has_more) = self.replay(key, is_prefix, from, most, |number, change| {
             let value = if let Fate::Set(it) = &change.to { Some(it.value.clone()) } else { None };
             let (key, has_expired) = (change.key.clone(), matches!(change.to, Fate::Ended));
-            changes.push(Recorded { version: change.version, key, value, has_expired });
+            let long = value.as_ref().filter(|value| value.len() > MAX_SHOWN_BYTES);
+            let place = Place(long.and_then(|_| Some((self.history.cursor_of(number)?, 0))));
+            changes.push(Recorded { version: change.version, key, value, has_expired, place });
             true
         })?;
         Ok(Changes { next, has_more, changes })
+    }
+
+    /// The value that a change of this version has set, if it is still in the history.
+    pub(crate) fn value_of(&self, key: &[u8], version: u64, place: Place) -> Option<Arc<[u8]>> {
+        let record = match place.0 {
+            Some((from, passed)) => self.history.value_of(key, from, passed),
+            None => self.record_at(key, version),
+        };
+        record.map(|record| Arc::clone(&record.value))
     }
 
     pub(super) fn record_at(&self, key: &[u8], version: u64) -> Option<&Record> {
@@ -124,15 +150,16 @@ impl Store {
         empty.into_iter().chain(map.range(from)).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// Offers up to `most` matching changes to `take`, until it declines one. Returns the cursor
-    /// after those taken and whether there are more, or else where the history starts.
+    /// Offers up to `most` matching changes and their numbers to `take`, until it declines one.
+    /// Returns the cursor after those taken and whether there are more, or else where the history
+    /// starts.
     pub(super) fn replay<'a>(
         &'a self,
         key: &[u8],
         is_prefix: bool,
         from: Cursor,
         most: usize,
-        mut take: impl FnMut(&'a Change) -> bool,
+        mut take: impl FnMut(u64, &'a Change) -> bool,
     ) -> Result<(Cursor, bool), u64> {
         if !self.has_versions() {
             return Err(0);
@@ -140,7 +167,7 @@ impl Store {
         let history = &self.history;
         // Right after a restore the history is empty, and only the era knows the index.
         let remembered = if history.from() == 0 { self.version() + 1 } else { history.from() };
-        if from.version < remembered {
+        if from.version < remembered && (is_prefix || !self.is_unchanged(key, from.version)) {
             return Err(remembered);
         }
         if let Some(from) = history.after_gap(from.version) {
@@ -149,11 +176,18 @@ impl Store {
         let numbers =
             history.matching(key, is_prefix, history.number_at(from), most.saturating_add(1));
         for (count, number) in numbers.into_iter().enumerate() {
-            if count == most || !history.get(number).is_some_and(&mut take) {
+            if count == most || !history.get(number).is_some_and(|change| take(number, change)) {
                 return Ok((history.cursor_of(number).unwrap_or(from), true));
             }
         }
         Ok((from.max(Cursor { version: self.version() + 1, skip: 0 }), false))
+    }
+
+    /// Whether a key's own version proves that it has not changed since `version`. It cannot for a
+    /// missing key, or across a recovery, which may have lost changes.
+    fn is_unchanged(&self, key: &[u8], version: u64) -> bool {
+        self.version().saturating_sub(version) < DISTANT / 2
+            && self.records.get(key).is_some_and(|record| self.version_of(record) < version)
     }
 
     pub(super) fn life_of(&self, record: &Record) -> Life {

@@ -77,3 +77,20 @@ fn a_watch_that_has_seen_lost_changes_does_not_resume_after_a_recovery() {
     };
     assert_eq!([2, 3, 4, distant].map(since), [Ok(2), Ok(1), Err(distant), Ok(1)]);
 }
+
+#[test]
+fn only_a_write_near_the_capacity_of_level_1_asks_for_level_2() {
+    let set = Command::Set { key: b"new", value: b"" };
+    for (keys, wanted) in [(1 << 20, 2), (STANDARD_CAPACITY.keys, 1)] {
+        let mut store = Store::new(Number::ZERO, Capacity { keys, ..STANDARD_CAPACITY });
+        for number in 0..65_000_u32 {
+            store.apply(Command::Set { key: &number.to_le_bytes(), value: b"" });
+            if number == 60_000 {
+                assert!(store.admits(&set));
+            }
+        }
+        assert_eq!(store.wanted_level(), 1, "upgrading alone raises no level");
+        assert!(store.admits(&set));
+        assert_eq!(store.wanted_level(), wanted);
+    }
+}

@@ -145,13 +145,19 @@ impl<const BYTES: usize, const KEYS: usize, K, const INIT: usize> SmallStore<BYT
     /// The span of a lease, if it is certain to last that long from now.
     pub(super) fn span(&self, lease: LeaseId) -> Option<u64> {
         let is_covered = |it: &&Lease| self.takeover.covers(it.limit, it.span, self.era.time());
-        let found = self.leases.get(lease).filter(is_covered);
+        let found = self.leases.get(lease).filter(is_covered).filter(|_| !self.is_stranded(lease));
         found.filter(|lease| !lease.is_ending).map(|lease| lease.span)
+    }
+
+    /// Whether a lease can only expire, because its holder may rely on keys that a recovery has lost.
+    fn is_stranded(&self, lease: LeaseId) -> bool {
+        lease.predates_recovery(self.era.moment().index.0)
     }
 
     /// Records a renewal. Returns false if it cannot be answered yet.
     pub(super) fn record_renewal(&mut self, lease: LeaseId, now: Time) -> bool {
-        let Some(lease) = self.leases.get_mut(lease) else { return true };
+        let is_stranded = self.is_stranded(lease);
+        let Some(lease) = self.leases.get_mut(lease).filter(|_| !is_stranded) else { return true };
         if lease.is_ending {
             return false;
         }

@@ -1,7 +1,7 @@
 use super::*;
 
 fn event(version: u64, key: &str, what: What) -> Event {
-    Event { version, key: key.into(), what }
+    Event::new(version, key.into(), what)
 }
 
 fn whole(value: &str) -> Content {

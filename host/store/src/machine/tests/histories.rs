@@ -312,7 +312,9 @@ impl Both {
         let skipped = self.model.changes.iter().filter(earlier).take(begin.skip as usize).count();
         let later = self.model.changes.iter().filter(|change| change.version >= begin.version);
         let mut rest = later.skip(skipped).filter(is_meant);
-        let is_forgotten = self.model.level == 1 || begin.version < self.model.from;
+        let is_older = |item: &Item| item.key == key && item.version < begin.version;
+        let is_quiet = !is_prefix && self.model.items.iter().any(is_older);
+        let is_forgotten = self.model.level == 1 || begin.version < self.model.from && !is_quiet;
         let long = Query::LongChanges { key: Key::new(key).unwrap(), is_prefix, from: begin };
         let long = self.store.query(&long);
         let mut all = Vec::new();
