@@ -26,7 +26,7 @@ pub use machine::{Entry, Exit, Naming, Program, Spec};
 pub use net::FAIR;
 pub use plan::{Choice, Dimension};
 pub use program::Launcher;
-pub use run::{Gateways, Load, run, run_through};
+pub use run::{Gateways, Load, check_gateways, run};
 pub use sim::{Outcome, Sim};
 pub use task::TaskId;
 pub use trace::Trace;

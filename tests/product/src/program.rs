@@ -206,7 +206,7 @@ fn place<M: ThreadMachine>(
         Naming::Wildcard => format!("0.0.0.0:{PORT}"),
         Naming::Names | Naming::Debian => name(id),
     };
-    let mut server = server.id(id).listen(listen).timing(spec.timing);
+    let mut server = server.id(id).listen(listen).timing(spec.timing).listen_before_forming();
     server = match &spec.entry {
         Entry::Forms { peers, is_first_start } => {
             let others = peers.iter().filter(|peer| **peer != id);
@@ -218,7 +218,7 @@ fn place<M: ThreadMachine>(
             server.join(names.join(","), *is_voter)
         }
         Entry::Waits => server.wait_to_be_added(),
-        Entry::Foreign { id } => server.id(*id),
+        Entry::Foreign { id } => server.id(*id).first_start(),
     };
     if spec.has_disk {
         server = server.data_dir(DIRECTORY);

@@ -111,13 +111,28 @@ pub fn run(seed: u64, choice: &Choice, trace: Trace) -> Outcome {
     Sim::run(seed, trace, move |sim| Rc::new(Run::new(sim.clone(), plan, seed)).play())
 }
 
-/// Like [`run`], but more clients write, list, watch and hold leases through the nodes' gateways.
-#[must_use]
-pub fn run_through(gateways: Gateways, seed: u64, choice: &Choice, trace: Trace) -> Outcome {
-    let plan = Plan::draw(seed, choice);
-    Sim::run(seed, trace, move |sim| {
-        Rc::new(Run { gateways: Some(gateways), ..Run::new(sim.clone(), plan, seed) }).play();
-    })
+/// Plays runs in which more clients write, list, watch and hold leases through the nodes' gateways.
+/// `GATEWAY_SEEDS` in the environment replaces the seeds by a range, such as `0..200`.
+///
+/// # Panics
+/// If a promise is broken, after printing that run's trace.
+pub fn check_gateways(seeds: &[u64], gateways: Gateways) {
+    let range = std::env::var("GATEWAY_SEEDS").ok().map(|range| {
+        let (from, to) = range.split_once("..").expect("GATEWAY_SEEDS is a range");
+        (from.parse().expect("a seed")..to.parse().expect("a seed")).collect()
+    });
+    // The native ledger changes keys twice in a transaction, which etcd's API reports as once.
+    let choice = Choice { with: Vec::new(), without: vec![Dimension::Ledger] };
+    for seed in range.unwrap_or_else(|| seeds.to_vec()) {
+        let play = |trace| {
+            let plan = Plan::draw(seed, &choice);
+            let new = move |sim| Run { gateways: Some(gateways), ..Run::new(sim, plan, seed) };
+            Sim::run(seed, trace, move |sim| Rc::new(new(sim.clone())).play()).verdict
+        };
+        if let Err(why) = play(Trace::Off) {
+            panic!("seed {seed}: {why}; its replay: {:?}", play(Trace::On));
+        }
+    }
 }
 
 impl Run {
@@ -190,7 +205,9 @@ impl Run {
         }
         if self.plan.has(Dimension::EarlyFailure) {
             // A running node is taken in within round trips and syncs, whatever the heartbeat is.
-            self.sim.sleep(Duration::from_secs(1) + 40 * self.plan.spec.sync);
+            self.sim.sleep(
+                Duration::from_secs(1) + self.plan.spec.start_delay + 40 * self.plan.spec.sync,
+            );
             outages::minority(self);
         }
         self.settle();

@@ -357,6 +357,27 @@ impl Sim {
         }
     }
 
+    /// Polls an operation of a member's handle in virtual time, with a `pause` between two polls.
+    /// Returns `None` if that member ends first.
+    pub fn drive<T>(
+        &self,
+        id: u32,
+        member: &coracle_server::Handle<coracle_store::Store>,
+        mut poll: impl FnMut() -> Option<T>,
+        pause: &dyn Fn(),
+    ) -> Option<T> {
+        while member.is_running() {
+            let output = poll();
+            self.serve_handles(id);
+            if output.is_some() {
+                return output;
+            }
+            self.sleep(Duration::from_millis(2));
+            pause();
+        }
+        None
+    }
+
     /// The members in a running member's latest configuration.
     #[must_use]
     pub fn members_at(&self, id: u32) -> Vec<Member> {

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use coracle::{Condition, Epoch, NodeId};
+use coracle_server::address::encode;
 
 use super::{FIRST_KEY, Run};
 use crate::machine::{Entry, Exit, Program, Spec};
@@ -47,6 +48,15 @@ pub(super) fn episode(run: &Rc<Run>) {
         run.sim.stop(id);
         run.sim.relocate(id);
         run.sim.start(id);
+        run.settle();
+    }
+    // Both are told from a clone, or from a stray node, only by the listed address.
+    if matches!(mishap, Mishap::EarlierCopy | Mishap::Unheard) {
+        run.persist("listing the founder's address", || {
+            let (members, own) = (run.sim.members_at(id), encode(run.sim.address(id)));
+            let is_listed = members.iter().any(|it| it.member.id.0 == id && it.address == own);
+            is_listed.then_some(()).ok_or("it has another")
+        });
         run.settle();
     }
     let image = run.sim.image(id);

@@ -1,20 +1,27 @@
 //! Members that lose their directories, or get earlier copies, in a cluster that has grown.
 
-use coracle::{Condition, RoleName};
-use coracle_product::{Entry, Sim, Spec};
+use std::time::Duration;
+
+use coracle::{Condition, RoleName, Ticks, Timing};
+use coracle_product::{Entry, Exit, Sim, Spec};
 use coracle_server::address::encode;
 use coracle_store::Change;
 
 use crate::{
-    FOREVER, all, get, hand_to, join, role, set, status, until_leader, until_logged, until_settled,
-    until_voters, warns,
+    FOREVER, SECOND, all, get, hand_to, join, role, set, status, until_leader, until_logged,
+    until_settled, until_voters, warns,
 };
 
 /// A cluster that the first nodes have founded, and the others have joined.
 fn grow(sim: &Sim, founders: u32, count: u32) {
-    sim.cluster(founders, &Spec::default());
+    grow_with(sim, founders, count, &Spec::default());
+}
+
+fn grow_with(sim: &Sim, founders: u32, count: u32, spec: &Spec) {
+    sim.cluster(founders, spec);
     for _ in founders..count {
-        join(sim, 1, true);
+        let entry = Entry::Joins { via: vec![1], is_voter: true };
+        sim.start(sim.install(Spec { entry, ..spec.clone() }));
         until_voters(sim, &all(sim));
     }
     set(sim, "key", "first");
@@ -61,14 +68,111 @@ fn a_founder_starts_no_cluster_beside_one_that_lacks_a_majority() {
 }
 
 #[test]
+fn a_founder_hears_its_cluster_despite_slow_starts_and_slow_elections() {
+    let (election_min, election_max) = (Ticks(3_000_000), Ticks(4_000_000));
+    let timing = Timing { election_min, election_max, ..Spec::default().timing };
+    let specs = [
+        Spec { sync: Duration::from_millis(300), timing, ..Spec::default() },
+        Spec { start_delay: 3 * SECOND, ..Spec::default() },
+        Spec { timing, ..Spec::default() },
+    ];
+    for (spec, has_disk) in specs.iter().flat_map(|it| [(it.clone(), true), (it.clone(), false)]) {
+        Sim::test(move |sim| {
+            grow_with(sim, 1, 3, &spec);
+            hand_to(sim, 1);
+            let epoch = status(sim, 1).epoch;
+            lose_directory(sim, 1);
+            sim.configure(1, |spec| spec.has_disk = has_disk);
+            sim.start(1);
+            if has_disk {
+                until_voters(sim, &[1, 2, 3]);
+                assert_eq!(status(sim, 1).epoch, epoch);
+            } else {
+                until_logged(sim, 1, "it had a data directory until now");
+                sim.sleep(10 * SECOND);
+                assert_eq!(role(sim, 1), RoleName::Blank);
+            }
+        });
+    }
+}
+
+/// Node 1 loses its directory, and forms a second cluster while the others are paused.
+fn form_second_cluster(sim: &Sim, is_first_start: bool) {
+    grow(sim, 1, 3);
+    lose_directory(sim, 1);
+    (2..=3).for_each(|id| sim.pause(id, FOREVER));
+    start_alone(sim, is_first_start);
+    sim.client(&[1]).change(&Change::new().set("key", "stray")).unwrap();
+}
+
+fn start_alone(sim: &Sim, is_first_start: bool) {
+    sim.configure(1, |spec| spec.entry = Entry::Forms { peers: vec![], is_first_start });
+    sim.start(1);
+}
+
+#[test]
+fn a_second_cluster_stops_and_keeps_its_data_until_the_operator_overrides_that() {
+    Sim::test(|sim| {
+        form_second_cluster(sim, false);
+        // The guess outlasts a restart.
+        sim.start(1);
+        sim.heal();
+        let has_stopped = || {
+            let advice = ["second cluster", "--join", "--first-start"];
+            matches!(sim.exit(1), Some(Exit::Failed(why)) if advice.iter().all(|it| why.contains(it)))
+        };
+        sim.until("node 1 stops", has_stopped);
+        sim.start(1);
+        assert!(has_stopped());
+        for is_first_start in [true, false] {
+            start_alone(sim, is_first_start);
+            sim.sleep(10 * SECOND);
+            assert_eq!(get(sim, 1, "key").unwrap(), "stray");
+        }
+    });
+}
+
+#[test]
+fn only_a_working_majority_stops_a_lone_founder() {
+    Sim::test(|sim| {
+        form_second_cluster(sim, false);
+        sim.kill(3);
+        sim.heal();
+        sim.until("node 1 has an alarm", || warns(sim, 1, "other_cluster"));
+        sim.sleep(20 * SECOND);
+        assert!(sim.runs(1));
+    });
+}
+
+#[test]
+fn a_founder_that_was_recovered_or_has_had_a_member_is_never_stopped() {
+    for is_recovered in [true, false] {
+        Sim::test(move |sim| {
+            form_second_cluster(sim, false);
+            if is_recovered {
+                sim.kill(1);
+                sim.recover(1).unwrap();
+            } else {
+                let learner = join(sim, 1, false);
+                sim.until("it is added", || sim.members_at(1).len() == 2);
+                let member = status(sim, learner).member.id;
+                sim.sleep(SECOND);
+                sim.client(&[1]).session().change_members(coracle::Change::Remove(member)).unwrap();
+                sim.kill(1);
+            }
+            sim.start(1);
+            sim.heal();
+            sim.until("node 1 has an alarm", || warns(sim, 1, "other_cluster"));
+            sim.sleep(20 * SECOND);
+            assert_eq!(get(sim, 1, "key").unwrap(), "stray");
+        });
+    }
+}
+
+#[test]
 fn two_clusters_at_one_address_both_raise_an_alarm_and_continue() {
     Sim::test(|sim| {
-        grow(sim, 1, 3);
-        lose_directory(sim, 1);
-        // The founder hears nobody while it listens.
-        (2..=3).for_each(|id| sim.pause(id, FOREVER));
-        sim.start(1);
-        sim.until("node 1 leads", || role(sim, 1) == RoleName::Leader);
+        form_second_cluster(sim, true);
         sim.heal();
         sim.until("node 1 has an alarm", || warns(sim, 1, "other_cluster"));
         until_logged(sim, 1, "belongs to another cluster");

@@ -152,7 +152,10 @@ fn check_reads_with_full_followers(meanwhile: fn(&Sim, u32)) {
         assert!(others(leader).into_iter().any(is_named), "{error}");
         meanwhile(sim, leader);
         // It is elected again, with entries that the others cannot store.
-        others(leader).into_iter().for_each(|id| sim.pause(id, Duration::from_millis(400)));
+        // They resume one after the other, or they might elect each other.
+        for (id, span) in others(leader).into_iter().zip([400, 500]) {
+            sim.pause(id, Duration::from_millis(span));
+        }
         sim.start(leader);
         assert_eq!(until_leader(sim), leader);
         assert_eq!(sim.client(&[1, 2, 3]).value("key").unwrap().unwrap(), b"first");

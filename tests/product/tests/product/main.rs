@@ -6,8 +6,10 @@ mod divergence;
 mod first_start;
 mod founders;
 mod full_disks;
+mod handovers;
 mod joining;
 mod late_requests;
+mod leases;
 mod leaving;
 mod network;
 mod other_cluster;
@@ -23,6 +25,7 @@ mod steady;
 mod storage;
 mod tokens;
 mod warnings;
+mod watches;
 mod without_disks;
 mod witnesses;
 

@@ -1,0 +1,66 @@
+//! A leader chooses its successor beside a server that never leads.
+
+use coracle_product::{Entry, Sim, Spec};
+
+use crate::{FOREVER, SECOND, hand_to, set, slow_elections, status, until_settled};
+
+/// Node 1 leads, and one of the others never does. Returns the willing one.
+fn start(sim: &Sim, spec: &Spec, reluctant: u32) -> u32 {
+    sim.cluster(3, spec);
+    hand_to(sim, 1);
+    sim.configure(reluctant, |spec| spec.never_leads = true);
+    sim.start(reluctant);
+    set(sim, "key", "first");
+    until_settled(sim);
+    sim.sleep(SECOND);
+    5 - reluctant
+}
+
+#[test]
+fn a_transfer_and_a_stop_pass_over_a_server_that_never_leads() {
+    for (reluctant, stops) in [(2, true), (2, false), (3, true), (3, false)] {
+        Sim::test(move |sim| {
+            let willing = start(sim, &slow_elections(), reluctant);
+            let began = sim.now();
+            if stops {
+                sim.stop(1);
+            } else {
+                assert_eq!(sim.client(&[1]).session().transfer(None).unwrap().0, willing);
+            }
+            assert_eq!(sim.leader(), Some(willing));
+            assert!(sim.now() < began + SECOND, "it has waited for a timeout");
+        });
+    }
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_finds_the_server_that_can_lead() {
+    for reluctant in [2, 3] {
+        Sim::test(move |sim| {
+            let willing = start(sim, &Spec::default(), reluctant);
+            sim.hang_disk(1, FOREVER);
+            set(sim, "key", "second");
+            sim.until("the willing server leads", || sim.leader() == Some(willing));
+        });
+    }
+}
+
+#[test]
+fn a_server_that_never_leads_completes_the_cluster_that_it_has_formed() {
+    Sim::test(|sim| {
+        let entry = Entry::Forms { peers: vec![1, 2, 3], is_first_start: false };
+        // Its first append waits for its disk.
+        let spec = Spec { entry, sync: SECOND / 20, ..Spec::default() };
+        for id in 1..=3 {
+            sim.install(Spec { never_leads: id == 1, ..spec.clone() });
+        }
+        (1..=3).for_each(|id| sim.start(id));
+        sim.until("node 1 has formed the cluster", || status(sim, 1).term.0 > 0);
+        sim.cut(1);
+        sim.sleep(2 * SECOND);
+        assert_eq!(status(sim, 2).term.0, 0, "the others have heard of it");
+        sim.start(1);
+        sim.heal();
+        sim.until("another node leads", || sim.leader().is_some_and(|id| id != 1));
+    });
+}
