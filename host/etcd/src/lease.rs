@@ -19,7 +19,7 @@ impl Member {
         if request.ttl > MAX_TTL {
             return Err(error::LEASE_TOO_LONG);
         }
-        let span = positive(request.ttl).map_or(0, |ttl| ttl * 1000).max(MIN_SPAN);
+        let span = span_of(positive(request.ttl).unwrap_or(0).max(MIN_SPAN / 1000));
         let id = match request.id {
             ..0 => return Err(Error::unsupported("a lease id must be positive, or 0 for any")),
             // Random, so that a later epoch does not reuse it, and exact in JavaScript.
@@ -27,7 +27,7 @@ impl Member {
             id => id,
         };
         let (_, header) = self.commit(Command::Grant { id, span }.encode()).await?;
-        Ok(LeaseResponse { header: Some(header), id, ttl: span / 1000 })
+        Ok(LeaseResponse { header: Some(header), id, ttl: ttl_of(span) })
     }
 
     pub async fn revoke(&self, Lease { id }: Lease) -> Result<HeaderResponse> {
@@ -40,7 +40,7 @@ impl Member {
     /// A lease that has ended gets a TTL of zero.
     pub async fn keep_alive(&self, Lease { id }: Lease) -> Result<LeaseResponse> {
         let (span, header) = self.ask_leader(mvcc::encode_renewal(id)).await?;
-        Ok(LeaseResponse { header: Some(header), id, ttl: span.map_or(0, |span| span / 1000) })
+        Ok(LeaseResponse { header: Some(header), id, ttl: span.map_or(0, ttl_of) })
     }
 
     pub async fn time_to_live(
@@ -55,7 +55,9 @@ impl Member {
         let (lease, header) = self.read(look).await?;
         let (left, _) = self.ask_leader(mvcc::encode_time_left(id)).await?;
         let (ttl, granted_ttl, keys) = match left.zip(lease) {
-            Some((left, (span, keys))) => ((left / 1000).cast_signed(), span / 1000, keys),
+            Some((left, (span, keys))) => {
+                ((left / 1000).min(ttl_of(span)).cast_signed(), ttl_of(span), keys)
+            }
             None => (-1, 0, Vec::new()),
         };
         let keys = keys.into_iter().map(Bytes::from_owner).collect();
@@ -83,5 +85,29 @@ impl Member {
     }
 }
 
+/// The milliseconds that the cluster counts for a TTL. etcd's clients rely on all of it, so this adds 1 %
+/// for clock drift.
+const fn span_of(ttl: u64) -> u64 {
+    ttl * 1010 + 1
+}
+
+/// The inverse of [`span_of`]. Earlier versions granted whole seconds.
+const fn ttl_of(span: u64) -> u64 {
+    if span.is_multiple_of(1000) { span / 1000 } else { span / 1010 }
+}
+
 /// etcd's limit, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_lasts_a_hundredth_longer_than_its_client_is_told() {
+        for ttl in [2, 99, 100, 1000, MAX_TTL.cast_unsigned()] {
+            assert!(span_of(ttl) > ttl * 1010);
+            assert_eq!([ttl_of(span_of(ttl)), ttl_of(ttl * 1000)], [ttl; 2]);
+        }
+    }
+}

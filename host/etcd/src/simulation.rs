@@ -1,6 +1,7 @@
 //! This API beside native clients, on simulated members. Only HTTP and the encodings are left out.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,15 +9,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle::Epoch;
-use coracle_product::{Entry, Events, FAIR, Frontend, Load, Program, Sim, Spec, Trace, Versioned};
+use coracle_product::{
+    Changes, Entry, Events, FAIR, Frontend, Gateway, Load, Program, Seen, Sim, Spec, Step, Trace,
+    Versioned, check_gateways,
+};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Options;
 use crate::member::Member;
 use crate::messages::{
-    Compare, KeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
-    WatchRequest,
+    Compare, DeleteRangeRequest, Event, KeyValue, Lease, LeaseGrantRequest, PutRequest,
+    RangeRequest, RequestOp, ResponseHeader, TxnRequest, WatchCreateRequest, WatchRequest,
 };
 
 /// The API of one node, in whichever process runs there.
@@ -50,18 +54,34 @@ impl Api {
     /// Runs a call in virtual time. `None` if its process ends first.
     fn call<T>(&self, member: &Member, call: impl Future<Output = T>) -> Option<T> {
         let mut call = pin!(call);
-        while member.handle.is_running() {
-            let output = self.runtime.block_on(async {
-                tokio::task::yield_now().await;
-                call.as_mut().now_or_never()
-            });
-            self.sim.serve_handles(self.id);
-            if output.is_some() {
-                return output;
-            }
-            self.sim.sleep(Duration::from_millis(2));
-        }
-        None
+        let mut poll = async || {
+            tokio::task::yield_now().await;
+            call.as_mut().now_or_never()
+        };
+        self.sim.drive(self.id, &member.handle, || self.runtime.block_on(poll()), &|| ())
+    }
+
+    /// Starts a watch of a range.
+    fn events(
+        &self,
+        key: &str,
+        end: Vec<u8>,
+    ) -> Option<(ResponseHeader, impl Iterator<Item = Event> + use<'_>)> {
+        let member = self.member()?;
+        let create = WatchCreateRequest {
+            key: bytes(key),
+            range_end: end.into(),
+            ..WatchCreateRequest::default()
+        };
+        let request = WatchRequest { create_request: Some(create), ..WatchRequest::default() };
+        let mut responses = {
+            let _context = self.runtime.enter();
+            crate::watch::serve(Arc::clone(&member), stream::iter([Ok(request)]).boxed())
+        };
+        let mut next =
+            move || self.call(&member, responses.next())??.ok().filter(|it| !it.canceled);
+        let header = next()?.header.unwrap();
+        Some((header, std::iter::from_fn(next).flat_map(|response| response.events)))
     }
 
     fn wait_for_progress(&self) {
@@ -104,26 +124,93 @@ impl Frontend for Api {
     }
 
     fn watch(&self, prefix: &str) -> Option<(Epoch, u64, Events<'_>)> {
-        let member = self.member()?;
-        let create = WatchCreateRequest {
-            key: bytes(prefix),
-            range_end: bytes([0]),
-            ..WatchCreateRequest::default()
-        };
-        let request = WatchRequest { create_request: Some(create), ..WatchRequest::default() };
-        let mut responses = {
-            let _context = self.runtime.enter();
-            crate::watch::serve(Arc::clone(&member), stream::iter([Ok(request)]).boxed())
-        };
-        let mut next =
-            move || self.call(&member, responses.next())??.ok().filter(|it| !it.canceled);
-        let header = next()?.header.unwrap();
-        let events = std::iter::from_fn(next).flat_map(|response| response.events).map(|event| {
+        let (header, events) = self.events(prefix, [0].into())?;
+        let events = events.map(|event| {
             self.events.update(|count| count + 1);
             versioned(event.kv.unwrap())
         });
         Some((Epoch(header.cluster_id), header.revision + 1, Box::new(events)))
     }
+}
+
+impl Gateway for Api {
+    fn allows_repeats(&self) -> bool {
+        false
+    }
+
+    fn transact(&self, steps: &[Step]) -> Option<()> {
+        let member = self.member()?;
+        let operation = |(key, value): &Step| {
+            let put = |value| PutRequest { key: bytes(key), value, ..PutRequest::default() };
+            let delete = DeleteRangeRequest { key: bytes(key), ..DeleteRangeRequest::default() };
+            RequestOp {
+                request_put: value.as_ref().map(bytes).map(put),
+                request_delete_range: value.is_none().then_some(delete),
+                ..RequestOp::default()
+            }
+        };
+        let txn =
+            TxnRequest { success: steps.iter().map(operation).collect(), ..TxnRequest::default() };
+        self.call(&member, member.txn(txn))?.ok().map(drop)
+    }
+
+    /// Reads two keys at a time, all at the revision of the first page.
+    fn list(&self, prefix: &str, pause: &dyn Fn()) -> Option<BTreeMap<String, Vec<u8>>> {
+        let (member, mut found) = (self.member()?, BTreeMap::new());
+        let (key, range_end) = (bytes(prefix), end_of(prefix).into());
+        let mut range = RangeRequest { key, range_end, limit: 2, ..RangeRequest::default() };
+        loop {
+            let page = self.call(&member, member.range(range.clone()))?.ok()?;
+            if range.revision == 0 {
+                range.revision = page.header.unwrap().revision.cast_signed();
+            }
+            for kv in page.kvs {
+                range.key = [&kv.key[..], &[0]].concat().into();
+                found.insert(text(&kv.key), kv.value.into());
+            }
+            if !page.more {
+                return Some(found);
+            }
+            pause();
+        }
+    }
+
+    fn watch(&self, prefix: &str) -> Option<Changes<'_>> {
+        let (_, events) = self.events(prefix, end_of(prefix))?;
+        Some(Box::new(events.map(|event| {
+            let kv = event.kv.unwrap();
+            let seen = if event.kind == 0 { Seen::Value(kv.value.into()) } else { Seen::Deleted };
+            (kv.mod_revision, text(&kv.key), seen)
+        })))
+    }
+
+    fn hold(&self, key: &str, seconds: u64) -> Option<u64> {
+        let member = self.member()?;
+        // The ledger's keys are unique, and a random id would not repeat.
+        let id = key.rsplit('/').next().unwrap().parse::<i64>().unwrap() + 1;
+        self.call(&member, member.grant(LeaseGrantRequest { ttl: seconds.cast_signed(), id }))?
+            .ok()?;
+        let put = PutRequest { key: bytes(key), lease: id, ..PutRequest::default() };
+        self.call(&member, member.put(put))?.ok().map(|_| id.cast_unsigned())
+    }
+
+    fn renew(&self, lease: u64) -> Option<Option<Duration>> {
+        let member = self.member()?;
+        let renewed =
+            self.call(&member, member.keep_alive(Lease { id: lease.cast_signed() }))?.ok()?;
+        Some((renewed.ttl > 0).then(|| Duration::from_secs(renewed.ttl)))
+    }
+}
+
+/// The first key after all that have this prefix.
+fn end_of(prefix: &str) -> Vec<u8> {
+    let mut end = prefix.as_bytes().to_vec();
+    *end.last_mut().unwrap() += 1;
+    end
+}
+
+fn text(key: &[u8]) -> String {
+    str::from_utf8(key).unwrap().to_owned()
 }
 
 fn bytes(data: impl AsRef<[u8]>) -> Bytes {
@@ -188,6 +275,11 @@ fn histories_are_linearizable_on_three_servers() {
 #[test]
 fn histories_are_linearizable_on_two_servers_and_a_witness() {
     check(Program::Witness);
+}
+
+#[test]
+fn lists_watches_and_leases_keep_their_promises() {
+    check_gateways(&[0, 1], |sim, id| Api::new(sim, id));
 }
 
 /// The target of a comparison.

@@ -112,7 +112,7 @@ impl<T: AsRef<[u8]>> AsRef<[u8]> for Counted<T> {
     }
 }
 
-/// The capacity of each of three budgets: request bodies, responses, and parts of streams.
+/// The capacity of each budget: request bodies, responses, parts of streams, and listed values.
 pub const BUFFER_BYTES: usize = 32 << 20;
 /// Bodies up to this size are exempt from those budgets.
 pub const SHORT_BYTES: usize = 16 << 10;

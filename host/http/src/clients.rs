@@ -4,6 +4,7 @@
 //! everything else: backends without a member, an epoch's first lock, backups and monitoring, and
 //! all requests during an outage, because a session can find out and report the cause.
 
+mod lists;
 mod locks;
 mod member;
 mod sessions;
@@ -19,16 +20,19 @@ use coracle_store::{Client, CommandError, LocalClient, StoreError};
 use crate::backend::Backend;
 use crate::batcher::Batcher;
 use crate::budget::{BUFFER_BYTES, Budget, SHORT_BYTES};
+pub use lists::{Entry, Listed};
 pub use locks::{Waiter, lines};
 use member::Member;
 use sessions::{Purpose, Sessions};
-pub use store::{Done, Listed, Outcome};
+pub use store::{Done, Outcome};
 
 /// The clients that all requests share.
 pub struct Clients {
     member: Option<Member>,
     sessions: Arc<Sessions>,
     streams: Budget,
+    /// The long values that lists keep until they are sent.
+    listed: Budget,
 }
 
 /// Why a request has failed.
@@ -48,6 +52,7 @@ impl Clients {
             member: backend.member().map(Member::new),
             sessions: Sessions::new(backend),
             streams: Budget::new(BUFFER_BYTES, SHORT_BYTES),
+            listed: Budget::new(BUFFER_BYTES, SHORT_BYTES),
         })
     }
 

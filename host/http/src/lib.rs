@@ -16,6 +16,8 @@ pub mod integer;
 mod live;
 mod reply;
 mod routes;
+#[cfg(test)]
+mod simulation;
 
 pub use backend::Backend;
 pub use batcher::Batcher;

@@ -237,6 +237,15 @@ fn a_transaction_is_limited_by_its_size_alone_and_a_prefix_is_deleted_at_once() 
 }
 
 #[test]
+fn a_put_of_a_range_is_refused() {
+    let nodes = Cluster::of(1).serve();
+    version(&put(&nodes, "/v1/kv/key", b"whole"));
+    let range = ["Content-Range: bytes 0-1/5"];
+    assert_eq!(ask(nodes.web[0], "PUT /v1/kv/key", &range, b"WH").status, 400);
+    assert_eq!(get(nodes.web[0], "/v1/kv/key").text(), "whole");
+}
+
+#[test]
 fn keys_are_listed_whole_and_in_pages() {
     let nodes = Cluster::of(1).serve();
     let at = nodes.web[0];

@@ -33,6 +33,8 @@ impl Member {
         });
         let batcher = Batcher::new(&handle);
         let client = LocalClient::new(batcher.handle().clone()).with_timeout(TIMEOUT);
+        #[cfg(test)]
+        let client = client.simulated();
         let commands = Budget::new(COMMAND_BYTES, SHORT_COMMAND_BYTES);
         Self { batcher, client, leaderless_since, commands }
     }

@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use coracle::{EntryId, Epoch, StateMachine as _};
-use coracle_machines::store::{Answer, MAX_SHOWN_BYTES, Query, Response};
+use coracle_machines::store::{Answer, Query, Response};
 use coracle_server::Failure;
 use coracle_store::direct::{self, Stored};
 use coracle_store::json::Unmet;
-use coracle_store::{
-    Applied, Change, Client, Content, Item, LeaseId, Life, StoreError, Until, integer,
-};
+use coracle_store::{Applied, Change, Client, LeaseId, Life, StoreError, Until, integer};
 
 use super::member::{self, Member};
 use super::sessions::Purpose;
@@ -38,15 +36,6 @@ pub struct Done {
     pub epoch: Option<Epoch>,
 }
 
-/// A page of keys, without their long values.
-pub struct Listed {
-    pub items: Vec<Item>,
-    pub is_last: bool,
-    /// The first version that the page may not reflect.
-    pub next: u64,
-    pub epoch: Option<Epoch>,
-}
-
 impl Clients {
     /// Reads a key without raising the cluster's level.
     pub async fn get(&self, key: &[u8]) -> Result<(Option<Value>, Option<Epoch>), RequestError> {
@@ -65,54 +54,6 @@ impl Clients {
             Ok((value, client.epoch()))
         })
         .await
-    }
-
-    /// Reads the value of a listed key. If that version has left the history, it returns the
-    /// current value.
-    pub async fn get_listed(
-        &self,
-        item: &Item,
-        epoch: Option<Epoch>,
-    ) -> Result<Option<Value>, RequestError> {
-        let found = if let Some((member, epoch)) = self.reader().zip(epoch) {
-            let stored = member.client().get_at(&item.key, item.version, epoch);
-            // A session may have listed a version that the member has yet to apply.
-            let stored = member::read(stored).await?.filter(|it| it.version == item.version);
-            (stored.map(Value::from), Some(epoch))
-        } else {
-            let (key, version) = (item.key.clone(), item.version);
-            self.with(move |client| {
-                let found = client.read_at(key, version)?;
-                let value = found.map(|it| Value::new(it.value.into(), it.version, it.life));
-                Ok((value, client.epoch()))
-            })
-            .await?
-        };
-        let (value, now) = if found.0.is_some() { found } else { self.get(&item.key).await? };
-        if now == epoch { Ok(value) } else { Err(StoreError::FormedAnew.into()) }
-    }
-
-    /// Lists up to `most` keys. If that is the whole list, it is a consistent snapshot.
-    pub async fn page(
-        &self,
-        prefix: Vec<u8>,
-        after: Option<Vec<u8>>,
-        most: usize,
-    ) -> Result<Listed, RequestError> {
-        let Some(member) = self.reader() else {
-            return self.with(move |client| page(client, &prefix, after.as_deref(), most)).await;
-        };
-        member::read(member.client().need_versions()).await?;
-        let read = member
-            .client()
-            .read(move |store| (store.page(&prefix, after.as_deref(), most), store.version() + 1));
-        let (((stored, is_last), next), epoch) = member::read(read).await?;
-        Ok(Listed {
-            items: stored.iter().map(outline).collect(),
-            is_last,
-            next,
-            epoch: Some(epoch),
-        })
     }
 
     /// Raises the cluster to level 2 if necessary.
@@ -249,44 +190,12 @@ fn commit(client: &mut Client, change: &Change) -> Result<Outcome, StoreError> {
     }
 }
 
-/// Omits a long value, which a slow client would otherwise keep in memory.
-fn outline(stored: &Stored) -> Item {
-    if stored.value.len() <= MAX_SHOWN_BYTES {
-        return stored.to_item();
-    }
-    let mut keyed = stored.clone();
-    keyed.value = Arc::default();
-    let mut item = keyed.to_item();
-    item.value = Content::Long(stored.value.len());
-    item
-}
-
 fn key_of(change: &Change, condition: usize) -> &[u8] {
     change.conditions.get(condition).map_or(&[], |(key, _)| key)
 }
 
-fn page(
-    client: &mut Client,
-    prefix: &[u8],
-    after: Option<&[u8]>,
-    most: usize,
-) -> Result<Listed, StoreError> {
-    // An empty listing reveals the current version.
-    let next = client.outline(UNUSED_PREFIX, |_| ())?.next().version;
-    let page = client.page(prefix, after, most)?;
-    if after.is_none() && page.is_last {
-        let all = client.outline(prefix, |_| ())?;
-        // Keys may have been added meanwhile.
-        if all.items.len() <= most {
-            let next = all.next().version;
-            return Ok(Listed { items: all.items, is_last: true, next, epoch: client.epoch() });
-        }
-    }
-    Ok(Listed { items: page.items, is_last: page.is_last, next, epoch: client.epoch() })
-}
-
 impl Value {
-    fn new(bytes: Bytes, version: u64, life: Life) -> Self {
+    pub(super) fn new(bytes: Bytes, version: u64, life: Life) -> Self {
         // Versions are zero below level 2.
         Self { bytes, details: (version > 0).then_some((version, life)) }
     }
@@ -297,6 +206,3 @@ impl From<Stored> for Value {
         Self::new(Bytes::from_owner(stored.value), stored.version, stored.life)
     }
 }
-
-/// A prefix that no UTF-8 key has.
-const UNUSED_PREFIX: [u8; 16] = [0xff; 16];

@@ -16,7 +16,7 @@ use futures_util::stream::{iter, try_unfold};
 
 use super::change::{commit, respond};
 use crate::budget::{JSON_EXPANSION, Reservation};
-use crate::clients::{Clients, Listed, RequestError};
+use crate::clients::{Clients, Entry, Listed, RequestError};
 use crate::reply::Problem;
 use crate::routes::parameters::{Parameters, checked};
 
@@ -28,7 +28,11 @@ struct Rest {
     /// The maximum number of further keys.
     limit: usize,
     with_values: bool,
-    buffered: VecDeque<Item>,
+    buffered: VecDeque<Entry>,
+    /// Counts the long values of the buffered keys.
+    reservation: Reservation,
+    /// Whether the first page is the whole list, which must then show one state.
+    is_snapshot: bool,
     /// Whether no keys follow the buffered ones.
     is_last: bool,
     is_begun: bool,
@@ -54,6 +58,8 @@ pub async fn list(State(clients): State<Arc<Clients>>, uri: Uri) -> Result<Respo
         limit: limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX)),
         with_values,
         buffered: VecDeque::new(),
+        reservation: Reservation::default(),
+        is_snapshot: false,
         is_last: false,
         is_begun: false,
         is_ended: false,
@@ -107,16 +113,19 @@ impl Rest {
     /// Buffers the next page, and returns the first version that it may not reflect.
     async fn fetch(&mut self) -> Result<u64, RequestError> {
         let most = self.limit.min(PAGE);
-        let Listed { items, is_last, next, epoch } =
-            self.clients.page(self.prefix.clone(), self.after.clone(), most).await?;
+        self.reservation = Reservation::default();
+        let (prefix, after) = (self.prefix.clone(), self.after.clone());
+        let Listed { entries, is_last, next, epoch, reservation } =
+            self.clients.page(prefix, after, most, self.with_values).await?;
         if self.epoch.is_some() && self.epoch != epoch {
             return Err(StoreError::FormedAnew.into());
         }
         self.epoch = epoch;
-        self.limit -= items.len();
+        self.is_snapshot = self.after.is_none() && is_last;
+        self.limit -= entries.len();
         self.is_last = is_last || self.limit == 0;
-        self.after = items.last().map(|item| item.key.clone()).or(self.after.take());
-        self.buffered = items.into();
+        self.after = entries.last().map(|entry| entry.item.key.clone()).or(self.after.take());
+        (self.buffered, self.reservation) = (entries.into(), reservation);
         Ok(next)
     }
 
@@ -124,7 +133,7 @@ impl Rest {
     async fn part(&mut self) -> Result<Bytes, RequestError> {
         let (mut text, mut reservation) = (Vec::new(), Reservation::default());
         while text.len() < PART {
-            let Some(mut item) = self.buffered.pop_front() else {
+            let Some(Entry { mut item, long }) = self.buffered.pop_front() else {
                 if self.is_last {
                     text.extend(if self.is_begun { &b"\n]\n"[..] } else { b"[]\n" });
                     self.is_ended = true;
@@ -139,12 +148,11 @@ impl Rest {
                 // The text so far is short. Waiting with its reservation could deadlock.
                 drop(reservation);
                 reservation = self.clients.streams().reserve(JSON_EXPANSION * length).await;
-                // The key may have been replaced or deleted, and its old value forgotten.
-                let Some(value) = self.clients.get_listed(&item, self.epoch).await? else {
-                    continue;
-                };
-                item.version = value.details.map_or(item.version, |(version, _)| version);
-                item.value = Content::Whole(value.bytes.into());
+                match long {
+                    Some(value) => item.value = Content::Whole(value.into()),
+                    None if self.complete(&mut item).await? => {}
+                    None => continue,
+                }
             }
             text.extend(if self.is_begun { b",\n" } else { b"[\n" });
             let object = json::tagged(json::item(&item, self.with_values), self.epoch);
@@ -152,6 +160,20 @@ impl Rest {
             self.is_begun = true;
         }
         Ok(reservation.attach(text))
+    }
+
+    /// Fetches a key's long value. Returns false if the key was deleted meanwhile.
+    async fn complete(&self, item: &mut Item) -> Result<bool, RequestError> {
+        let value = match self.clients.get_listed(item, self.epoch).await? {
+            Some(value) => Some(value),
+            // A later value would show part of a transaction.
+            None if self.is_snapshot => return Err(StoreError::Restless.into()),
+            None => self.clients.get_replacement(item, self.epoch).await?,
+        };
+        let Some(value) = value else { return Ok(false) };
+        item.version = value.details.map_or(item.version, |(version, _)| version);
+        item.value = Content::Whole(value.bytes.into());
+        Ok(true)
     }
 }
 

@@ -57,6 +57,11 @@ async fn change(
 ) -> Result<Response, Problem> {
     let key = key(&request.uri)?;
     let mut parameters = Parameters::of(&request.uri)?;
+    if value.is_some() && request.headers.contains_key(header::CONTENT_RANGE) {
+        return Err(Problem::bad(
+            "a PUT replaces the whole value, so it takes no Content-Range; nothing happened",
+        ));
+    }
     let conditions = conditions(&key, &mut parameters)?;
     let guard = Guard::new(&key, &request.headers)?;
     let (key, is_put) = (key.clone(), value.is_some());

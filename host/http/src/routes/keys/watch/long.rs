@@ -15,8 +15,8 @@ use crate::budget::{Budget, JSON_EXPANSION};
 #[derive(Default)]
 pub struct LongEvents(Mutex<HashMap<EventId, Weak<OnceCell<Bytes>>>>);
 
-/// An event's epoch, version, key and length.
-type EventId = (u64, u64, Vec<u8>, usize);
+/// An event's epoch, version and key, and its position in its transaction.
+type EventId = (u64, u64, Vec<u8>, Option<u32>);
 
 /// Keeps a rendered event in the table while it is being sent.
 struct Shared(Arc<OnceCell<Bytes>>);
@@ -33,13 +33,13 @@ impl LongEvents {
         let What::Set(Content::Long(length)) = event.what else {
             return Ok(data(event, epoch).into());
         };
-        let cell = self.cell((epoch.0, event.version, event.key.clone(), length));
+        let cell = self.cell((epoch.0, event.version, event.key.clone(), event.position()));
         cell.get_or_try_init(|| async {
             let reservation = budget.reserve(JSON_EXPANSION * length).await;
             let mut event = event.clone();
             // If the value has left the history, only its length remains.
-            if let Some(stored) = local.get_at(&event.key, event.version, epoch).await? {
-                event.what = What::Set(Content::Whole(stored.value.to_vec()));
+            if let Some(value) = local.value_of(&event, epoch).await? {
+                event.what = What::Set(Content::Whole(value.to_vec()));
             }
             Ok::<_, StoreError>(reservation.attach(data(&event, epoch)))
         })
