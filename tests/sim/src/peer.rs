@@ -192,6 +192,10 @@ pub fn boot(
     if plan.is_witness(place) {
         raft.be_witness(disk.0.borrow().durable().last());
     }
+    if plan.lease.is_some() {
+        let heartbeats = (1..life).map(|earlier| plan.timing_of(place, earlier).heartbeat);
+        raft.keep_promise(heartbeats.max().unwrap_or_default().times(3));
+    }
     let own = plan.own_of(place, life);
     if own.is_some_and(|own| own.never_leads) {
         raft.never_lead();

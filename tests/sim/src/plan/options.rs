@@ -21,7 +21,7 @@ pub struct Own {
     pub retransmit_min: Ticks,
     /// How much of its tables it uses.
     pub limits: TableLimits,
-    /// Whether it leaves leading to others, until the calm.
+    /// Whether it leaves leading to others.
     pub never_leads: bool,
 }
 

@@ -15,11 +15,11 @@ impl Plan {
         // A read that is asked for between two long heartbeats must not be answered at an old time.
         self.telling = choice.telling;
         let is_rolling = chance.coin();
-        for _ in 0..self.nodes() {
+        for node in 0..self.nodes() {
             let lives = if is_rolling { chance.between(1, 3) } else { 1 };
             let mut own: Vec<Timing> = (0..lives).map(|_| self.own_timing(chance)).collect();
-            if self.lease.is_some() {
-                // A restarted voter waits for three of its present heartbeats, so these must not shrink.
+            if self.lease.is_some() && self.is_board(node) {
+                // A small witness waits for three of its present heartbeats, so these must not shrink.
                 own.sort_by_key(|timing| timing.heartbeat);
             }
             self.timings.push(own);

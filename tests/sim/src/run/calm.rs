@@ -330,15 +330,11 @@ impl Run {
         let before = self.calm.map_or(Term(0), |calm| calm.term);
         let grown = self.highest_term().0.saturating_sub(before.0);
         self.counts.add("terms after the faults", grown);
-        let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
-        let was_full = peers.map(|peer| peer.raft().counters().log_full).any(|times| times > 0);
-        ensure(12, grown <= MOST_TERMS || was_full, || {
-            format!("{grown} terms passed after the faults")
-        })
+        ensure(12, grown <= MOST_TERMS, || format!("{grown} terms passed after the faults"))
     }
 
     /// Whether a node ever came back with nothing.
-    fn has_lost(&self) -> bool {
+    pub(super) fn has_lost(&self) -> bool {
         self.counts.times("disks lost") + self.counts.times("restarts with nothing stored") > 0
     }
 

@@ -47,6 +47,9 @@ impl Run {
             let peers = self.hosts.iter_mut().filter_map(|host| host.peer.as_mut());
             peers.for_each(|peer| peer.need_copies(1));
         }
+        if self.has_willing_leader() {
+            return;
+        }
         for node in 0..self.hosts.len() {
             let own = self.plan.own_of(node, self.hosts[node].life);
             if own.is_some_and(|own| own.never_leads) {
@@ -54,5 +57,23 @@ impl Run {
             }
         }
         self.plan.options.iter_mut().flatten().for_each(|own| own.never_leads = false);
+    }
+
+    /// Whether some server with a working disk is sure to stay a voter, and may lead in all its lives.
+    /// It must hold all that is committed, since the others cannot lend what they have compacted.
+    fn has_willing_leader(&self) -> bool {
+        let plan = &self.plan;
+        let is_willing = |node: usize| {
+            let mut lives = plan.options.get(node).into_iter().flatten();
+            let disk = self.disks[node].0.borrow();
+            let (last, hard) = (disk.durable().last(), disk.durable().hard.unwrap_or_default());
+            !plan.is_witness(node)
+                && self.hung != Some(node)
+                && lives.all(|own| !own.never_leads)
+                && last.index >= self.chronicle.committed(hard.epoch).max(self.committed())
+        };
+        let may_change =
+            plan.is_operated || plan.is_first_start || plan.is_outgrown || plan.has_rollback;
+        !may_change && !self.has_lost() && (0..plan.founders).any(is_willing)
     }
 }
