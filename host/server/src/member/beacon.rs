@@ -70,7 +70,7 @@ impl Beacons {
                 continue;
             }
             let used = contacts.locate(id, &voter.address).map(|it| it.remote);
-            let mut addresses = contacts.candidates(id, place(&voter.address));
+            let mut addresses = contacts.likely(id, place(&voter.address));
             addresses.retain(|it| Some(*it) != used);
             // Leaders and candidates send to that address anyway.
             addresses.extend(used.filter(|_| is_follower));

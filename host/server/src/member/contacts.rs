@@ -189,10 +189,14 @@ impl Contacts {
         self.all.iter().any(|contact| contact.address.is_none())
     }
 
-    /// The addresses at which a member may be, whose address in the log is `stated`.
-    pub fn candidates(&self, id: NodeId, stated: Option<SocketAddr>) -> Vec<SocketAddr> {
-        let known = self.all.iter().find(|contact| contact.id == id);
-        known.map(|contact| contact.candidates(stated)).unwrap_or_default()
+    /// The addresses at which a member was last heard, and at which the log has it.
+    pub fn likely(&self, id: NodeId, stated: Option<SocketAddr>) -> Vec<SocketAddr> {
+        let Some(known) = self.all.iter().find(|contact| contact.id == id) else {
+            return Vec::new();
+        };
+        let mut all = known.candidates(stated);
+        all.retain(|address| [stated, known.source].contains(&Some(*address)));
+        all
     }
 
     /// When a member was last heard; zero if never.
