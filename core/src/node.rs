@@ -496,6 +496,9 @@ impl<P: Platform, const MEMBERS: usize, const SESSIONS: usize, const PENDING: us
                 }
                 Some(Output::Failed(violation)) => {
                     self.is_dead = true;
+                    if violation == Violation::RolledBack {
+                        self.storage.abandon().map_err(NodeError::Storage)?;
+                    }
                     return Err(NodeError::Violation(violation));
                 }
                 None => {

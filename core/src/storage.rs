@@ -138,6 +138,18 @@ pub trait Storage {
     ) -> Result<SaveOutcome, Self::Error> {
         Ok(SaveOutcome::NoRoom)
     }
+
+    /// Discards everything durably, so that the next start is that of a new incarnation. The node
+    /// calls it before it reports [`RolledBack`](crate::Violation::RolledBack), and stops either way.
+    ///
+    /// The default does nothing. The program must then empty the storage before it starts the node
+    /// again, or the node could vote with a log that lacks committed entries.
+    ///
+    /// # Errors
+    /// If the data may still be there. The node then reports this error instead.
+    fn abandon(&mut self) -> Result<(), Self::Error> {
+        Ok(())
+    }
 }
 
 /// Identifies a write. Hand it back once the write is durable.

@@ -77,8 +77,8 @@ errors! {
     Setup = -16, "these options contradict each other";
     Shrunk = -17, "the log or the datagrams are smaller than when the node joined: restore the earlier sizes";
     Stored = -18, "the stored state is inconsistent";
-    FlashFailed = -20, "a flash callback failed";
-    FlashLayout = -21, "the flash layout is invalid: use whole pages, and a log above CORACLE_LOG_BYTES or two pages for a witness";
+    FlashFailed = -20, "a flash callback failed, or a write did not read back";
+    FlashLayout = -21, "the flash layout is invalid: use whole pages, and a log above CORACLE_LOG_BYTES or two pages for a witness, and keep the sizes with which data was stored";
     FlashForeign = -22, "the flash belongs to another node or cluster, and was not changed";
     FlashDamaged = -23, "the flash is damaged, and was not changed: if a majority is healthy, erase it to rejoin";
     FlashFull = -24, "the flash's log is full";
@@ -187,9 +187,10 @@ impl From<FlashError<DriverFailed>> for Error {
         match error {
             FlashError::Layout(_) => Self::FlashLayout,
             FlashError::Foreign => Self::FlashForeign,
-            FlashError::Damaged(_) | FlashError::NotErased(_) | FlashError::NoSnapshot => {
-                Self::FlashDamaged
-            }
+            FlashError::Damaged(_)
+            | FlashError::NotErased(_)
+            | FlashError::NoSnapshot
+            | FlashError::RolledBack => Self::FlashDamaged,
             FlashError::Full => Self::FlashFull,
             _ => Self::FlashFailed,
         }
@@ -216,8 +217,9 @@ impl From<NodeError<FlashError<DriverFailed>>> for Error {
             NodeError::Storage(error) => error.into(),
             NodeError::Snapshot => Self::BadSnapshot,
             NodeError::Sessions { .. } => Self::TooFewSessions,
-            NodeError::Violation(Violation::Level | _) => Self::Fault,
-            NodeError::Dead => Self::Stopped,
+            // After a rollback the storage is empty, so another start is all that it takes.
+            NodeError::Violation(Violation::RolledBack) | NodeError::Dead => Self::Stopped,
+            NodeError::Violation(_) => Self::Fault,
         }
     }
 }

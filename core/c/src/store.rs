@@ -66,6 +66,10 @@ impl Storage for Store {
         either!(self, medium => medium.install(snapshot, receipt))
     }
 
+    fn abandon(&mut self) -> Result<(), Failure> {
+        either!(self, medium => medium.abandon())
+    }
+
     fn found(
         &mut self,
         hard: &HardState,

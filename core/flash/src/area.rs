@@ -2,7 +2,7 @@
 
 use embedded_storage::nor_flash::NorFlash;
 
-use crate::error::FlashError;
+use crate::error::{FlashError, LayoutError};
 use crate::format::{CRC, PIECE_HEAD_BYTES, decode_piece, encode_piece};
 use crate::layout::Layout;
 use crate::medium::{BLOCK, Result, Writer, bytes_of, padded, read};
@@ -93,7 +93,11 @@ pub(crate) fn check<F: NorFlash>(
     let from = layout.area(kept.area);
     let damage = FlashError::Damaged(from);
     let Ok(length) = u32::try_from(kept.length) else { return Err(damage) };
-    if kept.end < from || kept.end - from > layout.snapshot_bytes || length > kept.end - from {
+    // The record that gives the end has been verified.
+    if kept.end < from || kept.end - from > layout.snapshot_bytes {
+        return Err(FlashError::Layout(LayoutError::Changed));
+    }
+    if length > kept.end - from {
         return Err(damage);
     }
     let mut digest = CRC.digest();

@@ -17,8 +17,8 @@ pub enum FlashError<E> {
     Unreadable(u32, E),
     /// The layout is invalid; nothing was read or written.
     Layout(LayoutError),
-    /// The page at this address does not read as 0xff after an erase; nothing was stored. Parts
-    /// that erase to 0x00 are not supported.
+    /// The page at this address does not read as 0xff after an erase; nothing was stored. The chip
+    /// is write-protected or worn out, or it erases to 0x00, which is not supported.
     NotErased(u32),
     /// The flash belongs to another node or cluster; nothing was written.
     Foreign,
@@ -31,6 +31,12 @@ pub enum FlashError<E> {
     NoSnapshot,
     /// An earlier operation failed; nothing was written. Reopen the flash.
     Dead,
+    /// This address does not read as it was just written: the chip is write-protected or worn out.
+    /// The write is not acknowledged, and earlier data is intact.
+    NotWritten(u32),
+    /// The node has found that its data is an earlier copy, and the flash failed to discard it.
+    /// [`erase`](crate::erase) the range before the node starts again.
+    RolledBack,
 }
 
 /// The reason a layout is invalid.
@@ -52,6 +58,8 @@ pub enum LayoutError {
     /// A [`LastRecord`](crate::LastRecord) needs at least two pages, each large enough for a
     /// record.
     TooFewPages,
+    /// The node's data was stored with other sizes of the logs or areas. Restore those.
+    Changed,
 }
 
 /// The reason a node could not start from its flash.
@@ -86,7 +94,12 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
             Self::NotErased(at) => write!(
                 f,
                 "the flash at {at:#x} does not read as 0xff after an erase; nothing was stored. \
-                 Parts that erase to 0x00 are unsupported"
+                 The chip is write-protected or worn out, or erases to 0x00, which is unsupported"
+            ),
+            Self::NotWritten(at) => write!(
+                f,
+                "the flash at {at:#x} does not read as it was written; nothing was acknowledged. \
+                 The chip is write-protected or worn out"
             ),
             Self::Foreign => {
                 f.write_str("the flash belongs to another node or cluster; nothing was changed")
@@ -95,6 +108,10 @@ impl<E: fmt::Debug> fmt::Display for FlashError<E> {
                 f,
                 "the flash is damaged at {at:#x}, where it held acknowledged data; nothing was \
                  changed. If a majority of the members is healthy, erase it to rejoin"
+            ),
+            Self::RolledBack => f.write_str(
+                "the flash holds an earlier copy of the node's data, and could not discard it: erase \
+                 it before the node starts again",
             ),
             Self::Full => f.write_str("the flash log is full; nothing was written"),
             Self::Dead => f.write_str("the flash failed earlier; nothing was written"),
@@ -110,6 +127,9 @@ impl fmt::Display for LayoutError {
             Self::NotAligned => f.write_str("the layout is not made of whole pages"),
             Self::OutOfBounds => f.write_str("the layout extends past the end of the flash"),
             Self::LogTooSmall(needed) => write!(f, "a log needs at least {needed} bytes"),
+            Self::Changed => {
+                f.write_str("the data was stored with other sizes of logs or areas: restore those")
+            }
             Self::TooFewPages => {
                 f.write_str("two pages are needed, each large enough for a record")
             }

@@ -7,11 +7,11 @@ use coracle::{
 use embedded_storage::nor_flash::NorFlash;
 
 use crate::area;
-use crate::error::{FlashError, StartError};
+use crate::error::{FlashError, LayoutError, StartError};
 use crate::format::{Identity, Kept, encode_piece};
 use crate::layout::Layout;
 use crate::log::{Log, Plan, entry_bytes};
-use crate::medium::{Result, Writer, bytes_of, erase_pages, read};
+use crate::medium::{Result, Writer, bytes_of, confirm_damage, erase_pages, read};
 
 /// Durable storage in a range of NOR flash. Data is durable when the call that writes it returns.
 #[derive(Debug)]
@@ -59,11 +59,17 @@ impl<F: NorFlash> Flash<F> {
     pub fn open(flash: F, layout: Layout, identity: Identity) -> Result<Self, F> {
         let mut flash = flash;
         layout.check(&flash).map_err(FlashError::Layout)?;
-        let log = Log::open(&mut flash, layout, identity)?;
-        if let Some(kept) = &log.kept {
-            area::check(&mut flash, &layout, kept)?;
+        let opened = confirm_damage(|| {
+            let log = Log::open(&mut flash, layout, identity)?;
+            log.kept.map_or(Ok(()), |kept| area::check(&mut flash, &layout, &kept))?;
+            Ok(log)
+        });
+        match opened {
+            Err(FlashError::Damaged(_)) if Log::is_misplaced(&mut flash, &layout, identity) => {
+                Err(FlashError::Layout(LayoutError::Changed))
+            }
+            opened => Ok(Self { log: opened?, flash, staged: None, is_dead: false }),
         }
-        Ok(Self { flash, log, staged: None, is_dead: false })
     }
 
     /// Returns the stored state, or `None` if nothing was ever written.
@@ -111,7 +117,7 @@ impl<F: NorFlash> Flash<F> {
             }
             Ok(())
         });
-        read_all.map_err(StartError::Flash)?;
+        read_all.and_then(|()| self.log.verify(&mut self.flash)).map_err(StartError::Flash)?;
         failure.map_or(Ok(()), Err)
     }
 
@@ -151,13 +157,13 @@ impl<F: NorFlash> Flash<F> {
         Ok(())
     }
 
-    /// Runs `act` unless the driver has failed before.
+    /// Runs `act` unless the flash has failed before.
     fn unless_dead<T>(&mut self, act: impl FnOnce(&mut Self) -> Result<T, F>) -> Result<T, F> {
         if self.is_dead {
             return Err(FlashError::Dead);
         }
         let acted = act(self);
-        self.is_dead = matches!(acted, Err(FlashError::Driver(_) | FlashError::Unreadable(..)));
+        self.is_dead = !matches!(acted, Ok(_) | Err(FlashError::Full));
         acted
     }
 
@@ -260,15 +266,14 @@ impl<F: NorFlash> Flash<F> {
             return Ok(Some(end).filter(|end| area::piece_end::<F>(*end, piece) <= limit));
         }
         self.staged = None;
-        // All pieces have the same length, except that the last may be shorter.
-        let is_last = offset.saturating_add(u64::from(piece)) >= name.length && offset > 0;
-        let usual = if is_last { piece.max(SHORTEST_PIECE) } else { piece }.max(1);
-        let pieces = name.length.div_ceil(u64::from(usual));
-        let needed = pieces.saturating_mul(u64::from(area::piece_end::<F>(0, usual)));
-        if needed > u64::from(self.log.layout.snapshot_bytes) && pieces > 1
-            || u64::from(area::piece_end::<F>(0, piece)) > u64::from(limit - from)
-            || name.length > u64::from(limit - from)
-        {
+        // All pieces but the last have the same length. Before the last, there may be only one.
+        let length = u32::try_from(name.length).unwrap_or(u32::MAX);
+        let is_last = offset.saturating_add(u64::from(piece)) >= name.length;
+        let usual = if is_last { length.saturating_sub(piece).max(piece) } else { piece }.max(1);
+        let whole =
+            (length.saturating_sub(1) / usual).saturating_mul(area::piece_end::<F>(0, usual));
+        let last = length.saturating_sub(1) % usual + 1;
+        if area::piece_end::<F>(whole, last).max(area::piece_end::<F>(0, piece)) > limit - from {
             return Ok(None);
         }
         erase_pages(&mut self.flash, from, self.log.layout.snapshot_bytes)?;
@@ -331,6 +336,14 @@ impl<F: NorFlash> Storage for Flash<F> {
         self.install_staged(snapshot)?;
         Ok(Persisted::Done)
     }
+
+    /// Switches to an empty log.
+    fn abandon(&mut self) -> Result<(), F> {
+        let plan = Plan { hard: None, kept: None, is_empty: true, ..self.log.plan() };
+        self.staged = None;
+        self.unless_dead(|this| this.log.begin(&mut this.flash, &plan))
+            .or(Err(FlashError::RolledBack))
+    }
 }
 
 /// A sink that discards everything.
@@ -370,6 +383,3 @@ pub fn erase<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<(), F> {
     layout.check(flash).map_err(FlashError::Layout)?;
     erase_pages(flash, layout.offset, layout.bytes())
 }
-
-/// The smallest snapshot chunk that a datagram carries, except for the last.
-const SHORTEST_PIECE: u32 = 64;

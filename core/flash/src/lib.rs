@@ -3,7 +3,9 @@
 //! [`Flash`] implements [`coracle::Storage`] on top of [`embedded_storage`]'s `NorFlash`, without
 //! std or allocation. Acknowledged data survives power loss at any moment, even in the middle of a
 //! write or an erase; unacknowledged data may or may not. If the flash is damaged, the node refuses
-//! to start and reports the address.
+//! to start and reports the address. Every write and erase is read back before anything is
+//! acknowledged, and data is verified again whenever it is copied. A failed read is never taken for
+//! blank flash: after [`FlashError::Unreadable`], try to start again.
 //!
 //! [`LastRecord`] gives the same guarantee for the few bytes that a [`coracle::Witness`] stores.
 //!

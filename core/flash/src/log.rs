@@ -17,8 +17,8 @@ use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::FlashError;
 use crate::format::{
-    self, CRC, ENTRIES, FIRST_BYTES, HARD, HARD_BYTES, Identity, KEPT, KEPT_BYTES, Kept,
-    RECORD_HEAD_BYTES, RecordHead,
+    self, CRC, ENTRIES, FIRST_BYTES, HARD, HARD_BYTES, HEAD_BYTES, Identity, KEPT, KEPT_BYTES,
+    Kept, RECORD_HEAD_BYTES, RecordHead,
 };
 use crate::layout::{Layout, overhead, records_at};
 use crate::medium::{
@@ -39,6 +39,8 @@ pub(crate) struct Log {
     end: u32,
     /// The log was erased since the flash was opened, so everything after `end` is untouched.
     is_fresh: bool,
+    /// Whether the notice was found. It must then stay until the first log is complete.
+    has_notice: bool,
     pub hard: Option<HardState>,
     pub kept: Option<Kept>,
     /// The address of the snapshot's members.
@@ -87,6 +89,7 @@ pub(crate) struct Plan<'p> {
 #[derive(Clone, Copy)]
 struct LogHeader {
     generation: Option<(u64, Identity)>,
+    is_readable: bool,
     mark: Mark,
     void: Mark,
 }
@@ -105,6 +108,7 @@ impl Log {
             generation: 0,
             end: 0,
             is_fresh: false,
+            has_notice: notice::is_there(flash, &layout),
             hard: None,
             kept: None,
             members_at: 0,
@@ -135,20 +139,23 @@ impl Log {
         log.check_end()?;
         log.live = log.measure(flash)?;
         // Rewrite the log if a significant mark may read differently next time, or if the other log
-        // could pass for the newest should this one be damaged.
+        // could pass for the newest, should it become readable or this one be damaged.
         let is_marked = here.mark.is_set && here.mark.is_whole && here.void.is_whole;
-        let is_alone = other.generation.is_none() || other.void.is_set && other.void.is_whole;
+        let is_alone = other.generation.is_none() && other.is_readable
+            || other.void.is_set && other.void.is_whole;
         if !(are_marks_whole && is_marked && is_alone) {
             let plan = log.plan();
             log.begin(flash, &plan)?;
         }
-        notice::withdraw(flash, &layout)?;
+        if log.has_notice {
+            notice::withdraw(flash, &layout)?;
+        }
         Ok(log)
     }
 
     /// Checks that nothing was ever acknowledged, given that neither log has a head.
     fn check_unused<F: NorFlash>(&self, flash: &mut F, headers: [LogHeader; 2]) -> Result<(), F> {
-        if notice::is_there(flash, &self.layout) {
+        if self.has_notice {
             return Ok(());
         }
         // A log is voided only after the other is complete, so a marked log that is also void is
@@ -166,6 +173,18 @@ impl Log {
         Ok(())
     }
 
+    /// Whether one of the node's logs starts where this layout has none.
+    pub(crate) fn is_misplaced<F: NorFlash>(
+        flash: &mut F,
+        layout: &Layout,
+        owner: Identity,
+    ) -> bool {
+        let pages = (layout.offset..layout.offset + layout.bytes()).step_by(F::ERASE_SIZE);
+        pages.filter(|at| *at != layout.log(0) && *at != layout.log(1)).any(|at| {
+            read_head(flash, at + mark_bytes::<F>() * 2).is_some_and(|(_, found)| found == owner)
+        })
+    }
+
     /// The error for a log that should be current but has no head.
     fn damage<F: NorFlash>(&self, flash: &mut F, which: u32) -> FlashError<F::Error> {
         let at = self.layout.log(which);
@@ -177,7 +196,9 @@ impl Log {
         let at = self.layout.log(which);
         let mark = read_mark(flash, at);
         let void = read_mark(flash, at + mark_bytes::<F>());
-        LogHeader { generation: read_head(flash, at + mark_bytes::<F>() * 2), mark, void }
+        let mut head = [0; HEAD_BYTES];
+        let is_readable = read(flash, at + mark_bytes::<F>() * 2, &mut head).is_ok();
+        LogHeader { generation: format::decode_head(head), is_readable, mark, void }
     }
 
     fn base(&self) -> Index {
@@ -226,6 +247,17 @@ impl Log {
         has_room && matches!(read_mark(flash, behind), Mark { is_set: true, is_readable: true, .. })
     }
 
+    /// Verifies the checksums of all records again. Call it after reading them, since bits may flip at
+    /// any time.
+    pub(crate) fn verify<F: NorFlash>(&self, flash: &mut F) -> Result<(), F> {
+        let Some(current) = self.current else { return Ok(()) };
+        let mut at = self.layout.log(current) + records_at::<F>();
+        while at < self.end {
+            at = self.check_record(flash, at)?.next;
+        }
+        Ok(())
+    }
+
     /// Verifies a record's checksum and parses it.
     fn check_record<F: NorFlash>(&self, flash: &mut F, at: u32) -> Result<Record, F> {
         let damage = || FlashError::Damaged(at);
@@ -259,6 +291,9 @@ impl Log {
         let head = RecordHead::decode(head);
         let parts_at = head_at + bytes_of(RECORD_HEAD_BYTES);
         let end = parts_at.saturating_add(head.length);
+        if end > self.limit() {
+            return Ok(None);
+        }
         let mut at = parts_at;
         let mut hard_at = None;
         if head.parts & HARD != 0 {
@@ -268,7 +303,7 @@ impl Log {
         let (mut kept_at, mut members_at) = (None, 0);
         if head.parts & KEPT != 0 {
             let mut bytes = [0; KEPT_BYTES];
-            read(flash, at, &mut bytes)?;
+            read(flash, at.min(end), &mut bytes)?;
             kept_at = Some(at);
             members_at = at + bytes_of(KEPT_BYTES);
             at = members_at.saturating_add(Kept::decode(bytes).members_bytes);
@@ -276,12 +311,12 @@ impl Log {
         let (mut first, mut run_at) = (Index::ZERO, end);
         if head.parts & ENTRIES != 0 {
             let mut bytes = [0; FIRST_BYTES];
-            read(flash, at, &mut bytes)?;
+            read(flash, at.min(end), &mut bytes)?;
             first = Index(u64::from_le_bytes(bytes));
             run_at = at.saturating_add(bytes_of(FIRST_BYTES));
             at = run_at;
         }
-        if at > end || end > self.limit() {
+        if at > end {
             return Ok(None);
         }
         let next = head_at + padded::<F>(end - head_at);
@@ -360,6 +395,9 @@ impl Log {
                 }
                 offset += entry_bytes(flash, record.run_at + offset)?;
                 index = index.next();
+            }
+            if offset > record.run_bytes {
+                return Err(FlashError::Damaged(record.run_at));
             }
             if let Some(from) = from {
                 take(flash, Extent { at: record.run_at + from, bytes: offset - from })?;
@@ -489,11 +527,15 @@ impl Log {
             digest.update(bytes);
             Ok(())
         })?;
+        // The new checksum must not cover a flipped bit.
+        if !plan.is_empty {
+            self.verify(flash)?;
+        }
         if !self.fits::<F>(length) {
             return Err(FlashError::Full);
         }
         let generation = self.generation + 1;
-        if self.current.is_none() {
+        if self.current.is_none() && !self.has_notice {
             notice::leave(flash, &self.layout, self.identity)?;
         }
         let log = self.current.map_or(0, |current| 1 - current);
@@ -503,8 +545,24 @@ impl Log {
         let checksum = RecordHead::sum(digest, length, parts, generation);
         let mut writer = Writer::new(record_at + mark_bytes::<F>());
         writer.put(flash, &RecordHead { checksum, length, parts }.encode())?;
-        self.compose(flash, plan, |flash, bytes| writer.put(flash, bytes))?;
+        let mut left = length;
+        self.compose(flash, plan, |flash, bytes| {
+            left = left.checked_sub(bytes_of(bytes.len())).ok_or(FlashError::Damaged(self.end))?;
+            writer.put(flash, bytes)
+        })?;
         let end = writer.finish(flash)?;
+        let mut new = Self {
+            current: Some(log),
+            generation,
+            end,
+            is_fresh: true,
+            last: Index::ZERO,
+            has_replaced: false,
+            ..*self
+        };
+        // A bit may also have flipped since the checksum was computed.
+        let record = new.check_record(flash, record_at)?;
+        new.follow(flash, record_at, &record)?;
         write_mark(flash, record_at)?;
         write_head(flash, at + mark_bytes::<F>() * 2, (generation, self.identity))?;
         write_mark(flash, at)?;
@@ -512,15 +570,7 @@ impl Log {
             Some(current) => leave(flash, self.layout.log(current), self.layout.log_bytes)?,
             None => notice::withdraw(flash, &self.layout)?,
         }
-        self.current = Some(log);
-        self.is_fresh = true;
-        self.generation = generation;
-        self.end = end;
-        self.has_replaced = false;
-        self.last = Index::ZERO;
-        let record = self.record(flash, record_at)?.ok_or(FlashError::Damaged(record_at))?;
-        self.follow(flash, record_at, &record)?;
-        self.live = record.run_bytes;
+        *self = Self { hard: plan.hard, kept: plan.kept, live: record.run_bytes, ..new };
         Ok(())
     }
 

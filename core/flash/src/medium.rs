@@ -109,10 +109,26 @@ pub(crate) fn read_mark<F: NorFlash>(flash: &mut F, at: u32) -> Mark {
 pub(crate) fn write_mark<F: NorFlash>(flash: &mut F, at: u32) -> Result<(), F> {
     let zeros = [0; BLOCK];
     let length = usize::try_from(mark_bytes::<F>()).unwrap_or(BLOCK);
-    flash.write(at, zeros.get(..length).unwrap_or_default()).map_err(FlashError::Driver)
+    program(flash, at, zeros.get(..length).unwrap_or_default())
 }
 
-/// Erases pages in ascending order.
+/// Writes whole words, and reads them back. A protected or worn chip may report success for nothing.
+#[inline(never)]
+fn program<F: NorFlash>(flash: &mut F, at: u32, bytes: &[u8]) -> Result<(), F> {
+    flash.write(at, bytes).map_err(FlashError::Driver)?;
+    let (mut from, mut buffer) = (at, [0; 32]);
+    for expected in bytes.chunks(buffer.len()) {
+        let found = buffer.get_mut(..expected.len()).unwrap_or_default();
+        read(flash, from, found)?;
+        if !found.iter().eq(expected) {
+            return Err(FlashError::NotWritten(from));
+        }
+        from = from.saturating_add(bytes_of(expected.len()));
+    }
+    Ok(())
+}
+
+/// Erases pages in ascending order, and checks that they are blank.
 pub(crate) fn erase_pages<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> Result<(), F> {
     let page = bytes_of(F::ERASE_SIZE);
     let end = at.saturating_add(length);
@@ -120,6 +136,9 @@ pub(crate) fn erase_pages<F: NorFlash>(flash: &mut F, at: u32, length: u32) -> R
     while from < end {
         let to = from.saturating_add(page);
         flash.erase(from, to).map_err(FlashError::Driver)?;
+        if !is_blank(flash, from, page) {
+            return Err(FlashError::NotErased(from));
+        }
         from = to;
     }
     Ok(())
@@ -144,8 +163,22 @@ pub(crate) fn write_short<F: NorFlash>(
     let mut block = [0xff; BLOCK];
     block.iter_mut().zip(front.iter().chain(back)).for_each(|(to, from)| *to = *from);
     let length = (front.len() + back.len()).next_multiple_of(F::WRITE_SIZE.max(1)).min(BLOCK);
-    flash.write(at, block.get(..length).unwrap_or_default()).map_err(FlashError::Driver)?;
+    program(flash, at, block.get(..length).unwrap_or_default())?;
     Ok(at + bytes_of(length))
+}
+
+/// Calls `open` again if it finds damage. A chip that was not awake at first can fake that, and the
+/// advice for damage is to erase.
+pub(crate) fn confirm_damage<T, E>(
+    mut open: impl FnMut() -> core::result::Result<T, FlashError<E>>,
+) -> core::result::Result<T, FlashError<E>> {
+    let mut is_first = true;
+    loop {
+        match open() {
+            Err(FlashError::Damaged(_)) if is_first => is_first = false,
+            opened => return opened,
+        }
+    }
 }
 
 /// Buffers sequential writes into whole words.
@@ -185,7 +218,7 @@ impl Writer {
     fn flush<F: NorFlash>(&mut self, flash: &mut F) -> Result<(), F> {
         let bytes = self.buffer.get(..self.used).unwrap_or_default();
         if !bytes.is_empty() {
-            flash.write(self.at, bytes).map_err(FlashError::Driver)?;
+            program(flash, self.at, bytes)?;
         }
         self.at = self.at.saturating_add(bytes_of(self.used));
         self.used = 0;

@@ -6,10 +6,9 @@
 
 use embedded_storage::nor_flash::NorFlash;
 
-use crate::error::FlashError;
 use crate::format::{self, HEAD_BYTES, Identity};
 use crate::layout::Layout;
-use crate::medium::{Result, bytes_of, erase_pages, is_blank, read, write_short};
+use crate::medium::{Result, bytes_of, erase_pages, read, write_short};
 
 pub(crate) fn is_there<F: NorFlash>(flash: &mut F, layout: &Layout) -> bool {
     read_head(flash, layout.area(0)).is_some_and(|(generation, _)| generation == 0)
@@ -24,19 +23,14 @@ pub(crate) fn leave<F: NorFlash>(
     if is_there(flash, layout) {
         return Ok(());
     }
-    let (at, page) = (layout.area(0), bytes_of(F::ERASE_SIZE));
-    erase_pages(flash, at, page)?;
-    if !is_blank(flash, at, page) {
-        return Err(FlashError::NotErased(at));
-    }
+    let at = layout.area(0);
+    erase_pages(flash, at, bytes_of(F::ERASE_SIZE))?;
     write_head(flash, at, (0, identity))
 }
 
+/// Erases the notice, which must be there.
 pub(crate) fn withdraw<F: NorFlash>(flash: &mut F, layout: &Layout) -> Result<(), F> {
-    if is_there(flash, layout) {
-        return erase_pages(flash, layout.area(0), bytes_of(F::ERASE_SIZE));
-    }
-    Ok(())
+    erase_pages(flash, layout.area(0), bytes_of(F::ERASE_SIZE))
 }
 
 /// Returns a head's generation and owner, if it is valid.

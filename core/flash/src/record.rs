@@ -17,13 +17,13 @@ use coracle::ClusterId;
 use embedded_storage::nor_flash::NorFlash;
 
 use crate::error::{FlashError, LayoutError};
-use crate::format::{Identity, sum};
+use crate::format::{HEAD_BYTES, Identity, decode_head, sum};
 use crate::layout::{check_range, records_at};
 use crate::medium::{
-    BLOCK, Result, bytes_of, erase_pages, is_blank, leave, mark_bytes, padded, read, read_mark,
-    write_mark, write_short,
+    BLOCK, Result, bytes_of, confirm_damage, erase_pages, is_blank, leave, mark_bytes, padded,
+    read, read_mark, write_mark, write_short,
 };
-use crate::notice::{read_head, write_head};
+use crate::notice::write_head;
 
 /// Stores the latest of a series of short records in two or more pages of NOR flash, with even
 /// wear. A record has `BYTES` bytes, at most 252.
@@ -87,7 +87,10 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         let (last, next) = (pages.end - page, pages.end);
         let mut store =
             Self { flash, pages, owner, page: last, generation: 0, next, is_dead: false };
-        let record = store.find()?;
+        // A chip that was not awake for the first page can make that look like an interrupted first
+        // write. So if there seems to be no record, look again.
+        let record =
+            confirm_damage(|| store.find()?.map_or_else(|| store.find(), |it| Ok(Some(it))))?;
         Ok((store, record))
     }
 
@@ -125,42 +128,55 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
 
     fn find(&mut self) -> Result<Option<[u8; BYTES]>, F> {
         let page = bytes_of(F::ERASE_SIZE);
-        let (mut at, mut in_use, mut is_void, mut lost) = (self.pages.start, 0, false, None);
+        let (mut at, mut in_use, mut void, mut lost) = (self.pages.start, 0, None, None);
+        // Without any head, only the first page can have been torn.
+        let (mut unread, mut unread_beyond_first, mut doubtful) = (None, false, 0);
+        self.generation = 0;
         while at < self.pages.end {
-            let void = read_mark(&mut self.flash, at + mark_bytes::<F>());
-            match read_head(&mut self.flash, head_at::<F>(at)) {
-                Some((_, owner)) if owner != self.owner => return Err(FlashError::Foreign),
-                Some((generation, _)) => {
-                    in_use += u32::from(!(void.is_set && void.is_whole));
+            let mark = read_mark(&mut self.flash, at + mark_bytes::<F>());
+            let mut head = [0; HEAD_BYTES];
+            let head =
+                read(&mut self.flash, head_at::<F>(at), &mut head).map(|()| decode_head(head));
+            match head {
+                Ok(Some((_, owner))) if owner != self.owner => return Err(FlashError::Foreign),
+                Ok(Some((generation, _))) => {
+                    in_use += u32::from(!(mark.is_set && mark.is_whole));
                     if generation > self.generation {
-                        (self.page, self.generation) = (at, generation);
-                        // An unreadable mark is a blank word that has decayed: a page is voided
-                        // only after the next one is complete.
-                        is_void = void.is_set && void.is_readable;
+                        (self.page, self.generation, void) = (at, generation, Some(mark));
                     }
                 }
-                None => {
+                Ok(None) | Err(_) => {
                     if let Ok(Some(_)) = self.last_of(at) {
                         lost = Some(at);
                     }
+                    doubtful += u32::from(head.is_err() || lost == Some(at));
+                    unread_beyond_first |= head.is_err() && at > self.pages.start;
+                    unread = head.err().or(unread);
                 }
             }
             at += page;
         }
-        if self.generation == 0 {
-            // Only the first page can be half erased, so reading the second tells a failing driver
-            // from unused flash.
-            read(&mut self.flash, head_at::<F>(self.pages.start + page), &mut [0; 4])?;
-            return lost.map_or(Ok(None), |at| Err(FlashError::Damaged(at)));
-        }
-        if is_void {
-            return Err(FlashError::Damaged(self.page_after(self.page)));
+        let Some(void) = void else {
+            // A read error is no evidence that nothing is stored.
+            return match (unread, lost) {
+                (Some(error), _) if unread_beyond_first || lost.is_some() => Err(error),
+                (_, Some(at)) => Err(FlashError::Damaged(at)),
+                (_, None) => Ok(None),
+            };
+        };
+        let again = read_mark(&mut self.flash, self.page + mark_bytes::<F>());
+        let void = if void.is_readable { void } else { again };
+        // A page is voided only after the next one is complete. So an unreadable mark is a blank word
+        // that has decayed, unless a head is unreadable too. And power loss can leave a page without
+        // its mark, behind two newer ones.
+        if void.is_set && (void.is_readable || unread.is_some()) || doubtful > 1 {
+            return Err(unread.unwrap_or(FlashError::Damaged(self.page_after(self.page))));
         }
         self.next = self.page + page;
         match self.last_of(self.page)? {
             Some((record, are_marks_whole)) => {
-                // Rewrite a record that might not be found next time.
-                if !are_marks_whole || in_use > 1 {
+                // Rewrite a record that might not be the one found next time.
+                if !are_marks_whole || in_use > 1 || unread.is_some() {
                     self.begin(Some(&record))?;
                 }
                 Ok(Some(record))
@@ -191,9 +207,11 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         let behind = last.map_or(first, |at| at + Self::slot());
         if behind - mark_bytes::<F>() + Self::slot() <= end
             && !is_blank(&mut self.flash, behind, bytes_of(SUM_BYTES + BYTES))
-            && let Ok(record) = self.record_at(behind)
         {
-            return Ok(Some((record, false)));
+            are_whole = false;
+            if let Ok(record) = self.record_at(behind) {
+                return Ok(Some((record, false)));
+            }
         }
         let Some(at) = last else { return Ok(None) };
         Ok(Some((self.record_at(at)?, are_whole)))
@@ -216,9 +234,6 @@ impl<F: NorFlash, const BYTES: usize> LastRecord<F, BYTES> {
         let length = bytes_of(F::ERASE_SIZE);
         let page = self.page_after(self.page);
         erase_pages(&mut self.flash, page, length)?;
-        if !is_blank(&mut self.flash, page, length) {
-            return Err(FlashError::NotErased(page));
-        }
         let next = match record {
             Some(record) => self.append(page + records_at::<F>(), record)?,
             None => page + length,

@@ -94,7 +94,7 @@ fn a_leaders_snapshot_without_room_is_refused_before_anything_is_erased() {
     let (chip, mut flash, state) = fresh();
     let before = chip.erases();
     let name = |length| SnapshotName { last: EntryId::default(), length, checksum: 0 };
-    for (length, offset, piece) in [(2000, 0, 100), (1000, 0, 50), (1000, 950, 50), (1017, 0, 1017)]
+    for (length, offset, piece) in [(2000, 0, 100), (1000, 0, 50), (1010, 960, 50), (1017, 0, 1017)]
     {
         let staged = flash.stage(name(length), offset, &vec![1; piece]);
         assert_eq!(staged, Ok(Staging::NoRoom), "{length}");

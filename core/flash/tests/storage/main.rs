@@ -1,5 +1,6 @@
 //! The flash storage on simulated NOR flash.
 
+mod ageing;
 mod crash;
 mod damage;
 mod first_start;

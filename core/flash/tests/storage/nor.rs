@@ -3,6 +3,7 @@
 //! read. No word may be written again before it is erased, whatever it reads as.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::rc::Rc;
 
 use embedded_storage::nor_flash::{ErrorType, NorFlash, NorFlashError, NorFlashErrorKind};
@@ -36,6 +37,28 @@ struct Chip<Cut> {
     dies_at: u64,
     erases: Vec<u64>,
     chance: Chance,
+    ageing: Ageing,
+    has_aged: bool,
+    /// Whether a bit has flipped by itself, so that a blank word may not be.
+    has_decayed: bool,
+}
+
+/// Faults of a chip that has power. Each counts down the operations of its kind.
+#[derive(Clone, Debug, Default)]
+pub struct Ageing {
+    /// The reads in this range fail.
+    pub failing_reads: Range<u64>,
+    /// The writes and erases in this range report success, and do nothing.
+    pub dropped_steps: Range<u64>,
+    /// After so many reads, this bit flips.
+    pub flip: Option<(u64, usize)>,
+}
+
+/// Moves a range past one operation, and returns whether it has included that.
+fn count_down(range: &mut Range<u64>) -> bool {
+    let is_included = range.contains(&0);
+    *range = range.start.saturating_sub(1)..range.end.saturating_sub(1);
+    is_included
 }
 
 /// The driver's errors.
@@ -67,6 +90,9 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
             dies_at: u64::MAX,
             erases: vec![0; pages],
             chance: Chance::seed_from_u64(0),
+            ageing: Ageing::default(),
+            has_aged: false,
+            has_decayed: false,
         })))
     }
 
@@ -119,6 +145,15 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> Nor<READ, WORD, PA
             assert_eq!(act(&mut cut), Err(Fault::Dead));
             self.0.borrow_mut().cuts.push(cut.copy());
         }
+    }
+
+    pub fn age(&self, ageing: Ageing) {
+        let mut chip = self.0.borrow_mut();
+        (chip.ageing, chip.has_aged) = (ageing, true);
+    }
+
+    pub fn has_decayed(&self) -> bool {
+        self.0.borrow().has_decayed
     }
 
     pub fn restore_power(&self) {
@@ -217,9 +252,19 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> ReadNorFlash
 
     fn read(&mut self, offset: u32, bytes: &mut [u8]) -> Result<(), Fault> {
         check_read(self, offset, bytes.len()).expect("a read within the flash");
-        let chip = self.0.borrow();
+        let mut chip = self.0.borrow_mut();
         if chip.steps > chip.dies_at {
             return Err(Fault::Dead);
+        }
+        match chip.ageing.flip.take() {
+            Some((0, bit)) => {
+                chip.bytes[bit / 8] ^= 1 << (bit % 8);
+                chip.has_decayed = true;
+            }
+            later => chip.ageing.flip = later.map(|(reads, bit)| (reads - 1, bit)),
+        }
+        if count_down(&mut chip.ageing.failing_reads) {
+            return Err(Fault::Unreadable);
         }
         let offset = usize::try_from(offset).unwrap();
         let end = offset + bytes.len();
@@ -245,6 +290,9 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
         let (from, to) = (usize::try_from(from).unwrap(), usize::try_from(to).unwrap());
         assert_eq!(to, from + PAGE, "pages are erased one by one");
         let mut chip = self.0.borrow_mut();
+        if count_down(&mut chip.ageing.dropped_steps) {
+            return Ok(());
+        }
         let has_power = chip.step()?;
         chip.erases[from / PAGE] += 1;
         // All words alike, or each for itself.
@@ -272,6 +320,9 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
         self.keep_cuts(|cut| cut.write(offset, bytes));
         let offset = usize::try_from(offset).unwrap();
         let mut chip = self.0.borrow_mut();
+        if count_down(&mut chip.ageing.dropped_steps) {
+            return Ok(());
+        }
         let has_power = chip.step()?;
         // In order up to somewhere, or each word for itself.
         let words = u64::try_from(bytes.len() / WORD).unwrap();
@@ -279,7 +330,9 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
         let is_in_order = chip.chance.next_u64().is_multiple_of(2);
         for (place, word) in bytes.chunks(WORD).enumerate() {
             let at = offset + place * WORD;
-            assert!(!chip.is_written[at / WORD], "the word at {at:#x} is written twice");
+            // After a dropped erase or a failed read, a torn word can pass for a blank one.
+            let is_twice = chip.is_written[at / WORD];
+            assert!(!is_twice || chip.has_aged, "the word at {at:#x} is written twice");
             let kind = match (has_power, is_in_order) {
                 (true, _) => NEW,
                 (false, true) if place < upto => NEW,
@@ -288,10 +341,11 @@ impl<const READ: usize, const WORD: usize, const PAGE: usize> NorFlash for Nor<R
             };
             for (byte, new) in word.iter().enumerate() {
                 let old = chip.bytes[at + byte];
-                assert_eq!(old, chip.erased, "the byte at {:#x} was not erased", at + byte);
-                chip.bytes[at + byte] = chip.tear(old, *new, kind);
+                let is_erased = old == chip.erased || chip.has_decayed;
+                assert!(is_erased, "the byte at {:#x} was not erased", at + byte);
+                chip.bytes[at + byte] = chip.tear(old, *new & old, kind);
             }
-            chip.is_unreadable[at / WORD] = kind == UNREADABLE;
+            chip.is_unreadable[at / WORD] = kind == UNREADABLE || is_twice && chip.has_ecc;
             // Whatever it reads as, it may be programmed in part.
             chip.is_written[at / WORD] = true;
         }
