@@ -305,7 +305,7 @@ impl StateMachine for Store {
     fn restore<K: Source>(&mut self, source: &mut K) -> Result<(), BadSnapshot> {
         let restored = snapshot::read(source);
         let mut history = std::mem::take(&mut self.history);
-        history.interrupt();
+        history.interrupt(self.era.moment().index.0);
         let (init, wanted, era) = (self.init, self.wanted, self.era.clone());
         let exports = std::mem::take(&mut self.exports);
         let receipts = std::mem::take(&mut self.receipts);

@@ -27,6 +27,8 @@ pub struct Watches {
     begins: BTreeSet<(u64, u64)>,
     /// The next change to look at.
     next: u64,
+    /// No snapshot of this node goes beyond this version.
+    saved: u64,
 }
 
 /// A waiting query.
@@ -49,6 +51,10 @@ impl Questions<Store> for Watches {
             // A cursor at the end of a version asks for an immediate answer.
             return false;
         }
+        if from.version <= self.saved.min(store.version()) {
+            // The answer moves the cursor to where a member that got that snapshot can continue.
+            return false;
+        }
         let has_none = match store.query(query) {
             Answer::Changes { has_more, changes, .. } => !has_more && changes.is_empty(),
             _ => false,
@@ -69,6 +75,10 @@ impl Questions<Store> for Watches {
             Watch { key, is_prefix: *is_prefix, begin, kept, version: from.version },
         );
         true
+    }
+
+    fn on_snapshot(&mut self, store: &Store) {
+        self.saved = store.version();
     }
 
     fn forget(&mut self, number: u64) {

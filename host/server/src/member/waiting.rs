@@ -30,6 +30,10 @@ pub trait Questions<M: ThreadMachine>: Send {
     /// Commands have been applied, or a snapshot: tells the numbers of those that need not wait any longer.
     /// Its cost must follow what has changed, not how many wait. It is not called while none is kept.
     fn look(&mut self, machine: &M, ready: &mut Vec<u64>);
+
+    /// The node has saved a snapshot of this state, or of an earlier one, and answers all waiting queries.
+    /// A member that catches up by that snapshot knows nothing earlier, so clients must get past it.
+    fn on_snapshot(&mut self, _machine: &M) {}
 }
 
 impl<M: ThreadMachine> Member<M> {
@@ -133,6 +137,7 @@ impl<M: ThreadMachine> Waiting<M> {
     /// Whether this query was kept. If not, the node is to take it.
     fn keeps(&mut self, asked: &Asked<'_, M>, node: &HostNode<M>, now: Ticks) -> bool {
         let Asked { client, from, datagram, query } = *asked;
+        self.note_snapshot(node);
         if let Some(kept) = self.numbers.get(&client).and_then(|number| self.kept.get_mut(number)) {
             if query_bytes(&kept.datagram) == query_bytes(datagram) {
                 // The same again: its time goes on, and the answer goes where it was sent from last.
@@ -151,7 +156,6 @@ impl<M: ThreadMachine> Waiting<M> {
         }
         if self.kept.is_empty() {
             self.looked_at = node.raft().applied();
-            self.snapshots = node.raft().counters().snapshots_saved.into();
         }
         self.last_number = number;
         self.numbers.insert(client, number);
@@ -165,11 +169,7 @@ impl<M: ThreadMachine> Waiting<M> {
         if self.kept.is_empty() {
             return;
         }
-        // A member that catches up by this snapshot knows nothing earlier, so clients must get past it.
-        let snapshots = node.raft().counters().snapshots_saved.into();
-        if std::mem::replace(&mut self.snapshots, snapshots) != snapshots {
-            return self.end_all();
-        }
+        self.note_snapshot(node);
         let applied = node.raft().applied();
         if self.looked_at != applied
             && let Some(questions) = &mut self.questions
@@ -184,6 +184,14 @@ impl<M: ThreadMachine> Waiting<M> {
             && kept.until <= now
         {
             self.end(*number);
+        }
+    }
+
+    fn note_snapshot(&mut self, node: &HostNode<M>) {
+        let snapshots = node.raft().counters().snapshots_saved.into();
+        if std::mem::replace(&mut self.snapshots, snapshots) != snapshots {
+            self.questions.iter_mut().for_each(|it| it.on_snapshot(node.machine()));
+            self.end_all();
         }
     }
 

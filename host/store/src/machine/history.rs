@@ -89,9 +89,11 @@ impl History {
 
     /// Notes that an entry is applied. The first one starts the history.
     pub(crate) fn begin(&mut self, version: u64) {
+        let is_distant = version.saturating_sub(self.last) >= DISTANT;
         if self.from == 0 {
-            self.from = version;
-        } else if version.saturating_sub(self.last) >= DISTANT {
+            // The entries between a snapshot's last version and this one have changed nothing.
+            self.from = if self.last == 0 || is_distant { version } else { self.last + 1 };
+        } else if is_distant {
             self.gaps.push(self.last + 2..version);
         }
         self.last = version;
@@ -102,11 +104,11 @@ impl History {
         self.gaps.iter().find(|gap| gap.contains(&version)).map(|gap| gap.end)
     }
 
-    /// Records that changes were missed, as when a snapshot is installed.
-    pub(crate) fn interrupt(&mut self) {
+    /// Records that changes were missed up to the version `last` of a snapshot; zero if it has none.
+    pub(crate) fn interrupt(&mut self, last: u64) {
         // Skipping a number makes the gap visible.
         let first = self.end() + 1;
-        *self = Self { first, recent: first, ..Self::default() };
+        *self = Self { first, recent: first, last, ..Self::default() };
     }
 
     pub(crate) fn push(&mut self, version: u64, key: Bytes, to: Fate, before: Option<Record>) {

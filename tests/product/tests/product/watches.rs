@@ -28,7 +28,10 @@ fn each_change_of_a_transaction_has_its_own_long_value() {
 fn a_watcher_of_a_quiet_key_moves_to_a_server_that_has_caught_up_by_a_snapshot() {
     for is_set in [true, false] {
         Sim::test(move |sim| {
-            two_and_a_witness(sim, &Spec { log: (16 << 10, 64), ..Spec::default() });
+            two_and_a_witness(
+                sim,
+                &Spec { log: (16 << 10, 64), sync: SECOND / 5000, ..Spec::default() },
+            );
             hand_to(sim, 1);
             sim.client(&[1]).need_versions().unwrap();
             if is_set {
@@ -40,8 +43,9 @@ fn a_watcher_of_a_quiet_key_moves_to_a_server_that_has_caught_up_by_a_snapshot()
                 assert_eq!(event.what, What::Set(Content::Whole(b"second".to_vec())));
             });
             sim.stop(2);
-            for _ in 0..100 {
-                sim.client(&[1]).change(&Change::new().set("other", "")).unwrap();
+            // Snapshots follow each other faster than the watcher asks.
+            for _ in 0..4 {
+                sim.client(&[1]).change(&Change::new().set("other", [0; 20_000])).unwrap();
             }
             sim.start(2);
             until_settled(sim);
