@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use coracle_store::{Backup, Client, StoreError};
+use coracle_store::{Backup, BackupError, Client, StoreError};
 use tempfile::NamedTempFile;
 
 use crate::client::progress;
@@ -39,7 +39,7 @@ pub fn run(arguments: &BackupArguments) -> ExitCode {
     let unwritable = |error| format!("cannot write {name}: {error}");
     let saved = Destination::open(&arguments.file).map_err(unwritable).and_then(|destination| {
         let backup = download(arguments)?;
-        destination.write(backup.as_bytes()).map_err(unwritable)?;
+        destination.write(&backup).map_err(unwritable)?;
         Ok((backup, destination))
     });
     let (backup, destination) = match saved {
@@ -98,8 +98,7 @@ impl Destination {
         } else if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             File::options().write(true).open(path)?
         } else {
-            // Replace the target of a symbolic link, not the link.
-            let path = if path.exists() { path.canonicalize() } else { std::path::absolute(path) }?;
+            let path = follow_links(path)?;
             temporary_beside(&path)?;
             return Ok(Self::File(path));
         };
@@ -109,13 +108,15 @@ impl Destination {
         Ok(Self::Stream(stream))
     }
 
-    fn write(&self, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, backup: &Backup) -> io::Result<()> {
+        let bytes = backup.as_bytes();
         match self {
             Self::Stream(stream) => (&mut &*stream).write_all(bytes),
             Self::File(path) => {
                 let mut temporary = temporary_beside(path)?;
                 temporary.as_file_mut().write_all(bytes)?;
                 temporary.as_file().sync_all()?;
+                keep_other_epoch(path, backup)?;
                 temporary.persist(path)?;
                 File::open(parent(path))?.sync_all()
             }
@@ -123,11 +124,48 @@ impl Destination {
     }
 }
 
+/// The file that a path leads to, even if it does not exist yet. A link itself is never replaced.
+fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = std::path::absolute(path)?;
+    for _ in 0..MOST_LINKS {
+        if !path.is_symlink() {
+            return Ok(path);
+        }
+        path = parent(&path).join(path.read_link()?);
+    }
+    Err(rustix::io::Errno::LOOP.into())
+}
+
+/// Renames the backup at `path` if it is, or may be, of another epoch than the new one. A cluster that
+/// has formed anew may have lost what that file holds.
+fn keep_other_epoch(path: &Path, new: &Backup) -> io::Result<()> {
+    let suffix = match File::open(path).map_err(BackupError::Io).and_then(Backup::read) {
+        Ok(old) if old.epoch() != new.epoch() => old.epoch().to_string(),
+        Err(BackupError::Io(error)) if error.kind() != io::ErrorKind::NotFound => {
+            "unread".to_owned()
+        }
+        Ok(_) | Err(_) => return Ok(()),
+    };
+    let kept = path.with_added_extension(suffix);
+    fs::rename(path, &kept)?;
+    complain(format_args!(
+        "warning: the previous backup may be of another cluster, or of this one before it was formed anew or \
+         restored; it is kept as {}",
+        kept.display()
+    ));
+    Ok(())
+}
+
 /// Creates a file that only this user can read: a backup has every value of the store.
 fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
     let created = tempfile::Builder::new().prefix(".coracle-backup-").tempfile_in(parent(path));
     // The library's message names the temporary file, which the user has never heard of.
-    created.map_err(|error| error.kind().into())
+    created.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            io::Error::other(format!("the folder {} does not exist", parent(path).display()))
+        }
+        kind => kind.into(),
+    })
 }
 
 fn parent(path: &Path) -> &Path {
@@ -136,3 +174,5 @@ fn parent(path: &Path) -> &Path {
 
 /// Without a terminal, progress is a line this often.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// As many as Linux follows.
+const MOST_LINKS: usize = 40;

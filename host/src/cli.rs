@@ -359,7 +359,7 @@ impl Cli {
             os::process::exit(1)
         });
         let mut cli = Self::try_parse_from(parted(&words)).unwrap_or_else(|error| {
-            let error = naming_the_feature(error);
+            let error = explain_subcommand(error);
             let status = match subcommand(&words) {
                 Some((_, verb)) if verb == "client" && error.use_stderr() => 1,
                 Some((_, verb)) if verb == "health" && error.use_stderr() => 3,
@@ -387,13 +387,17 @@ fn exit(error: &clap::Error, status: i32) -> ! {
     os::process::exit(status)
 }
 
-/// Replaces the error for a subcommand that this build lacks with one that names its feature.
-fn naming_the_feature(error: clap::Error) -> clap::Error {
+/// Replaces the error for a subcommand that belongs to `client`, or that this build lacks.
+fn explain_subcommand(error: clap::Error) -> clap::Error {
     let unknown = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
     let (name, feature) = match unknown.as_deref() {
         Some(name @ "zeromq-node") => (name, "zeromq"),
         Some(name @ "service") if cfg!(all(target_os = "linux", not(feature = "service"))) => {
             (name, "service")
+        }
+        Some(name @ ("get" | "set" | "del" | "list" | "watch" | "txn" | "lease")) => {
+            let why = format!("{name} is a command of the client: coracle client {name}\n");
+            return clap::Error::raw(ErrorKind::InvalidSubcommand, why);
         }
         _ => return error,
     };
@@ -506,7 +510,7 @@ mod tests {
         let refusal = |verb: &str| {
             let without = clap::Command::new("coracle").subcommand(clap::Command::new("node"));
             let error = without.try_get_matches_from(["coracle", verb, "--node-name", "a"]);
-            naming_the_feature(error.unwrap_err())
+            explain_subcommand(error.unwrap_err())
         };
         assert!(refusal("zeromq-node").to_string().contains("--features zeromq"));
         assert_eq!(refusal("zeromq-node").exit_code(), 2);

@@ -12,7 +12,7 @@ use coracle_server::Roster;
 use coracle_store::Store;
 use log::warn;
 
-use crate::http::{LISTENERS, ending_with_the_node};
+use crate::http::{HttpArguments, LISTENERS, ending_with_the_node};
 use crate::node::NodeArguments;
 use crate::os;
 
@@ -34,6 +34,14 @@ impl EtcdArguments {
     /// Whether `--etcd` was given.
     pub const fn are_given(&self) -> bool {
         self.etcd.is_some()
+    }
+
+    /// Checks the address and the files that the API needs, without binding the port.
+    ///
+    /// # Errors
+    /// As for `--http`.
+    pub fn check(&self, http: &HttpArguments) -> io::Result<()> {
+        self.etcd.iter().try_for_each(|it| Gateway::check(&http.settings("--etcd", it, None, 1)?))
     }
 }
 

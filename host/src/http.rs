@@ -43,6 +43,14 @@ impl HttpArguments {
         self.http.is_some()
     }
 
+    /// Checks what [`start`](Self::start) needs, short of binding the port.
+    ///
+    /// # Errors
+    /// As for `start`.
+    pub fn check(&self) -> io::Result<()> {
+        self.http.iter().try_for_each(|it| Gateway::check(&self.settings("--http", it, None, 1)?))
+    }
+
     /// Starts the gateway if `--http` was given. It runs until it is dropped.
     ///
     /// # Errors

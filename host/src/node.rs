@@ -7,6 +7,8 @@ mod integer;
 pub use arguments::{HOMEWORK, NodeArguments, fits};
 
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 #[cfg(feature = "http")]
 use std::sync::Arc;
 use std::time::Duration;
@@ -191,6 +193,12 @@ fn open<M: ThreadMachine>(
         }
         os::open_member(server, socket.try_clone()?, faults.clone())
     })?;
+    if let Some(path) = arguments.data_dir().filter(|it| !arguments.is_witness() && is_public(it)) {
+        warn!(
+            "every user can read the store in {0}; to prevent that, run chmod o-rwx {0}",
+            path.display()
+        );
+    }
     if let Some(file) = arguments.file.filter(|file| arguments.data_dir() == Some(&*file.data_dir))
     {
         cache::follow(file, &steps.handle(), Duration::from_micros(timing.heartbeat.0))?;
@@ -202,6 +210,13 @@ fn open<M: ThreadMachine>(
         #[cfg(feature = "http")]
         tap,
     }))
+}
+
+/// Whether all users can reach and read a directory's files.
+fn is_public(directory: &Path) -> bool {
+    let allows = |path: &Path, bit| path.metadata().is_ok_and(|it| it.mode() & bit != 0);
+    let is_reachable = |full: PathBuf| full.ancestors().all(|folder| allows(folder, 0o001));
+    allows(&directory.join("state"), 0o004) && directory.canonicalize().is_ok_and(is_reachable)
 }
 
 /// Runs a node that nobody types commands to: a service, or one that a program controls.

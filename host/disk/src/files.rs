@@ -6,7 +6,7 @@ use std::io::{
     self,
     ErrorKind::{InvalidInput, PermissionDenied},
 };
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -109,13 +109,13 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Opens and locks a directory, creating it if needed.
+    /// Opens and locks a directory, creating it if needed. Only its owner can enter a new one.
     ///
     /// # Errors
     /// If it cannot be created or used, or another process is using it. Nothing in it has changed.
     pub fn take(path: &Path) -> Result<Self, DiskError> {
         let named = || path.display().to_string();
-        fs::create_dir_all(path).map_err(|error| DiskError::unusable(named(), "made", error))?;
+        create_private(path).map_err(|error| DiskError::unusable(named(), "made", error))?;
         let full =
             path.canonicalize().map_err(|error| DiskError::unusable(named(), "found", error))?;
         let synced = sync_above(&full, |parent| fs::File::open(parent)?.sync_all());
@@ -290,6 +290,12 @@ pub(crate) fn remove<F: Files>(files: &F, name: &str) -> Result<(), DiskError> {
 fn shown(directory: &Path, name: &str) -> String {
     let path = if name.is_empty() { directory.to_owned() } else { directory.join(name) };
     path.display().to_string()
+}
+
+/// Creates a directory that other users cannot read, and ordinary parents for it.
+fn create_private(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
 /// Syncs all ancestors of a directory. Any of them may be new, and its name must be as durable as

@@ -67,6 +67,15 @@ impl Gateway {
         Ok(gateway)
     }
 
+    /// Reads the token and certificate files that these settings name, without binding the address.
+    ///
+    /// # Errors
+    /// If one of them is unusable.
+    pub fn check(settings: &Settings) -> io::Result<()> {
+        Access::new(settings, settings.are_local())?;
+        settings.certificate.iter().try_for_each(|it| certificate::open(it, HTTP_1).map(drop))
+    }
+
     /// Like `start`, but hands each connection to another protocol.
     ///
     /// # Errors

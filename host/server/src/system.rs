@@ -16,7 +16,7 @@ use crate::address::{Lookup, look_up_other};
 use crate::environment::{Environment, Network};
 use crate::platform::ThreadMachine;
 use crate::request::Request;
-use crate::storage::HostStorage;
+use crate::storage::{HostStorage, STAGING};
 use crate::traffic::Traffic;
 
 /// The environment of a member that [`Steps`](crate::Steps) drives.
@@ -79,6 +79,7 @@ impl<M: ThreadMachine> Environment for System<M> {
         random: &mut ChaCha8Rng,
     ) -> io::Result<(HostStorage, Recovered)> {
         check_is_directory(path)?;
+        check_restore_is_complete(path)?;
         HostStorage::open(path, identity, random, self.wake(), self.traffic.clone())
             .map_err(io::Error::other)
     }
@@ -96,6 +97,19 @@ impl<M: ThreadMachine> Environment for System<M> {
     fn set_aside(&mut self, path: &Path) -> Result<PathBuf, DiskError> {
         coracle_disk::set_aside(path)
     }
+}
+
+/// Refuses a directory whose restore was interrupted, which would pass for an empty one.
+fn check_restore_is_complete(path: &Path) -> io::Result<()> {
+    let staging = path.join(STAGING);
+    if staging.exists() && !path.join("state").exists() {
+        return Err(io::Error::other(format!(
+            "not started: a restore into {} is unfinished. Run it again, or remove {} to start empty",
+            path.display(),
+            staging.display()
+        )));
+    }
+    Ok(())
 }
 
 /// The operating system's network.

@@ -71,7 +71,10 @@ impl Request {
             ["add", left, right] => sum(left, right),
             [left, right] if commands::is_numeric(left) => sum(left, right),
             ["get", ..] => Err(LineError::Usage("get or get KEY")),
-            ["set" | "put", _, _, ..] => Err(LineError::LooseValue),
+            ["set" | "put", _, _, more @ ..] => {
+                let option = more.iter().find_map(|word| commands::set_option(word));
+                Err(option.map_or(LineError::LooseValue, LineError::MisplacedOption))
+            }
             ["set" | "put", ..] => Err(LineError::Usage("set KEY VALUE")),
             ["del", ..] => Err(LineError::Usage("del KEY")),
             ["list", ..] => Err(LineError::Usage("list [PREFIX]")),
@@ -223,6 +226,10 @@ mod tests {
             (
                 &["set", "A", "two", "words"],
                 "a value of several words needs quotes: set KEY \"A B\"",
+            ),
+            (
+                &["set", "A", "B", "--ttl", "5s"],
+                "--ttl goes before the key; to store it in the value, quote the value",
             ),
             (&["del"], "the command has the form del KEY"),
             (&["set", &long_key, "v"], "the key has more than 512 bytes"),

@@ -94,6 +94,14 @@ fn check_node(file: &ConfigFile) -> io::Result<Vec<String>> {
     })?;
     if let Action::Node(node) = cli.action {
         node.check().map_err(|why| fail(&why))?;
+        file.key_file.as_deref().map_or(Ok(()), key::take_default)?;
+        for error in node.check_addresses().into_iter().filter_map(Result::err) {
+            // The node waits for a name that does not resolve yet.
+            if error.kind() != io::ErrorKind::AddrNotAvailable {
+                return Err(fail(&error.to_string()));
+            }
+            complain(format_args!("warning: {error}"));
+        }
     }
     Ok(words)
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use coracle::{NodeId, Timing};
-use coracle_server::address::address_like;
+use coracle_server::address::{address_like, listen_address};
 use coracle_server::limits::MAX_NODES;
 use coracle_server::{Roster, Server, ThreadMachine, Witness};
 use num_bigint::BigInt;
@@ -150,6 +150,17 @@ impl NodeArguments {
             check_different("id", id, &peers)?;
         }
         self.timing.timing()
+    }
+
+    /// Checks the node's addresses and the files of its listeners, without binding a port.
+    pub fn check_addresses(&self) -> Vec<io::Result<()>> {
+        let own = self.listen.as_deref().into_iter().chain(self.joining.advertised());
+        let results = own.map(|address| listen_address(address).map(drop));
+        #[cfg(feature = "http")]
+        let results = results.chain([self.http.check()]);
+        #[cfg(feature = "etcd")]
+        let results = results.chain([self.etcd.check(&self.http)]);
+        results.collect()
     }
 
     /// Whether the node votes without data.

@@ -10,6 +10,7 @@ use coracle::Key;
 use coracle_server::Keyring;
 use coracle_server::address::{listen_address, look_up_servers};
 use coracle_store::Client;
+use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use serde::{Deserialize, Serialize};
 
 use super::misleads;
@@ -106,18 +107,33 @@ impl Invitation {
     pub fn read(file: Option<&Path>) -> io::Result<Option<Self>> {
         let text = match file.filter(|file| *file != Path::new("-")) {
             Some(file) => files::read(file)?,
-            None if os::stdin().is_terminal() => {
-                write!(os::stderr(), "Invitation: ")?;
-                let mut line = String::new();
-                os::stdin().read_line(&mut line)?;
-                line
-            }
+            None if os::stdin().is_terminal() => Self::prompt()?,
             None => {
                 files::read_from(os::stdin()).map_err(files::named("standard input".as_ref()))?
             }
         };
         let decode = || Self::decode(&text).map_err(io::Error::other);
         (!text.trim().is_empty()).then(decode).transpose()
+    }
+
+    /// Reads lines without echo until they hold an invitation, so that none of it reaches the shell.
+    fn prompt() -> io::Result<String> {
+        let _hidden = Hidden::new()?;
+        write!(os::stderr(), "Invitation: ")?;
+        let mut text = String::new();
+        loop {
+            let mut line = String::new();
+            let is_over = os::stdin().read_line(&mut line)? == 0
+                || line.trim().is_empty() && !text.trim().is_empty();
+            text.push_str(&line);
+            if is_over || !matches!(Self::decode(&text), Err(MISSING | DAMAGED)) {
+                writeln!(os::stderr())?;
+                return Ok(text);
+            }
+            if text.trim() == line.trim() && !line.trim().is_empty() {
+                write!(os::stderr(), "(waiting for the rest; an empty line ends it) ")?;
+            }
+        }
     }
 
     fn encode(&self) -> io::Result<String> {
@@ -153,6 +169,29 @@ impl Invitation {
             && !invitation.servers.is_empty()
             && invitation.options.iter().all(|(key, _)| SHARED.contains(&key.as_str()));
         is_valid.then_some(invitation)
+    }
+}
+
+/// Turns off the terminal's echo until it is dropped. That also discards what was not read.
+struct Hidden(Termios);
+
+impl Hidden {
+    fn new() -> io::Result<Self> {
+        let before = termios::tcgetattr(io::stdin())?;
+        let mut hidden = before.clone();
+        hidden.local_modes.remove(LocalModes::ECHO);
+        termios::tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
+        Ok(Self(before))
+    }
+}
+
+impl Drop for Hidden {
+    fn drop(&mut self) {
+        if let Err(error) = termios::tcsetattr(io::stdin(), OptionalActions::Flush, &self.0) {
+            complain(format_args!(
+                "warning: the terminal's echo stays off ({error}): run stty echo"
+            ));
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! `coracle join`: makes this machine a member of the cluster that invited it.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -133,10 +134,14 @@ fn connect(arguments: &JoinArguments, invitation: &Invitation) -> io::Result<Cli
 
 /// Reads the registry and the current members.
 fn survey(client: &mut Client) -> io::Result<(Registry, Vec<Machine>)> {
+    let ports: BTreeSet<_> =
+        client.session().servers().iter().map(|it| it.address.port()).collect();
+    let ports: Vec<_> = ports.iter().map(u16::to_string).collect();
     let fail = |why: String| {
         io::Error::other(format!(
             "cannot ask the cluster: {why}. Check that a majority of its nodes is running, that \
-             firewalls let UDP through, and that the invitation is current"
+             firewalls let UDP through to port {}, and that the invitation is current",
+            ports.join(" and ")
         ))
     };
     let registry = Registry::read(client).map_err(|error| fail(error.to_string()))?;

@@ -98,7 +98,40 @@ fn a_failed_backup_keeps_the_previous_file() {
     refused(&folder, &format!("echo old > copy; {backup} copy"), "no backup was saved");
     assert_eq!(done(&folder, "ls -A; cat copy"), "copy\nold\n");
     refused(&folder, &format!("{backup} missing/copy"), "cannot write missing/copy");
+    refused(&folder, &format!("{backup} missing/copy"), "missing does not exist");
     refused(&folder, &format!("{backup} ."), "cannot write .");
+}
+
+#[test]
+fn a_backup_follows_a_dangling_link_and_keeps_the_file_of_another_epoch() {
+    let folder = Folder::new("backup-kept");
+    done(&folder, "mkdir volume; ln -s volume/copy link");
+    let [(_old, old), (_new, new)] = ["old", "new"].map(|name| node(&folder, "1", name, &[]));
+    ask(&old, &["set", "key", "value"]);
+    ask(&new, &["list"]);
+    let back_up = |address| done(&folder, &format!("coracle backup --servers {address} link 2>&1"));
+    assert!(!back_up(&old).contains("warning") && !back_up(&old).contains("warning"));
+    let first = fs::read(format!("{}/volume/copy", folder.path())).unwrap();
+    let said = back_up(&new);
+    let kept = said.lines().find_map(|line| line.split_once("it is kept as ")).unwrap().1;
+    assert_eq!(fs::read(kept).unwrap(), first);
+    assert_eq!(done(&folder, "test -L link; ls volume | wc -l").trim(), "2");
+}
+
+#[test]
+fn new_directories_are_private_and_an_unfinished_restore_is_refused() {
+    let folder = Folder::new("backup-private");
+    let line = format!("coracle node --no-console --id 1 --listen 127.0.0.1:{}", free_port());
+    done(&folder, "mkdir -p restored/.restore");
+    refused(&folder, &format!("{line} --data-dir restored"), "is unfinished");
+    done(&folder, &format!("coracle restore {SAMPLE} --data-dir restored"));
+    done(&folder, &format!("coracle restore {SAMPLE} --data-dir fresh"));
+    let (_node, address) = node(&folder, "1", "started", &[]);
+    ask(&address, &["list"]);
+    for name in ["fresh", "started"] {
+        let mode = fs::metadata(format!("{}/{name}", folder.path())).unwrap().mode();
+        assert_eq!(mode & 0o777, 0o700, "{name}");
+    }
 }
 
 /// Written by the first version with backups. It is never replaced.

@@ -1,5 +1,13 @@
 //! `coracle init` with a real node and `hold`. `tests/failover/install` adds systemd.
 
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::process::{Command, Stdio};
+
+use rustix::io::ioctl_fionread;
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+
+use crate::kit::CORACLE;
 use crate::kit::machine::Machine;
 
 #[test]
@@ -10,4 +18,51 @@ fn a_new_cluster_grants_its_first_lock_at_once() {
     let token = a.done(&[&hold[..], &["--", "sh", "-c", "echo $CORACLE_TOKEN"]].concat());
     // As in any cluster, so that tokens keep growing if this one is ever restored.
     assert!(token.trim().parse::<u64>().unwrap() >> 20 > 1_700_000_000, "{token}");
+}
+
+#[test]
+fn a_wrapped_invitation_is_read_whole_and_without_echo() {
+    let ((_a, invitation), b) = (Machine::first("a"), Machine::new("b"));
+    let mut keyboard = File::from(openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap());
+    grantpt(&keyboard).and_then(|()| unlockpt(&keyboard)).unwrap();
+    let name = ptsname(&keyboard, Vec::new()).unwrap().into_string().unwrap();
+    let terminal = File::options().read(true).write(true).open(name).unwrap();
+    let mut join = Command::new(CORACLE)
+        .args(["join", "--timeout", "30s", "--name", b.name, "--address", &b.address])
+        .env("CORACLE_CONFIG", b.path("coracle.toml"))
+        .stdin(terminal.try_clone().unwrap())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    join.stderr.as_mut().unwrap().read_exact(&mut [0; "Invitation".len()]).unwrap();
+    let (front, back) = invitation.trim().split_at(40);
+    write!(keyboard, "\nPaste this:\n{front}\n{back}\nRegards\n").unwrap();
+    let ended = join.wait_with_output().unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+    let unread = [&terminal, &keyboard].map(|side| ioctl_fionread(side).unwrap());
+    assert_eq!(unread, [0, 0], "left for the shell, and echoed");
+}
+
+#[cfg(feature = "http")]
+#[test]
+fn config_check_refuses_what_the_node_would() {
+    let a = Machine::new("a");
+    assert_eq!(a.set_up(&["init"], "").code, Some(0));
+    let valid = a.read("coracle.toml");
+    let check = |option: &str| {
+        fs::write(a.path("coracle.toml"), valid.replace("[node]", &format!("[node]\n{option}")))
+            .unwrap();
+        a.run(&["config", "check"], "")
+    };
+    assert_eq!(check("http = \"0.0.0.0:8080\"").code, Some(0));
+    for (option, named) in [
+        ("http = 8080", "8080"),
+        ("listen = 9000", "9000"),
+        ("http = \":8080\"\nhttp-token-file = \"absent\"", "absent"),
+        ("http = \":8080\"\nhttp-cert = \"absent\"\nhttp-key = \"absent\"", "absent"),
+    ] {
+        let ended = check(option);
+        assert!(ended.code == Some(1) && ended.errors.contains(named), "{option}: {ended:?}");
+    }
 }

@@ -20,7 +20,7 @@ use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, random};
 use crate::seal::FastChecksum;
 use crate::settings::{Settings, memory};
-use crate::storage::{HostStorage, take};
+use crate::storage::{HostStorage, STAGING, take};
 
 /// Creates the data directory of a new one-member cluster that holds a given state.
 ///
@@ -177,8 +177,6 @@ fn remove(staging: &Path) -> Result<(), String> {
     }
 }
 
-/// Hidden, so that a member ignores what an interrupted restore has left.
-const STAGING: &str = ".restore";
 /// Any incarnation of a member with a disk; the new one inherits only that.
 const STORED: Incarnation = Incarnation(0xd15c << 48 | 1);
 const _: () = assert!(STORED.is_stored());
