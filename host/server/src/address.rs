@@ -1,9 +1,11 @@
 //! Parses, resolves and encodes addresses.
 
 mod family;
+pub(crate) mod list;
 mod lookup;
 mod notation;
 mod own;
+pub(crate) mod roster;
 
 use std::io::{self, Error, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};

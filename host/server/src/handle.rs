@@ -1,6 +1,10 @@
 //! How a program uses a member that runs on another thread.
 
+pub mod pending;
+pub mod request;
+pub mod submission;
 mod submitted;
+pub mod view;
 
 use std::fmt;
 use std::io;
@@ -14,12 +18,12 @@ use std::time::Duration;
 use coracle::{StateMachine, Status};
 
 use crate::failure::Failure;
-use crate::fault::caught;
-use crate::pending::{OWN_THREAD, Pending, Promise};
+use crate::guards::fault::caught;
 use crate::platform::{HostNode, ThreadMachine};
-use crate::request::{self, Request};
-use crate::submission::{Kind, Submission, Submitted};
-use crate::view::View;
+use pending::{OWN_THREAD, Pending, Promise};
+use request::Request;
+use submission::{Kind, Submission, Submitted};
+use view::View;
 
 /// A running member. Its clones are the same member, and any thread may use one.
 ///

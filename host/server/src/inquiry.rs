@@ -27,9 +27,9 @@ use serde::de::DeserializeOwned;
 
 use crate::address::{numeric, server};
 use crate::failure::{Failure, ended, is_not_understood, not_started, not_understood, unrelated};
+use crate::guards::probe::{Probe, Probed};
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostClient, RETRY, seeded_client};
-use crate::probe::{Probe, Probed};
 use crate::session::{MemberList, Timeout, member_list};
 
 /// The statuses of the members that answered.

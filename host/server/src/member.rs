@@ -1,36 +1,18 @@
 //! A member without a socket, a clock or threads.
 
-mod beacon;
 mod chores;
-mod commands;
-mod comparison;
 mod contacts;
-mod downloads;
-mod forward;
-mod founder;
-mod full_disk;
 mod gate;
 mod guards;
-mod joining;
+pub mod inbox;
 mod journal;
 mod leaving;
-mod membership;
-mod moving;
 mod node_clock;
-mod other_cluster;
 mod output;
-mod paths;
 mod port;
-mod promise;
-mod reads;
-mod removal;
 mod reorder;
 mod requests;
 mod start_over;
-mod uploads;
-mod vetting;
-mod waiting;
-mod witnesses;
 
 use std::io;
 use std::net::SocketAddr;
@@ -42,41 +24,41 @@ use log::{Level, debug, info, log_enabled};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::entries::Describe;
+use crate::address::roster::Roster;
+use crate::datagram::seen::Observer;
 use crate::environment::{Environment, Outbox};
 use crate::handle::End;
+use crate::handle::request::{Follower, Request, Watcher};
+use crate::handle::view::View;
 use crate::inquiry::Inquiries;
-use crate::keyring::Keyring;
+use crate::keys::keyring::Keyring;
+use crate::keys::reload::Staleness;
+use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, ThreadMachine};
-use crate::reload::Staleness;
-use crate::request::{Follower, Request, Watcher};
-use crate::roster::Roster;
-use crate::sealing::Addressee;
-use crate::seen::Observer;
 use crate::settings::Settings;
-use crate::socket::Endpoint;
-use crate::view::View;
+use crate::shell::socket::Endpoint;
+use crate::text::entries::Describe;
 use chores::Chores;
-use commands::Commands;
+use chores::moving::Moving;
 use contacts::Contacts;
-use downloads::Downloads;
-use forward::Forwarder;
 pub(crate) use gate::open as open_gate;
 pub(crate) use guards::Checks;
 use guards::Guards;
 use journal::Journal;
+use journal::membership::Membership;
+use journal::paths::Paths;
 use leaving::Leaving;
-use membership::Membership;
-use moving::Moving;
 use node_clock::NodeClock;
-use paths::Paths;
 use port::Port;
-use reads::Reads;
 use reorder::Reorder;
-use uploads::Uploads;
-pub use waiting::Questions;
-use waiting::Waiting;
+use requests::commands::Commands;
+use requests::downloads::Downloads;
+use requests::forward::Forwarder;
+use requests::reads::Reads;
+use requests::uploads::Uploads;
+pub use requests::waiting::Questions;
+use requests::waiting::Waiting;
 
 /// A sans-IO member: everything that [`Steps`](crate::Steps) does, without its socket, clock and threads.
 ///
@@ -210,11 +192,11 @@ impl<M: ThreadMachine> Member<M> {
         if !settings.is_witness
             && (is_durable || settings.listens_first && roster.others.is_empty())
         {
-            node.listen_before_forming(beacon::listening_time(settings));
+            node.listen_before_forming(chores::beacon::listening_time(settings));
         }
         self.node_clock = NodeClock::Stopped;
         chores.founder.open(node, roster, settings)?;
-        chores.promise = promise::Promise::keep(node, settings.timing)?;
+        chores.promise = chores::promise::Promise::keep(node, settings.timing)?;
         Ok(())
     }
 
@@ -266,7 +248,7 @@ impl<M: ThreadMachine> Member<M> {
         }
         if let Some(outcome) = saved {
             self.node.saved(outcome);
-            self.node.limit_snapshot_delay(full_disk::RETRY_INTERVAL);
+            self.node.limit_snapshot_delay(chores::full_disk::RETRY_INTERVAL);
         }
         Ok(())
     }

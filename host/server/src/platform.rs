@@ -11,9 +11,9 @@ use getrandom::SysRng;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
+use crate::datagram::seal::FastChecksum;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, MAX_SESSIONS};
-use crate::seal::FastChecksum;
-use crate::socket::Endpoint;
+use crate::shell::socket::Endpoint;
 use crate::storage::HostStorage;
 
 /// The platform types of a member on a host, for any state machine `M`.

@@ -13,25 +13,25 @@ use coracle::{Lease, NodeId, TableLimits, Ticks, Timing};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
-use crate::digest::{self, Frozen};
-use crate::entries::{self, Describe};
+use crate::address::list;
+use crate::address::roster::Roster;
+use crate::datagram::filter::Filter;
+use crate::datagram::seen::Seen;
 use crate::environment::{Environment, Network};
-use crate::event_loop::{EventLoop, bind};
-use crate::filter::Filter;
+use crate::guards::digest::{self, Frozen};
+use crate::guards::name::Name;
+use crate::guards::probe::Digest;
+use crate::guards::verifier::Verifier;
 use crate::handle::Handle;
-use crate::keyring::Keyring;
+use crate::keys::keyring::Keyring;
 use crate::limits::MAX_COMMAND_BYTES;
-use crate::list;
 use crate::member::{Application, Checks, Member, Questions};
-use crate::name::Name;
 use crate::platform::{HostNode, ThreadMachine, random};
-use crate::probe::Digest;
-use crate::roster::Roster;
-use crate::seen::Seen;
 use crate::settings::{Joining, Settings};
-use crate::steps::Steps;
-use crate::system::SystemNetwork;
-use crate::verifier::Verifier;
+use crate::shell::event_loop::{EventLoop, bind};
+use crate::shell::steps::Steps;
+use crate::shell::system::SystemNetwork;
+use crate::text::entries::{self, Describe};
 use crate::witness::Witness;
 
 /// A builder for a member: its state machine, id, addresses and options.

@@ -25,7 +25,7 @@ pub use remote::Remote;
 pub use replica::Replica;
 
 use crate::failure::Failure;
-use crate::hash::hash_bytes;
+use crate::guards::hash::hash_bytes;
 
 /// A state that every member holds, and the commands that change it.
 ///

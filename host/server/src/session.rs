@@ -28,7 +28,7 @@ use rand_core::Rng;
 use serde::de::DeserializeOwned;
 
 use crate::failure::{Failure, applied, ended, is_not_understood, not_started};
-use crate::keyring::Keyring;
+use crate::keys::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES};
 use crate::transfer::LongClient;
 use following::Following;

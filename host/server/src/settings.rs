@@ -14,17 +14,17 @@ use log::{info, warn};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
+use crate::address::roster::Roster;
 use crate::address::{Own, encode, known_servers};
+use crate::datagram::seal::FastChecksum;
 use crate::environment::{Environment, Network};
-use crate::fault::Fault;
-use crate::keyring::Keyring;
+use crate::guards::fault::Fault;
+use crate::guards::name::Name;
+use crate::guards::verifier::Verifier;
+use crate::keys::keyring::Keyring;
 use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, RESPONSE_BYTES};
-use crate::name::Name;
 use crate::platform::{CLUSTER, HostNode, Memory};
-use crate::roster::Roster;
-use crate::seal::FastChecksum;
 use crate::storage::{self, HostStorage};
-use crate::verifier::Verifier;
 
 type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
 

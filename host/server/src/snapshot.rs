@@ -154,7 +154,7 @@ mod tests {
             [(); 3].map(|()| Bytes(Vec::new(), usize::MAX));
         write(&state(), &mut plain).unwrap();
         write_later(state(), &mut at_once).unwrap();
-        let mut draft = crate::verifier::Draft::default();
+        let mut draft = crate::guards::verifier::Draft::default();
         write_later(state(), &mut draft).unwrap();
         assert!(draft.bytes.is_empty());
         draft.rest.unwrap().write_to(&mut deferred).unwrap();

@@ -27,9 +27,9 @@ use coracle_disk::{
 use log::{info, warn};
 use rand_core::Rng;
 
+use crate::datagram::traffic::Traffic;
+use crate::guards::verifier::{self, Verifier};
 use crate::limits::DATAGRAM_BYTES;
-use crate::traffic::Traffic;
-use crate::verifier::{self, Verifier};
 
 use clock::{Clock, elapsed};
 use memory::Snapshots;

@@ -13,14 +13,14 @@ use coracle::{
 };
 use coracle_disk::{Identity, RaftError, ReadOnly, Recovered, StartError, walk};
 
+use crate::datagram::seal::FastChecksum;
+use crate::datagram::traffic::Traffic;
 use crate::failure::Failure;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, random};
-use crate::seal::FastChecksum;
 use crate::session::found_error;
 use crate::settings::{Settings, memory};
 use crate::storage::{HostStorage, log_needed, members, restore, stated_log};
-use crate::traffic::Traffic;
 use owner::Owner;
 
 pub use restore::Restore;

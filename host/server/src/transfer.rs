@@ -15,8 +15,8 @@ use coracle::wire::{self, ClientRoute, HEADER_BYTES, Header, Route};
 use coracle::{NodeId, Seal, SessionId};
 use serde::{Deserialize, Serialize};
 
+use crate::datagram::seal::FastChecksum;
 use crate::limits::DATAGRAM_BYTES;
-use crate::seal::FastChecksum;
 
 pub use client::{LongClient, TooLong};
 

@@ -6,8 +6,8 @@ use coracle::{EntryId, Outcome, StateMachine, Term};
 use serde::de::DeserializeOwned;
 
 use crate::failure::{FORMED_ANEW, Failure, applied, by_fate, ended, is_not_understood};
-use crate::request::Ending;
-use crate::submission::Submitted;
+use crate::handle::request::Ending;
+use crate::handle::submission::Submitted;
 
 /// Encodes a command, unless no member could decode it.
 pub fn encode<M: StateMachine>(command: &M::Command<'_>) -> Result<Vec<u8>, Failure> {

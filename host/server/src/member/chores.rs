@@ -1,27 +1,37 @@
 //! A member's housekeeping. It is kept off the path of a datagram, where each page touched costs latency.
 
+pub mod beacon;
+pub mod founder;
+pub mod full_disk;
+pub mod joining;
+pub mod moving;
+pub mod other_cluster;
+pub mod promise;
+pub mod removal;
+pub mod witnesses;
+
 use std::io;
 
 use coracle::{StateMachine, Ticks};
 
-use super::beacon::{self, Beacons};
-use super::founder::Founder;
-use super::full_disk::FullDisk;
-use super::joining::Joining;
-use super::moving::{Moving, hello};
-use super::other_cluster::OtherCluster;
-use super::promise::Promise;
-use super::removal::{Finding, Removal};
-use super::witnesses::Witnesses;
 use super::{Member, log_dropped};
+use crate::address::roster::Roster;
 use crate::environment::Outbox;
 use crate::handle::End;
+use crate::handle::view::View;
 use crate::inquiry::Inquiries;
+use crate::keys::sealing::Addressee;
 use crate::platform::{HostNode, ThreadMachine};
-use crate::roster::Roster;
-use crate::sealing::Addressee;
 use crate::settings::Settings;
-use crate::view::View;
+use beacon::Beacons;
+use founder::Founder;
+use full_disk::FullDisk;
+use joining::Joining;
+use moving::{Moving, hello};
+use other_cluster::OtherCluster;
+use promise::Promise;
+use removal::{Finding, Removal};
+use witnesses::Witnesses;
 
 /// The state machines that ask other nodes on the member's behalf.
 pub struct Chores {

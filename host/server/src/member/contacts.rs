@@ -18,15 +18,15 @@ use coracle::{
 };
 use log::{debug, info, warn};
 
-use super::other_cluster::is_foreign;
+use super::chores::other_cluster::is_foreign;
 use crate::address::place;
+use crate::address::roster::{Peer, Roster};
+use crate::datagram::seal::FastChecksum;
 use crate::inquiry::{Inquiries, Task};
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
-use crate::roster::{Peer, Roster};
-use crate::seal::FastChecksum;
 use crate::settings::Settings;
-use crate::socket::Endpoint;
+use crate::shell::socket::Endpoint;
 use crate::storage::Peers;
 use names::Found;
 pub use names::Names;

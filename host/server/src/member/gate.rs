@@ -8,13 +8,13 @@ use log::{debug, warn};
 
 use super::contacts::Contacts;
 use crate::failure::Failure;
+use crate::guards::probe::{Probe, Probed, Sampled, append};
+use crate::handle::pending::Pending;
+use crate::handle::request::{Ending, Request};
+use crate::handle::submission::{Kind, Submission};
 use crate::inquiry::{BRIEFLY, Inquiries, Task};
-use crate::pending::Pending;
 use crate::platform::{HostNode, ThreadMachine};
-use crate::probe::{Probe, Probed, Sampled, append};
-use crate::request::{Ending, Request};
 use crate::service::{Content, Envelope, Replica, Service, encoding};
-use crate::submission::{Kind, Submission};
 
 /// The gate of a member, whatever its service is.
 pub trait Gate<M: ThreadMachine> {

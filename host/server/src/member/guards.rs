@@ -1,5 +1,8 @@
 //! Protects a state machine from other programs, from other versions, and from its own mistakes.
 
+pub mod comparison;
+pub mod vetting;
+
 use std::io;
 use std::time::Duration;
 
@@ -9,20 +12,20 @@ use coracle::{Change, ClientRequest, RoleName, Ticks};
 use log::{error, warn};
 
 use super::Member;
-use super::comparison::Comparison;
 use super::gate::{Action, Gate};
-use super::vetting::{Standing, Vetting};
 use crate::address::place;
-use crate::digest::Freeze;
 use crate::environment::Outbox;
+use crate::guards::digest::Freeze;
+use crate::guards::name::Name;
+use crate::guards::probe::{self, Probe, Sampled};
 use crate::inquiry::Inquiries;
 use crate::limits::DATAGRAM_BYTES;
-use crate::name::Name;
 use crate::platform::{CLUSTER, ThreadMachine};
-use crate::probe::{self, Probe, Sampled};
 use crate::settings::Settings;
-use crate::socket::Endpoint;
+use crate::shell::socket::Endpoint;
 use crate::transfer::Echo;
+use comparison::Comparison;
+use vetting::{Standing, Vetting};
 
 /// The guards that a program has asked for.
 pub struct Checks<M> {

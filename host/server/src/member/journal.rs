@@ -5,8 +5,10 @@ mod copies;
 mod first_election;
 mod followers;
 mod forgetful;
+pub mod membership;
 mod messages;
 mod outside;
+pub mod paths;
 mod repeated;
 mod silence;
 mod tail;
@@ -18,11 +20,11 @@ use coracle::{
 use log::{Level, debug, error, info, log, log_enabled, warn};
 
 use crate::address::from_here;
-use crate::entries::{Describe, content};
-use crate::filter::Way;
+use crate::address::roster::Roster;
+use crate::datagram::filter::Way;
 use crate::platform::HostNode;
-use crate::roster::Roster;
 use crate::settings::Settings;
+use crate::text::entries::{Describe, content};
 use alarms::Alarms;
 use copies::Copies;
 use first_election::FirstElection;

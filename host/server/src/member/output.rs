@@ -7,10 +7,10 @@ use log::{info, warn};
 
 use super::Member;
 use crate::environment::Outbox;
+use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::ThreadMachine;
-use crate::sealing::Addressee;
-use crate::socket::Endpoint;
+use crate::shell::socket::Endpoint;
 
 impl<M: ThreadMachine> Member<M> {
     /// Polls until nothing is left. Datagrams between the node and its own clients bypass the socket.

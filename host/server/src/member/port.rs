@@ -8,14 +8,14 @@ use coracle::{NodeId, Refused, Ticks};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
+use crate::datagram::filter::Way;
+use crate::datagram::seen::{Observer, Seen};
 use crate::environment::Outbox;
-use crate::filter::Way;
-use crate::name::Name;
-use crate::sealing::{Addressee, ClientSealing, MemberSealing};
-use crate::seen::{Observer, Seen};
+use crate::guards::name::Name;
+use crate::keys::sealing::{Addressee, ClientSealing, MemberSealing};
+use crate::keys::strangers::{Strangers, is_sealed};
 use crate::settings::Settings;
-use crate::socket::Endpoint;
-use crate::strangers::{Strangers, is_sealed};
+use crate::shell::socket::Endpoint;
 
 /// The layer between a member and its socket.
 pub struct Port {

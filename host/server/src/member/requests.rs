@@ -1,21 +1,28 @@
 //! Routes clients' requests to the node, the leader or a transfer, and replies back to the clients.
 
+pub mod commands;
+pub mod downloads;
+pub mod forward;
+pub mod reads;
+pub mod uploads;
+pub mod waiting;
+
 use std::net::SocketAddr;
 
 use coracle::message::{Answer, Message, Want};
 use coracle::wire::{Header, Route, client_of, decode};
 use coracle::{ClientId, ClientRequest, RoleName};
 
-use super::other_cluster::is_foreign;
-use super::uploads::Sender;
-use super::{Member, log_dropped, waiting};
+use super::chores::other_cluster::is_foreign;
+use super::{Member, log_dropped};
+use crate::datagram::seal::FastChecksum;
 use crate::environment::Outbox;
+use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
-use crate::seal::FastChecksum;
-use crate::sealing::Addressee;
-use crate::socket::Endpoint;
+use crate::shell::socket::Endpoint;
 use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Report, Step};
+use uploads::Sender;
 
 impl<M: ThreadMachine> Member<M> {
     /// Handles a request or a reply. Returns false for other datagrams, which the node drops and counts.

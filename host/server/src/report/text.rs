@@ -5,7 +5,7 @@ use std::fmt::{self, Write};
 use coracle::{Counters, NodeId};
 
 use super::{Fill, Form, Health, Log, Part, Peer, Progress, Upgrade};
-use crate::span::Span;
+use crate::text::span::Span;
 
 /// A machine's name in parentheses after a space, or nothing.
 pub(super) struct Beside<'a>(pub Option<&'a String>);

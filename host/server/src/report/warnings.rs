@@ -6,7 +6,7 @@ use coracle::{Condition, Crowding, Health, NodeId, StaleCredentials, Status, Upg
 use serde::Serialize;
 
 use super::copies::Copies;
-use crate::span::Span;
+use crate::text::span::Span;
 
 /// A problem of a running node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Service;
 use super::handle::ServiceHandle;
 use super::replica::Replica;
-use crate::keyring::Keyring;
+use crate::keys::keyring::Keyring;
 use crate::member::open_gate;
 use crate::server::Server;
 

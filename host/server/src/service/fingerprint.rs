@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::de::value::Error;
 use serde::ser::{self, Serialize, Serializer};
 
-use crate::hash::{hash_bytes, mix};
+use crate::guards::hash::{hash_bytes, mix};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint {

@@ -12,13 +12,13 @@ use super::leadership::{Leadership, Views};
 use super::{Replica, Service};
 use crate::address::{any_address, encode, from_here, place, server};
 use crate::failure::Failure;
+use crate::guards::name::Called;
+use crate::handle::pending::Pending;
+use crate::handle::view::View;
 use crate::handle::{End, Handle};
-use crate::keyring::Keyring;
+use crate::keys::keyring::Keyring;
 use crate::limits::DATAGRAM_BYTES;
-use crate::name::Called;
-use crate::pending::Pending;
 use crate::session::Session;
-use crate::view::View;
 
 /// A running member of a [`Service`]. Its clones are the same member, which ends with the last one.
 ///

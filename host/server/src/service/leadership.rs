@@ -11,9 +11,9 @@ use coracle::Term;
 
 use crate::failure::Failure;
 use crate::handle::Handle;
-use crate::pending::{Pending, Promise};
+use crate::handle::pending::{Pending, Promise};
+use crate::handle::view::View;
 use crate::platform::ThreadMachine;
-use crate::view::View;
 
 /// One term in which this member leads.
 ///

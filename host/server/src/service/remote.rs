@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use super::Service;
 use super::envelope::{Reply, wrap};
+use crate::address::list;
 use crate::address::look_up_servers;
 use crate::failure::Failure;
-use crate::keyring::Keyring;
-use crate::list;
-use crate::pending::Pending;
-use crate::probe::append;
+use crate::guards::probe::append;
+use crate::handle::pending::Pending;
+use crate::keys::keyring::Keyring;
 use crate::session::Session;
 
 /// A client of a [`Service`], for a process that is not a member.

@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use super::envelope::{Content, Envelope, Reply};
 use super::{Service, encoding, fingerprint};
-use crate::digest::Frozen;
-use crate::fault::Fault;
-use crate::hash::{hash_bytes, mix};
-use crate::probe::Digest;
+use crate::guards::digest::Frozen;
+use crate::guards::fault::Fault;
+use crate::guards::hash::{hash_bytes, mix};
+use crate::guards::probe::Digest;
 use crate::snapshot;
 
 /// The [`StateMachine`] that runs a [`Service`]. Only programs that drive a member themselves need it.

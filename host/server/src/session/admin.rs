@@ -12,7 +12,7 @@ use coracle::{
 use super::{Failure, Inquiry, STATUS_LIMIT, Session, ended, not_started};
 use crate::address::place;
 use crate::failure::Effect;
-use crate::keyring::Keyring;
+use crate::keys::keyring::Keyring;
 use crate::platform::CLUSTER;
 
 /// The members as one node knows them.

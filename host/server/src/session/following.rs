@@ -14,9 +14,9 @@ use log::{debug, warn};
 
 use super::{Failure, MemberList, STATUS_LIMIT, Session, not_started, status_in};
 use crate::address::{place, server};
+use crate::datagram::seal::FastChecksum;
 use crate::inquiry::Listed;
 use crate::limits::MAX_NODES;
-use crate::seal::FastChecksum;
 
 #[derive(Clone)]
 pub struct Following {

@@ -10,12 +10,12 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::Transport;
-use crate::keyring::Keyring;
+use crate::guards::name::Name;
+use crate::keys::keyring::Keyring;
+use crate::keys::sealing::{Addressee, ClientSealing};
 use crate::limits::DATAGRAM_BYTES;
-use crate::name::Name;
 use crate::platform::{self, HostClient};
-use crate::sealing::{Addressee, ClientSealing};
-use crate::socket::Endpoint;
+use crate::shell::socket::Endpoint;
 
 /// Sends and receives datagrams, sealed if there are keys.
 pub struct Link {

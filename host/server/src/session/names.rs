@@ -7,8 +7,8 @@ use coracle::message::Refusal;
 
 use super::Session;
 use crate::failure::{Failure, by_fate, by_refusal, refused};
-use crate::name::{Called, Name};
-use crate::probe::Probe;
+use crate::guards::name::{Called, Name};
+use crate::guards::probe::Probe;
 use crate::report::warnings::old_member;
 
 impl Session {

@@ -12,8 +12,8 @@ use super::cause::{Cause, Timeout};
 use super::following::Following;
 use super::inquiry::Inquiry;
 use super::link::Received;
+use crate::datagram::seal::FastChecksum;
 use crate::failure::{Effect, Failure, by_fate};
-use crate::seal::FastChecksum;
 
 /// The progress of the operation under way.
 struct Operation {

@@ -14,8 +14,8 @@ use rand_core::SeedableRng;
 use super::following::Following;
 use super::link::{Link, Received, ticks};
 use super::{Failure, Session};
+use crate::datagram::seal::FastChecksum;
 use crate::inquiry::{Inquiries, Statuses, Task};
-use crate::seal::FastChecksum;
 
 /// A round in which each node is asked for its status, and then for its member list.
 #[derive(Default)]

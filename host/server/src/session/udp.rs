@@ -7,7 +7,7 @@ use std::time::Duration;
 use log::debug;
 
 use super::{Transport, refusals};
-use crate::socket::allow_fragments;
+use crate::shell::socket::allow_fragments;
 
 /// A socket that stays on loopback, and on IPv4, until a destination needs more.
 pub struct Udp {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coracle_disk::{File, Files};
 
-use crate::traffic::Traffic;
+use crate::datagram::traffic::Traffic;
 
 /// A directory, or a file in it, with a counter.
 #[derive(Clone)]

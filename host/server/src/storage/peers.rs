@@ -48,8 +48,8 @@ mod tests {
 
     use super::*;
     use crate::address::loopback;
+    use crate::datagram::traffic::Traffic;
     use crate::storage::metered::Metered;
-    use crate::traffic::Traffic;
 
     fn open(folder: &tempfile::TempDir) -> Notes {
         let directory = Directory::take(folder.path()).unwrap();

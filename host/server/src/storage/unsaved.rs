@@ -4,7 +4,7 @@
 use coracle::Ticks;
 
 use super::clock::Clock;
-use crate::traffic::Traffic;
+use crate::datagram::traffic::Traffic;
 
 /// The pending snapshot, and how long the disk took to refuse the previous one.
 pub struct Unsaved {

@@ -15,10 +15,10 @@ use rand_core::Rng;
 
 use super::owner::Owner;
 use super::{found, options, refused};
+use crate::datagram::seal::FastChecksum;
 use crate::failure::Failure;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, random};
-use crate::seal::FastChecksum;
 use crate::settings::{Settings, memory};
 use crate::storage::{HostStorage, STAGING, take};
 

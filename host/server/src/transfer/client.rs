@@ -16,9 +16,9 @@ use coracle::wire::{self, Header};
 use coracle::{ClientDropped, ClientEvent, Fate, NodeId, Outcome, StartError, Ticket, Ticks};
 
 use super::{CommandId, Echo, FULL_BYTES, Report, Step, with_hints};
+use crate::datagram::seal::FastChecksum;
 use crate::limits::{DATAGRAM_BYTES, MAX_COMMAND_BYTES, SHORT_BYTES};
 use crate::platform::HostClient;
-use crate::seal::FastChecksum;
 use download::Download;
 use upload::{LONGEST_GUESS, Upload};
 

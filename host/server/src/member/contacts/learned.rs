@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use coracle::{NodeId, RoleName, StateMachine, Ticks};
 
 use super::{Contact, Contacts};
+use crate::address::roster::Roster;
 use crate::platform::HostNode;
-use crate::roster::Roster;
 use crate::storage::{Peers, peers};
 
 impl Contacts {

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use coracle::{PeerStatus, StateMachine};
 use log::warn;
 
+use crate::address::roster::Roster;
 use crate::platform::HostNode;
-use crate::roster::Roster;
 
 /// The number of missing servers that was last logged.
 #[derive(Default)]

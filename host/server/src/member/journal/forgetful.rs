@@ -4,8 +4,8 @@
 use coracle::{MemberId, RoleName, StateMachine};
 use log::warn;
 
+use crate::address::roster::Roster;
 use crate::platform::HostNode;
-use crate::roster::Roster;
 
 /// The latest incarnation of each node that was logged.
 #[derive(Default)]

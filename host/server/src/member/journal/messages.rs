@@ -9,9 +9,9 @@ use coracle::{NodeId, RoleName, StateMachine, Ticks};
 use log::debug;
 
 use super::repeated::Repeated;
-use crate::filter::Way;
+use crate::datagram::filter::Way;
+use crate::datagram::seal::FastChecksum;
 use crate::platform::HostNode;
-use crate::seal::FastChecksum;
 use crate::words::{self, Kind};
 
 /// The messages logged so far.

@@ -3,8 +3,8 @@
 use coracle::{Counters, NodeId, RoleName, StateMachine, Storage, Ticks};
 use log::{info, warn};
 
+use crate::address::roster::Roster;
 use crate::platform::HostNode;
-use crate::roster::Roster;
 
 /// What a node without a cluster has heard of the others.
 #[derive(Default)]

@@ -4,9 +4,9 @@ use coracle::{Condition, Configuration, Counters, NodeId, StateMachine, Term, Ti
 use log::warn;
 
 use crate::address::place;
+use crate::address::roster::Roster;
 use crate::limits::MAX_NODES;
 use crate::platform::HostNode;
-use crate::roster::Roster;
 
 /// What a member without a leader has heard of the others.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use coracle::{EntryId, Index, NodeId, RoleName, StateMachine, Term};
 use log::{Level, debug, info, log_enabled};
 
-use crate::entries::{Describe, content};
 use crate::platform::HostNode;
+use crate::text::entries::{Describe, content};
 
 /// The uncommitted part of the log at the last update.
 pub struct Tail {

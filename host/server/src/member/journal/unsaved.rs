@@ -4,7 +4,7 @@ use coracle::{Counters, NodeId};
 use log::warn;
 
 use super::HANDS_OVER;
-use crate::fault::Fault;
+use crate::guards::fault::Fault;
 
 /// The state of the warning.
 pub struct Unsaved {

@@ -1,0 +1,6 @@
+//! Datagrams on a host: their addresses and checksum, and the hooks that observe them.
+
+pub mod filter;
+pub mod seal;
+pub mod seen;
+pub mod traffic;

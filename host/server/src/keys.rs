@@ -1,0 +1,6 @@
+//! Cluster keys: their files, and the sealing of datagrams with them.
+
+pub mod keyring;
+pub mod reload;
+pub mod sealing;
+pub mod strangers;

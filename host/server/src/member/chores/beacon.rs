@@ -1,0 +1,130 @@
+//! Lets a founder that has lost its directory hear its cluster while it listens.
+//!
+//! Heartbeats and campaigns usually do that. But a follower with a long election timeout is silent for
+//! longer than a blank node listens, and a leader tries a silent member's addresses only in turn. A
+//! beacon fills those gaps. It is a pre-vote for term zero, which every version refuses without effect.
+
+use std::net::SocketAddr;
+
+use coracle::message::{Message, VoteRequest};
+use coracle::wire::{self, Header, Introduction, Route};
+use coracle::{Condition, MemberId, Part, RoleName, StateMachine, Storage, Term, Ticks, Timing};
+
+use crate::address::place;
+use crate::address::roster::Roster;
+use crate::datagram::seal::FastChecksum;
+use crate::member::contacts::Contacts;
+use crate::platform::HostNode;
+use crate::settings::Settings;
+
+/// When beacons are due.
+pub struct Beacons {
+    /// How long a member must be silent.
+    silence: Ticks,
+    interval: Ticks,
+    /// Whether a blank node may stop listening before an election begins.
+    are_elections_slow: bool,
+    sent_at: Ticks,
+    due_at: Option<Ticks>,
+}
+
+impl Beacons {
+    pub fn new(settings: &Settings) -> Self {
+        let (timing, heartbeat) = (settings.timing, settings.timing.heartbeat);
+        let forgetful = Settings { data_dir: None, ..settings.clone() };
+        Self {
+            silence: heartbeat.plus(heartbeat.times(2).min(LATENESS)),
+            interval: heartbeat.min(LONGEST_INTERVAL),
+            are_elections_slow: listening_time(&forgetful) < until_elected(timing),
+            sent_at: Ticks(0),
+            due_at: None,
+        }
+    }
+
+    /// Returns the members that are due a beacon, and their addresses.
+    pub fn poll<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        roster: &Roster,
+        contacts: &Contacts,
+        now: Ticks,
+    ) -> Vec<(MemberId, SocketAddr)> {
+        let raft = node.raft();
+        let is_follower = raft.role() == RoleName::Follower;
+        self.due_at = None;
+        // Only a cluster that stores its state can outgrow its founders.
+        if !node.storage().is_durable()
+            || is_follower && !self.are_elections_slow
+            || raft.condition() == Condition::Halted
+        {
+            return Vec::new();
+        }
+        let silent_at = |id| contacts.last_heard(id).plus(self.silence);
+        let next = self.sent_at.plus(self.interval);
+        let mut due = Vec::new();
+        // A founder that this node was started with cannot form a cluster without it.
+        let is_peer = |id| id == roster.id || roster.others.iter().any(|peer| peer.id == id);
+        for voter in raft.configuration().members.iter().filter(|it| it.part != Part::Learner) {
+            let id = voter.member.id;
+            if is_peer(id) || voter.is_witness() {
+                continue;
+            }
+            let used = contacts.locate(id, &voter.address).map(|it| it.remote);
+            let mut addresses = contacts.likely(id, place(&voter.address));
+            addresses.retain(|it| Some(*it) != used);
+            // Leaders and candidates send to that address anyway.
+            addresses.extend(used.filter(|_| is_follower));
+            let at = silent_at(raft.leader().filter(|_| is_follower).unwrap_or(id)).max(next);
+            if !addresses.is_empty() {
+                let again = if at <= now { now.plus(self.interval) } else { at };
+                self.due_at = Some(self.due_at.map_or(again, |due| due.min(again)));
+            }
+            due.extend(addresses.into_iter().filter(|_| at <= now).map(|it| (voter.member, it)));
+        }
+        if !due.is_empty() {
+            self.sent_at = now;
+        }
+        due
+    }
+
+    pub const fn deadline(&self) -> Option<Ticks> {
+        self.due_at
+    }
+}
+
+/// Writes a beacon.
+pub fn write<M: StateMachine>(
+    node: &HostNode<M>,
+    to: MemberId,
+    buffer: &mut [u8],
+) -> Option<usize> {
+    let raft = node.raft();
+    let (cluster, epoch) = (raft.cluster(), raft.hard_state().epoch);
+    let route = Route::Full(Introduction { cluster, epoch, from: raft.member(), to });
+    let request = VoteRequest { term: Term(0), last: raft.last(), is_handover: false };
+    wire::encode(&Header { number: 1, route }, &Message::PreVote(request), &FastChecksum, buffer)
+}
+
+/// How long a blank node listens before it forms a cluster: until a living majority has elected a leader
+/// and addressed it. With slow timers that would delay every first start too much, so it relies on
+/// heartbeats and beacons. A node without a directory does so sooner, since every start is its first.
+pub fn listening_time(settings: &Settings) -> Ticks {
+    let Timing { heartbeat, .. } = settings.timing;
+    // Sealed datagrams need a new handshake, which their sender begins after two silent heartbeats.
+    // The first one after it may still be dropped.
+    let heartbeats = if settings.keys.is_some() { 4 } else { 1 };
+    let enough = heartbeat.times(heartbeats).plus(LATENESS).plus(LONGEST_INTERVAL);
+    let longest = match settings.data_dir {
+        Some(_) => enough.max(Ticks(2_000_000)),
+        None => enough.min(heartbeat.times(10)),
+    };
+    until_elected(settings.timing).min(longest)
+}
+
+const fn until_elected(timing: Timing) -> Ticks {
+    timing.election_max.plus(timing.election_min).plus(timing.heartbeat)
+}
+
+/// How late a slow heartbeat may be before its sender counts as silent.
+const LATENESS: Ticks = Ticks(500_000);
+const LONGEST_INTERVAL: Ticks = Ticks(1_000_000);

@@ -1,0 +1,119 @@
+//! Transfers leadership when full disks stop a leader.
+//!
+//! A leader whose own disk is full hands over to a member with space. A new leader whose followers are full cannot
+//! commit its first entry, and so cannot serve reads; it hands over to a member with a shorter log. In both cases
+//! it first asks the others for their status.
+
+use coracle::{Condition, NodeId, Part, RoleName, StateMachine, Status, Storage, Ticks, Timing};
+use log::warn;
+
+use crate::inquiry::{BRIEFLY, Inquiries, Statuses, Task};
+use crate::member::contacts::Contacts;
+use crate::platform::HostNode;
+
+/// A leader's search for a successor.
+pub struct FullDisk {
+    inquiries: Inquiries,
+    /// How long the disk may be full.
+    tolerance: Ticks,
+    /// Since when it leads without having committed an entry.
+    new_since: Option<Ticks>,
+    ask_at: Ticks,
+    statuses: Task<Statuses>,
+}
+
+impl FullDisk {
+    pub const fn new(timing: Timing, inquiries: Inquiries) -> Self {
+        let tolerance = timing.election_max.times(TIMEOUTS);
+        Self { inquiries, tolerance, new_since: None, ask_at: Ticks(0), statuses: Task::NONE }
+    }
+
+    pub fn update<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        contacts: &Contacts,
+        now: Ticks,
+    ) {
+        let raft = node.raft();
+        let leads = raft.role() == RoleName::Leader;
+        let committed = raft.entry(raft.commit()).map_or(raft.base(), |entry| entry.id);
+        let is_new = leads && committed.term < raft.term();
+        self.new_since = is_new.then(|| self.new_since.unwrap_or(now));
+        let is_blocked = self.new_since.is_some_and(|since| now.since(since) >= self.tolerance);
+        let is_full = leads
+            && node.storage().full_for() >= self.tolerance
+            && node.status().health.is_some_and(|health| health.is_full);
+        if !is_full && !is_blocked {
+            self.statuses = Task::NONE;
+            return;
+        }
+        if now >= self.ask_at && !self.statuses.is_running() {
+            self.ask_at = now.plus(self.tolerance.times(PAUSE));
+            let voters = contacts.others(node, |it| it.part == Part::Voter);
+            let inquiries = self.inquiries.clone();
+            self.statuses = Task::new(async move { inquiries.statuses_of(&voters, BRIEFLY).await });
+        }
+        let Some(told) = self.statuses.poll() else { return };
+        let epoch = raft.hard_state().epoch;
+        let mut others: Vec<&Status> = told.values().filter(|it| it.epoch == epoch).collect();
+        others.sort_by_key(|it| raft.has_failed_to_succeed(it.member.id));
+        let id = raft.member().id;
+        if is_blocked && let Some(to) = median(node, &others) {
+            if node.nominate(to).is_ok() {
+                warn!(
+                    "Node {id} hands leadership over to node {to}: the others have no room for its entries"
+                );
+            }
+        } else if is_full {
+            let mut able =
+                others.iter().filter(|it| has_room(it) && !is_witness(it)).map(|it| it.member.id);
+            if let Some(to) = able.find(|to| node.transfer(Some(*to)).is_ok()) {
+                warn!("Node {id} hands leadership over to node {to}: its own disk is full");
+            }
+        }
+    }
+}
+
+/// A voter that a majority would elect, and whose whole log a majority holds, if full disks keep a majority from
+/// storing this leader's log. A witness counts as holding any log.
+fn median<M: StateMachine>(node: &HostNode<M>, others: &[&Status]) -> Option<NodeId> {
+    let raft = node.raft();
+    let voters = raft.configuration().members.iter().filter(|it| it.part == Part::Voter);
+    let is_majority = |count: usize| 2 * count > voters.clone().count();
+    let is_stuck = |it: &Status| {
+        !is_witness(it) && it.last < raft.last() && it.health.is_some_and(|it| it.is_full)
+    };
+    let count =
+        |is_counted: &dyn Fn(&Status) -> bool| others.iter().filter(|it| is_counted(it)).count();
+    if count(&is_stuck) == 0 || is_majority(1 + count(&|it| !is_stuck(it))) {
+        return None;
+    }
+    let is_median = |candidate: &&&Status| {
+        !is_witness(candidate)
+            && is_majority(count(&|it| it.last <= candidate.last))
+            && is_majority(1 + count(&|it| is_witness(it) || it.last >= candidate.last))
+    };
+    others.iter().find(is_median).map(|it| it.member.id)
+}
+
+fn is_witness(status: &Status) -> bool {
+    status.witness.is_some_and(|it| it.is_witness)
+}
+
+/// Whether a member would accept commands if it led.
+fn has_room(status: &Status) -> bool {
+    status.condition == Condition::Ready
+        && status.health.is_some_and(|health| {
+            !health.is_full && health.full_for == Ticks(0) && health.unwritten_for < SLOW_WRITE
+        })
+}
+
+/// The number of maximal election timeouts that the disk may be full. It often is for a moment.
+const TIMEOUTS: u64 = 2;
+/// If no member has space, they are asked again after this multiple of the tolerance.
+const PAUSE: u64 = 4;
+/// A disk that takes longer for a write may hang.
+const SLOW_WRITE: Ticks = Ticks(1_000_000);
+/// The longest delay before a refused snapshot is tried again. Only that shows whether the disk has room
+/// again, or hangs.
+pub const RETRY_INTERVAL: Ticks = Ticks(1_000_000);

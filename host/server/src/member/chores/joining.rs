@@ -1,0 +1,289 @@
+//! Asks a running cluster to add this member.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+
+use coracle::{Change, ChangeError, Index, Member, NodeId, RoleName, StateMachine, Storage, Ticks};
+use log::{info, warn};
+
+use super::moving::Moving;
+use crate::address::{encode, reached_from, server_names};
+use crate::environment::Network;
+use crate::guards::name::Name;
+use crate::inquiry::{Inquiries, Listed, NoAnswer, Statuses, Task};
+use crate::member::contacts::Contacts;
+use crate::member::guards::vetting::check_cluster;
+use crate::platform::HostNode;
+use crate::session::{MemberList, change_error, check_knows_witnesses, may_follow_success};
+use crate::settings::{self, Settings};
+
+/// A blank member's request to join. It first surveys the cluster, and takes no part in the protocol until
+/// then, because it may have been given the id of another member.
+pub struct Joining {
+    /// The servers to ask, as the operator wrote them.
+    names: String,
+    is_voter: bool,
+    /// Whether it will be the only voter without a directory.
+    forgets_alone: bool,
+    survey: Task<io::Result<Survey>>,
+    request: Task<Result<(), ChangeError>>,
+}
+
+struct Survey {
+    servers: Vec<SocketAddr>,
+    /// The members, or why nobody answered.
+    list: Result<MemberList, NoAnswer>,
+    /// Their statuses, if this member is the first witness.
+    told: Statuses,
+}
+
+impl Joining {
+    /// Starts the survey, unless the member forms its cluster, waits to be added or is in one already.
+    pub fn new<M: StateMachine>(
+        settings: &Settings,
+        listen: SocketAddr,
+        node: &HostNode<M>,
+        inquiries: &Inquiries,
+    ) -> Self {
+        let raft = node.raft();
+        let (survey, request) = (Task::NONE, Task::NONE);
+        let idle =
+            Self { names: String::new(), is_voter: false, forgets_alone: false, survey, request };
+        match &settings.joining {
+            _ if raft.role() != RoleName::Blank => idle,
+            settings::Joining::Forms => idle,
+            settings::Joining::Waits => {
+                info!("Node {} waits to be added", raft.member().id);
+                idle
+            }
+            settings::Joining::Asks { members, is_voter } => {
+                let survey = take_survey(
+                    inquiries.clone(),
+                    members.clone(),
+                    listen,
+                    raft.is_witness(),
+                    settings.name().cloned(),
+                );
+                let (names, survey) = (members.clone(), Task::new(survey));
+                Self { names, is_voter: *is_voter, survey, ..idle }
+            }
+        }
+    }
+
+    pub const fn is_surveying(&self) -> bool {
+        self.survey.is_running()
+    }
+
+    /// Whether the member may still be added.
+    pub const fn is_asking(&self) -> bool {
+        self.survey.is_running() || self.request.is_running()
+    }
+
+    /// Advances the request.
+    ///
+    /// # Errors
+    /// `TimedOut` if no server is found or answers, so that another attempt may succeed. Other kinds are
+    /// refusals.
+    pub fn update<M: StateMachine>(
+        &mut self,
+        node: &HostNode<M>,
+        contacts: &mut Contacts,
+        moving: &mut Moving,
+        network: &dyn Network,
+        inquiries: &Inquiries,
+    ) -> io::Result<()> {
+        let raft = node.raft();
+        let (member, id) = (raft.member(), raft.member().id);
+        let failed =
+            |kind, why: &str| io::Error::new(kind, format!("node {id} did not join: {why}"));
+        if let Some(survey) = self.survey.poll() {
+            let Survey { servers, list, told } = survey.map_err(|error| match error.kind() {
+                ErrorKind::AddrNotAvailable => failed(ErrorKind::TimedOut, &error.to_string()),
+                _ => error,
+            })?;
+            let members = list.as_ref().map(MemberList::places).unwrap_or_default();
+            // A server on this machine may have peers elsewhere.
+            let others = members.iter().filter(|(other, _)| *other != id).map(|(_, at)| *at);
+            let own = moving.toward(servers.iter().copied().chain(others), network);
+            let list = match list {
+                // Without a route yet, the address is not to blame.
+                Err(why) if own.is_some() || !moving.is_on_loopback() => {
+                    return Err(failed(ErrorKind::TimedOut, &why.to_string()));
+                }
+                list => list.ok(),
+            };
+            let (own, list) = own.zip(list).ok_or_else(|| failed(ErrorKind::Other, UNREACHABLE))?;
+            check_predecessor(node, &list, own)?;
+            if raft.is_witness() {
+                check_knows_witnesses(&list, &told)
+                    .map_err(|why| failed(ErrorKind::Other, &why))?;
+            }
+            members.into_iter().for_each(|(id, address)| contacts.meet(id, address));
+            info!("Node {id} asks {} to join their cluster", self.names);
+            let (sizes, is_voter) = (raft.sizes(), self.is_voter);
+            let change = Change::Add { member, sizes, address: encode(own), is_voter };
+            // Only a cluster that stores its state accepts a voter that it was not formed with.
+            let is_new = list.members.iter().all(|it| it.member.id != id);
+            self.forgets_alone = is_voter && is_new && !node.storage().is_durable();
+            let inquiries = inquiries.clone();
+            self.request = Task::new(async move {
+                let version = ask_to_join(&inquiries, &servers, change).await?;
+                info!("joined: the configuration has version {version}");
+                Ok(())
+            });
+        }
+        let outcome = self.request.poll();
+        // If the answer was lost, another copy of the request could undo a later removal.
+        if self.request.is_running() && is_added(node) {
+            self.request = Task::NONE;
+            info!("joined: the cluster has node {id} as a member");
+            self.warn_if_forgetful(id);
+        }
+        if let Some(Ok(())) = outcome {
+            self.warn_if_forgetful(id);
+        }
+        match outcome {
+            // A member was only refused what it has already.
+            Some(Err(why)) if raft.configuration().find(member).is_none() => {
+                Err(failed(ErrorKind::Other, &change_error(why)))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn warn_if_forgetful(&self, id: NodeId) {
+        if self.forgets_alone {
+            warn!(
+                "node {id} gets a vote but stores nothing, unlike the other nodes: after a restart \
+                 its vote is missing until it has joined again; start it with a data directory"
+            );
+        }
+    }
+}
+
+/// Whether a committed list names this node. A witness knows no list, so a leader must do as proof.
+fn is_added<M: StateMachine>(node: &HostNode<M>) -> bool {
+    let raft = node.raft();
+    if raft.is_witness() {
+        return raft.leader().is_some();
+    }
+    raft.applied_configuration().find(raft.member()).is_some()
+}
+
+async fn take_survey(
+    inquiries: Inquiries,
+    names: String,
+    listen: SocketAddr,
+    is_witness: bool,
+    name: Option<Name>,
+) -> io::Result<Survey> {
+    let servers = resolve_servers(&inquiries, &names, listen).await;
+    let servers = servers
+        .map_err(|error| io::Error::new(error.kind(), format!("the members to join: {error}")))?;
+    let list = inquiries.members(&servers, ATTEMPT).await.map(|it| it.list);
+    if list.is_ok() && !is_witness {
+        let checked = check_cluster(&inquiries, &servers, name.as_ref()).await;
+        checked.map_err(|why| io::Error::other(format!("cannot join {names}: {why}")))?;
+    }
+    let told = match &list {
+        Ok(list) if is_witness && !list.members.iter().any(Member::is_witness) => {
+            // A lone server that listens on all interfaces has no address in the list.
+            let listed = list.places().into_iter().map(|(_, address)| address);
+            let nodes: Vec<_> = listed.chain(servers.clone()).collect();
+            let statuses = inquiries.statuses(&nodes, STATUS_LIMIT).await.into_iter();
+            statuses.map(|(_, status)| (status.member.id, status)).collect()
+        }
+        Ok(_) | Err(_) => Statuses::new(),
+    };
+    Ok(Survey { servers, list, told })
+}
+
+/// The servers of a list that a socket at `listen` reaches.
+///
+/// # Errors
+/// When the list is malformed, or none of its names is found.
+pub async fn resolve_servers(
+    inquiries: &Inquiries,
+    list: &str,
+    listen: SocketAddr,
+) -> io::Result<Vec<SocketAddr>> {
+    let names = server_names(list)?;
+    let (mut servers, mut missing) = (Vec::new(), None);
+    for (name, found) in names.iter().zip(inquiries.resolve(&names, LOOKUP_LIMIT).await) {
+        match found.and_then(|found| reached_from(name, &found, listen)) {
+            Ok(address) if servers.contains(&address) => {}
+            Ok(address) => servers.push(address),
+            Err(error) if error.kind() == ErrorKind::InvalidInput => return Err(error),
+            Err(error) => missing = missing.or(Some(error)),
+        }
+    }
+    missing.filter(|_| servers.is_empty()).map_or(Ok(servers), Err)
+}
+
+/// Refuses to replace a member with this id that is elsewhere, or whose stored data would be given up.
+fn check_predecessor<M: StateMachine>(
+    node: &HostNode<M>,
+    list: &MemberList,
+    own: SocketAddr,
+) -> io::Result<()> {
+    let id = node.raft().member().id;
+    list.check_place(id, own)
+        .map_err(|why| io::Error::other(format!("{why}; nothing happened")))?;
+    let mut earlier = list.members.iter().map(|it| it.member).filter(|it| it.id == id);
+    if !node.storage().is_durable() && earlier.any(|it| it.incarnation.is_stored()) {
+        return Err(io::Error::other(format!(
+            "node {id} has stored its state until now, and this one stores nothing: start it with its \
+             data directory again, or let it wait to be added and see `coracle member replace`; nothing \
+             happened"
+        )));
+    }
+    Ok(())
+}
+
+/// Repeats the request until it is granted or refused. A cluster without a leader, or in another change,
+/// does neither. After an attempt with an unknown outcome, a refusal counts only when it persists.
+async fn ask_to_join(
+    inquiries: &Inquiries,
+    servers: &[SocketAddr],
+    change: Change,
+) -> Result<Index, ChangeError> {
+    let started = inquiries.now();
+    let (mut has_warned, mut was_unknown, mut refused_since) = (false, false, None);
+    loop {
+        let refusal = match inquiries.change(servers, change, ATTEMPT).await {
+            Ok(Ok(version)) => return Ok(version),
+            Ok(Err(error)) => Ok(error),
+            Err(why) => Err(why),
+        };
+        if let (Change::Add { member, .. }, Ok(Listed { list, .. })) =
+            (change, inquiries.members(servers, STATUS_LIMIT).await)
+            && list.is_committed
+            && list.find(member).is_some()
+        {
+            return Ok(list.version);
+        }
+        let now = inquiries.now();
+        if let Ok(error) = refusal
+            && !may_follow_success(error)
+        {
+            if !was_unknown || now.since(*refused_since.get_or_insert(now)) >= REFUSAL_LIMIT {
+                return Err(error);
+            }
+        } else {
+            (was_unknown, refused_since) = (true, None);
+            if now.since(started) >= ATTEMPT && !std::mem::replace(&mut has_warned, true) {
+                let why = refusal.map_or_else(|why| why.to_string(), change_error);
+                warn!("this node has not joined yet: {why}; it goes on asking");
+            }
+        }
+        inquiries.sleep(RETRY_INTERVAL).await;
+    }
+}
+
+const UNREACHABLE: &str = "other machines cannot reach the address that it listens on; listen on \
+    0.0.0.0, or on another address of this machine";
+const ATTEMPT: Ticks = Ticks(5_000_000);
+const LOOKUP_LIMIT: Ticks = Ticks(2_000_000);
+const STATUS_LIMIT: Ticks = Ticks(1_000_000);
+const REFUSAL_LIMIT: Ticks = Ticks(30_000_000);
+const RETRY_INTERVAL: Ticks = Ticks(200_000);

@@ -1,0 +1,306 @@
+//! The commands of this member's own program.
+//!
+//! Each goes to the leader in a session of its own, like any client's, so it takes effect once
+//! whatever happens to leaders. An ordered command names its predecessor, and the leader holds it
+//! until that one is in the log.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use coracle::{ClientEvent, ClientId, Epoch, Fate, NodeId, Outcome, StateMachine, Ticket, Ticks};
+use rand_chacha::ChaCha8Rng;
+
+use crate::address::server;
+use crate::failure::{Effect, Failure, not_started};
+use crate::handle::pending::HAS_ENDED;
+use crate::handle::request::{Done, Ending};
+use crate::handle::submission::{Kind, Submission};
+use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
+use crate::platform::{HostNode, forked_client};
+use crate::session::{encode_token, ticks};
+use crate::transfer::{CommandId, LongClient};
+
+pub struct Commands {
+    /// The member's own address, which its clients take for their only server.
+    own: SocketAddr,
+    patience: Ticks,
+    random: ChaCha8Rng,
+    now: Ticks,
+    /// When a long transfer last advanced. Time limits count from then.
+    progress_at: Ticks,
+    /// The commands in flight, in the order in which they started.
+    running: Vec<Running>,
+    /// Clients between two commands, the most recently used last.
+    idle: Vec<LongClient>,
+    /// Ordered and long commands, which may use only half of the sessions, and all others.
+    queues: [VecDeque<(Submission, Caller)>; 2],
+}
+
+struct Caller {
+    since: Ticks,
+    limit: Ticks,
+    done: Done,
+}
+
+struct Running {
+    client: LongClient,
+    /// Without its bytes.
+    submission: Submission,
+    /// `None` once it has ended.
+    caller: Option<Caller>,
+    queue: usize,
+    /// Whether it waits for its predecessor's session to open.
+    is_blocked: bool,
+}
+
+impl Commands {
+    pub const fn new(own: SocketAddr, patience: Ticks, random: ChaCha8Rng) -> Self {
+        Self {
+            own,
+            patience,
+            random,
+            now: Ticks(0),
+            progress_at: Ticks(0),
+            running: Vec::new(),
+            idle: Vec::new(),
+            queues: [VecDeque::new(), VecDeque::new()],
+        }
+    }
+
+    pub fn add(&mut self, submission: Submission, done: Done, now: Ticks) {
+        let limit = submission.limit.map_or(self.patience, ticks);
+        let is_quick = submission.kind != Kind::Ordered && submission.bytes.len() <= SHORT_BYTES;
+        self.queues[usize::from(is_quick)]
+            .push_back((submission, Caller { since: now, limit, done }));
+    }
+
+    #[inline]
+    pub fn is_idle(&self) -> bool {
+        self.running.is_empty() && self.queues[0].is_empty() && self.queues[1].is_empty()
+    }
+
+    /// Advances the clock, and fails the commands that have taken too long.
+    #[inline]
+    pub fn tick(&mut self, now: Ticks, leader: Option<NodeId>) {
+        let elapsed = now.since(self.now);
+        self.now = now;
+        if !self.is_idle() {
+            self.running.iter_mut().for_each(|running| running.client.tick(elapsed));
+            self.give_up(now, &|limit| no_answer(limit, leader));
+        }
+    }
+
+    /// Fails all commands for this reason.
+    #[cold]
+    pub fn fail_all(&mut self, why: &str) {
+        self.give_up(Ticks::NEVER, &|_| why.to_owned());
+    }
+
+    #[inline(never)]
+    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> String) {
+        let progress_at = self.progress_at;
+        let is_over = |caller: &Caller| caller.deadline(progress_at) <= now;
+        // The client goes too: whoever gets the token takes over its session.
+        self.running.retain_mut(|running| {
+            let Some(caller) = running.caller.take_if(|caller| is_over(caller)) else {
+                return true;
+            };
+            let ending = match running.client.cancel() {
+                Fate::NothingHappened => Ending::Failed(Failure::Refused(why(caller.limit)), None),
+                Fate::Unknown => {
+                    let ticket = running.client.ticket(running.submission.substitute.as_deref());
+                    let token = ticket.map(|ticket| encode_token(&ticket));
+                    Ending::Failed(Effect::MayStill.after(why(caller.limit)), token)
+                }
+            };
+            (caller.done)(ending);
+            false
+        });
+        for queue in &mut self.queues {
+            while let Some((_, caller)) = queue.pop_front_if(|(_, caller)| is_over(caller)) {
+                (caller.done)(Ending::Failed(Failure::Refused(why(caller.limit)), None));
+            }
+        }
+    }
+
+    #[inline(never)]
+    pub fn deadline(&self) -> Option<Ticks> {
+        if (0..2).any(|queue| !self.queues[queue].is_empty() && self.has_session_for(queue)) {
+            return Some(self.now);
+        }
+        let unblocked = self.running.iter().filter(|running| !running.is_blocked);
+        let retries =
+            unblocked.filter_map(|it| it.client.next_timeout()).map(|it| self.now.plus(it));
+        let queued = self.queues.iter().filter_map(|queue| queue.front().map(|(_, caller)| caller));
+        let callers = self.running.iter().flat_map(|running| &running.caller).chain(queued);
+        let limits = callers.map(|caller| caller.deadline(self.progress_at));
+        retries.chain(limits).filter(|at| *at != Ticks::NEVER).min()
+    }
+
+    /// Takes a reply. Returns whether it is for one of these clients.
+    pub fn receive(&mut self, client: ClientId, from: SocketAddr, datagram: &[u8]) -> bool {
+        let Some(running) = self.running.iter_mut().find(|it| it.client.id() == client) else {
+            return self.idle.iter().any(|idle| idle.id() == client);
+        };
+        if let Err(error) = running.client.receive(from, datagram) {
+            log::debug!("a datagram from {from} is of no use: {error:?}");
+        }
+        if running.client.take_progress().is_some() {
+            self.progress_at = self.now;
+        }
+        true
+    }
+
+    /// The long command that one of these clients has offered in the request with this number.
+    pub fn hand_over(&mut self, client: ClientId, number: u64) -> Option<&[u8]> {
+        self.running.iter_mut().find(|it| it.client.id() == client)?.client.hand_over(number)
+    }
+
+    /// Reports the commands that have ended, starts queued ones, and passes on their datagrams.
+    pub fn poll<M: StateMachine>(&mut self, node: &HostNode<M>, send: &mut dyn FnMut(&[u8])) {
+        let is_stale = |client: &LongClient| {
+            let (raft, session) = (node.raft(), client.command_id().zip(client.session_epoch()));
+            session.is_some_and(|((session, _), epoch)| {
+                let is_evicted = raft.applied().0 >= session.0 && !node.has_session(session);
+                let own = raft.hard_state().epoch;
+                if own == epoch { is_evicted } else { own != Epoch(0) }
+            })
+        };
+        self.poll_running(0, send);
+        let started = self.running.len();
+        for queue in 0..2 {
+            while !self.queues[queue].is_empty() && self.has_session_for(queue) {
+                // A command in a session that has ended would fail with an unknown outcome.
+                while self.idle.pop_if(|client| is_stale(client)).is_some() {}
+                if let Some((submission, caller)) = self.queues[queue].pop_front() {
+                    self.start(queue, submission, caller);
+                }
+            }
+        }
+        self.poll_running(started, send);
+    }
+
+    fn has_session_for(&self, queue: usize) -> bool {
+        let running = self.running.len();
+        running < SESSIONS / 2
+            || running < SESSIONS
+                && (queue == 1
+                    || self.running.iter().filter(|it| it.queue == 0).count() < SESSIONS / 2)
+    }
+
+    fn start(&mut self, queue: usize, mut submission: Submission, caller: Caller) {
+        let bytes = std::mem::take(&mut submission.bytes);
+        match self.start_client(&submission, bytes) {
+            Ok(client) => {
+                let caller = Some(caller);
+                self.running.push(Running { client, submission, caller, queue, is_blocked: false });
+            }
+            Err(failure) => (caller.done)(Ending::Failed(failure, None)),
+        }
+    }
+
+    fn start_client(
+        &mut self,
+        submission: &Submission,
+        bytes: Vec<u8>,
+    ) -> Result<LongClient, Failure> {
+        let kind = submission.kind;
+        let mut client = match self.idle.pop_if(|_| kind != Kind::Ticket) {
+            Some(client) => client,
+            None => forked_client(&[server(self.own)], &mut self.random)
+                .map(LongClient::new)
+                .map_err(|error| Failure::Refused(error.to_string()))?,
+        };
+        if !submission.needs_copies {
+            client.open_without_copies();
+        }
+        let started = match kind {
+            Kind::Ordered | Kind::Unordered => client.command(bytes),
+            Kind::Renewal => client.query(&bytes),
+            Kind::Ticket => {
+                let none = || Failure::Refused("this is not a token".to_owned());
+                client.resume(&Ticket::decode(&bytes).ok_or_else(none)?)
+            }
+        };
+        started.map(|()| client).map_err(not_started)
+    }
+
+    /// Polls the commands from this place on, in order.
+    fn poll_running(&mut self, from: usize, send: &mut dyn FnMut(&[u8])) {
+        // The last ordered command that has not ended, which has no id until its session is open.
+        let mut before: Option<Option<CommandId>> = None;
+        for (place, running) in self.running.iter_mut().enumerate() {
+            let is_ordered = running.submission.kind == Kind::Ordered;
+            if is_ordered {
+                running.is_blocked = before == Some(None) && running.client.command_id().is_some();
+                running.client.order_after(before.flatten());
+            }
+            if place >= from && !running.is_blocked {
+                running.poll(send);
+            }
+            if is_ordered && running.caller.is_some() {
+                before = Some(running.client.command_id());
+            }
+        }
+        for mut ended in self.running.extract_if(from.., |running| running.caller.is_none()) {
+            // A ticket's session belongs to whoever holds the token.
+            if ended.submission.kind != Kind::Ticket {
+                ended.client.restart(None);
+                self.idle.push(ended.client);
+            }
+        }
+    }
+}
+
+/// Gives the callers of commands in flight their tokens.
+impl Drop for Commands {
+    fn drop(&mut self) {
+        self.fail_all(HAS_ENDED);
+    }
+}
+
+impl Running {
+    fn poll(&mut self, send: &mut dyn FnMut(&[u8])) {
+        let is_other =
+            self.submission.epoch.zip(self.client.session_epoch()).is_some_and(|(a, b)| a != b);
+        if is_other && let Some(caller) = self.caller.take() {
+            self.client.cancel();
+            return (caller.done)(Ending::OtherEpoch);
+        }
+        while self.client.next_timeout() == Some(Ticks(0)) {
+            let (refusal, mut buffer) = (self.client.refusal(), [0; DATAGRAM_BYTES as usize]);
+            match self.client.poll(&mut buffer) {
+                Some(ClientEvent::Send { datagram, .. }) => send(datagram),
+                Some(ClientEvent::Finished { epoch, outcome, .. }) => {
+                    let ending = match (refusal, &outcome) {
+                        (Some(refusal), Outcome::Refused { fate: Fate::NothingHappened, .. }) => {
+                            Ending::TooLong(refusal)
+                        }
+                        _ => Ending::Outcome(epoch, &outcome),
+                    };
+                    return self.caller.take().map_or((), |caller| (caller.done)(ending));
+                }
+                None => return,
+            }
+        }
+    }
+}
+
+impl Caller {
+    fn deadline(&self, progress_at: Ticks) -> Ticks {
+        self.since.max(progress_at).plus(self.limit)
+    }
+}
+
+/// The reason for an operation that has timed out.
+pub fn no_answer(limit: Ticks, leader: Option<NodeId>) -> String {
+    let seconds = Duration::from_micros(limit.0).as_secs_f32();
+    match leader {
+        None => format!("no answer within {seconds} s: no leader is known"),
+        Some(leader) => format!("no answer within {seconds} s from node {leader}, the leader"),
+    }
+}
+
+/// The most commands in flight.
+const SESSIONS: usize = 128;

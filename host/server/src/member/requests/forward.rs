@@ -1,0 +1,234 @@
+//! Forwards requests to the leader for clients that do not know its address.
+//!
+//! A client that is told which node leads asks that node, if it is among its servers. If it is not,
+//! the client asks this node again at once; then this node passes its request on, and the answer
+//! back.
+
+use coracle::message::{Admin, Want};
+use coracle::{ClientId, ClientRequest, Ticks};
+
+use crate::shell::socket::Endpoint;
+
+/// Clients that were told the leader, with their addresses.
+pub struct Forwarder {
+    /// Never more than [`CLIENTS`]: the one that was told longest ago makes room.
+    clients: Vec<Told>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Told {
+    client: ClientId,
+    address: Endpoint,
+    at: Ticks,
+    /// The number of the request that was told, or passed on last. Each is passed on once, so that
+    /// none runs in a circle between nodes that take each other for the leader.
+    number: u64,
+    is_forwarded: bool,
+    /// The number of the request with which it last changed its address, or zero.
+    first: u64,
+}
+
+impl Told {
+    fn after(self, earlier: &Self) -> Self {
+        let first = if self.address == earlier.address { earlier.first } else { self.number };
+        Self { first, ..self }
+    }
+}
+
+impl Forwarder {
+    /// No client was told yet.
+    pub fn new() -> Self {
+        Self { clients: Vec::with_capacity(CLIENTS) }
+    }
+
+    /// Whether this request is for the leader and to be passed on. If it is not, its client is
+    /// about to be told who leads, and may come back: for a while, after which it is told again,
+    /// since a client that finds the leader by itself has the shorter way.
+    ///
+    /// A query that keeps something alive is for the leader, as commands are; every node answers the others.
+    pub fn takes(
+        &mut self,
+        from: Endpoint,
+        request: &ClientRequest<'_>,
+        is_renewal: bool,
+        now: Ticks,
+    ) -> bool {
+        let (client, number) = (request.route.client, request.number);
+        let is_for_leader = match request.request.want {
+            Want::Query { .. } => is_renewal,
+            Want::Status | Want::Peers { .. } => false,
+            // The operator chose this survivor. A former leader would found a cluster with its own data.
+            Want::Admin(Admin::FoundAlone(_)) => false,
+            Want::Open | Want::Command { .. } | Want::Admin(_) => true,
+        };
+        if !is_for_leader {
+            return false;
+        }
+        let told = Told { client, address: from, at: now, number, is_forwarded: false, first: 0 };
+        let known = self.clients.iter_mut().find(|known| known.client == client);
+        match known {
+            Some(known) if number <= known.number => false,
+            Some(known) if now.since(known.at) < WINDOW => {
+                *known = Told { at: known.at, is_forwarded: true, ..told.after(known) };
+                true
+            }
+            Some(known) => {
+                *known = told.after(known);
+                false
+            }
+            None => {
+                self.remember(told);
+                false
+            }
+        }
+    }
+
+    /// Whether this is a further step of a transfer whose request was forwarded. Such steps repeat
+    /// the request's number.
+    pub fn is_forwarding(&self, from: Endpoint, request: &ClientRequest<'_>, now: Ticks) -> bool {
+        self.clients.iter().any(|known| {
+            (known.client, known.address, known.number)
+                == (request.route.client, from, request.number)
+                && known.is_forwarded
+                && now.since(known.at) < TRANSFER_WINDOW
+        })
+    }
+
+    /// Where to send the reply to a client's request with this number.
+    ///
+    /// A process that resumes a token shares its id with the one that issued it. An issuer of an earlier
+    /// version shares its numbers too, and would take the other's late reply for the outcome of its own
+    /// next command.
+    pub fn asker(&self, client: ClientId, number: u64) -> Option<Endpoint> {
+        let known = self.clients.iter().find(|known| known.client == client)?;
+        (number >= known.first).then_some(known.address)
+    }
+
+    fn remember(&mut self, told: Told) {
+        if self.clients.len() < CLIENTS {
+            self.clients.push(told);
+        } else if let Some(oldest) = self.clients.iter_mut().min_by_key(|known| known.at) {
+            *oldest = told;
+        }
+    }
+}
+
+/// How many clients are remembered.
+const CLIENTS: usize = 64;
+const WINDOW: Ticks = Ticks(1_000_000);
+const TRANSFER_WINDOW: Ticks = Ticks(60_000_000);
+
+#[cfg(test)]
+mod tests {
+    use coracle::message::Request;
+    use coracle::wire::ClientRoute;
+    use coracle::{ClusterId, Epoch, SessionId};
+
+    use crate::address::loopback;
+
+    use super::*;
+
+    fn route(client: u64) -> ClientRoute {
+        ClientRoute { cluster: ClusterId(1), epoch: Epoch(2), client: ClientId(client) }
+    }
+
+    fn request(client: u64, number: u64, want: Want<'_>) -> ClientRequest<'_> {
+        let request = Request { want, padding: &[] };
+        ClientRequest { route: route(client), number, request, length: 100 }
+    }
+
+    #[test]
+    fn who_was_told_and_comes_back_is_taken_to_the_leader() {
+        let mut forwarder = Forwarder::new();
+        let command = Want::Command { session: SessionId(1), sequence: 1, command: &[7] };
+        let [here, there] = [1, 2].map(|port| loopback(port).into());
+        assert!(
+            !forwarder.takes(here, &request(9, 1, Want::Open), false, Ticks(0)),
+            "it is told first"
+        );
+        assert!(forwarder.takes(here, &request(9, 2, Want::Open), false, Ticks(1)));
+        assert_eq!(forwarder.asker(ClientId(9), 2), Some(here));
+        assert_eq!(
+            forwarder.asker(ClientId(9), 0),
+            Some(here),
+            "the leader may echo an earlier copy"
+        );
+        assert_eq!(forwarder.asker(ClientId(8), 2), None);
+        assert!(forwarder.takes(there, &request(9, 3, command), false, Ticks(999_999)));
+        assert_eq!(forwarder.asker(ClientId(9), 3), Some(there), "it has moved");
+        assert!(!forwarder.takes(here, &request(8, 1, command), false, Ticks(1)), "another client");
+    }
+
+    #[test]
+    fn a_reply_does_not_reach_another_process_with_the_same_id() {
+        let mut forwarder = Forwarder::new();
+        let [resumer, issuer] = [1, 2].map(|port| loopback(port).into());
+        for (from, number) in [(resumer, 5), (resumer, 6), (issuer, 6), (issuer, 7), (issuer, 8)] {
+            forwarder.takes(from, &request(9, number, Want::Open), false, Ticks(0));
+        }
+        let askers = [6, 7, 8].map(|number| forwarder.asker(ClientId(9), number));
+        assert_eq!(askers, [None, Some(issuer), Some(issuer)]);
+    }
+
+    #[test]
+    fn who_leads_is_told_again_after_a_while() {
+        let mut forwarder = Forwarder::new();
+        let here = loopback(1).into();
+        for (number, at, is_taken) in
+            [(1, 0, false), (2, 999_999, true), (3, 1_000_000, false), (4, 1_999_999, true)]
+        {
+            let request = request(9, number, Want::Open);
+            assert_eq!(forwarder.takes(here, &request, false, Ticks(at)), is_taken, "{number}");
+        }
+    }
+
+    #[test]
+    fn a_request_is_passed_on_once() {
+        let mut forwarder = Forwarder::new();
+        let here = loopback(1).into();
+        assert!(!forwarder.takes(here, &request(9, 5, Want::Open), false, Ticks(0)));
+        for number in [5, 4, 1] {
+            assert!(
+                !forwarder.takes(here, &request(9, number, Want::Open), false, Ticks(0)),
+                "{number}"
+            );
+        }
+        assert!(forwarder.takes(here, &request(9, 6, Want::Open), false, Ticks(0)));
+        assert!(!forwarder.takes(here, &request(9, 6, Want::Open), false, Ticks(0)));
+    }
+
+    #[test]
+    fn what_every_node_answers_is_not_passed_on() {
+        let mut forwarder = Forwarder::new();
+        let here = loopback(1).into();
+        for want in [Want::Query { query: &[] }, Want::Status, Want::Peers { first: 0 }] {
+            for number in 1..4 {
+                assert!(!forwarder.takes(here, &request(9, number, want), false, Ticks(0)));
+            }
+        }
+        assert_eq!(forwarder.asker(ClientId(9), 2), None);
+    }
+
+    #[test]
+    fn a_query_that_keeps_something_alive_is_for_the_leader() {
+        let mut forwarder = Forwarder::new();
+        let (here, query) = (loopback(1).into(), Want::Query { query: &[] });
+        assert!(!forwarder.takes(here, &request(9, 1, query), true, Ticks(0)), "it is told first");
+        assert!(forwarder.takes(here, &request(9, 2, query), true, Ticks(1)));
+        assert_eq!(forwarder.asker(ClientId(9), 2), Some(here));
+    }
+
+    #[test]
+    fn who_was_told_longest_ago_makes_room() {
+        let mut forwarder = Forwarder::new();
+        let clients = 1..=u64::try_from(CLIENTS).unwrap() + 1;
+        for client in clients.clone() {
+            let request = request(client, 1, Want::Open);
+            assert!(!forwarder.takes(loopback(1).into(), &request, false, Ticks(client)));
+        }
+        for client in clients {
+            let is_known = forwarder.asker(ClientId(client), 1).is_some();
+            assert_eq!(is_known, client != 1, "{client}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The linearizable reads of this member's own program, which its own state machine answers.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use coracle::{ReadId, Ticks};
+
+use super::commands::no_answer;
+use crate::failure::Failure;
+use crate::handle::request::Answer;
+use crate::platform::{HostNode, ThreadMachine};
+use crate::session::ticks;
+
+pub struct Reads<M: ThreadMachine> {
+    patience: Ticks,
+    /// Reads to start, but not before `ask_at`.
+    due: VecDeque<Read<M>>,
+    ask_at: Ticks,
+    /// No read times out before then.
+    check_at: Ticks,
+    /// Reads that wait for the cluster, by ascending id.
+    asked: VecDeque<(ReadId, Read<M>)>,
+}
+
+struct Read<M: ThreadMachine> {
+    until: Ticks,
+    limit: Ticks,
+    answer: Answer<M>,
+}
+
+impl<M: ThreadMachine> Reads<M> {
+    pub const fn new(patience: Ticks) -> Self {
+        Self {
+            patience,
+            due: VecDeque::new(),
+            ask_at: Ticks(0),
+            check_at: Ticks::NEVER,
+            asked: VecDeque::new(),
+        }
+    }
+
+    pub fn add(&mut self, answer: Answer<M>, limit: Option<Duration>, now: Ticks) {
+        if self.due.is_empty() {
+            self.ask_at = now;
+        }
+        let limit = limit.map_or(self.patience, ticks);
+        self.check_at = self.check_at.min(now.plus(limit));
+        self.due.push_back(Read { until: now.plus(limit), limit, answer });
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.due.is_empty() && self.asked.is_empty()
+    }
+
+    /// Fails the reads that have taken too long.
+    #[inline]
+    pub fn tick(&mut self, now: Ticks, node: &HostNode<M>) {
+        if self.check_at <= now {
+            let raft = node.raft();
+            self.give_up(now, &|limit| match raft.leader() {
+                Some(_) if raft.is_receiving_snapshot() => CATCHING_UP.to_owned(),
+                leader => no_answer(limit, leader),
+            });
+        }
+    }
+
+    /// Fails all reads for this reason.
+    #[cold]
+    pub fn fail_all(&mut self, why: &str) {
+        self.give_up(Ticks::NEVER, &|_| why.to_owned());
+    }
+
+    #[inline(never)]
+    fn give_up(&mut self, now: Ticks, why: &dyn Fn(Ticks) -> String) {
+        self.check_at = Ticks::NEVER;
+        let mut check = |read: Read<M>| {
+            if read.until <= now {
+                (read.answer)(Err(Failure::Refused(why(read.limit))));
+                return None;
+            }
+            self.check_at = self.check_at.min(read.until);
+            Some(read)
+        };
+        self.due = self.due.drain(..).filter_map(&mut check).collect();
+        self.asked =
+            self.asked.drain(..).filter_map(|(id, read)| Some((id, check(read)?))).collect();
+    }
+
+    #[inline]
+    pub fn deadline(&self) -> Option<Ticks> {
+        let next = if self.due.is_empty() { self.check_at } else { self.check_at.min(self.ask_at) };
+        (!self.is_idle() && next != Ticks::NEVER).then_some(next)
+    }
+
+    /// Starts the reads that are due, in one round.
+    pub fn start(&mut self, node: &mut HostNode<M>, now: Ticks) {
+        if self.due.is_empty() || self.ask_at > now {
+            return;
+        }
+        match node.read() {
+            Ok(id) => self.asked.extend(self.due.drain(..).map(|read| (id, read))),
+            // There is no leader to ask. A node that has failed reports that when polled.
+            Err(_) => self.ask_at = now.plus(PAUSE),
+        }
+    }
+
+    /// Answers the reads that are ready, and retries those that have failed.
+    pub fn finish(&mut self, reads: coracle::Reads, node: &HostNode<M>) {
+        let mut again = VecDeque::new();
+        while let Some((_, read)) = self.asked.pop_front_if(|(id, _)| *id <= reads.upto) {
+            if reads.is_ready {
+                (read.answer)(Ok(node));
+            } else {
+                again.push_back(read);
+            }
+        }
+        self.retry(again);
+    }
+
+    /// Retries all reads, after the node has been replaced.
+    pub fn retry_all(&mut self) {
+        let again = self.asked.drain(..).map(|(_, read)| read).collect();
+        self.retry(again);
+    }
+
+    /// They have waited longer than those that are due, so they go first.
+    fn retry(&mut self, mut reads: VecDeque<Read<M>>) {
+        if !reads.is_empty() {
+            reads.append(&mut self.due);
+            (self.due, self.ask_at) = (reads, Ticks(0));
+        }
+    }
+}
+
+/// How long a read waits before it looks for a leader again.
+const PAUSE: Ticks = Ticks(5000);
+const CATCHING_UP: &str = "this node is still receiving a snapshot: retry, or ask another";

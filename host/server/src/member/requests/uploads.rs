@@ -1,0 +1,320 @@
+//! Requests that the leader holds before it proposes them: long ones that are arriving or waiting for
+//! their turn, and commands that have overtaken their predecessor.
+//!
+//! None of this is replicated. After a change of leader the clients send their requests again.
+
+use coracle::message::{Request, Want};
+use coracle::wire::ClientRoute;
+use coracle::{ClientId, ClientRequest, LongReadiness, StateMachine, Ticks};
+
+use super::commands::Commands;
+use crate::limits::{MAX_UPLOADS, SHORT_BYTES, TRANSFER_BYTES};
+use crate::member::log_dropped;
+use crate::platform::HostNode;
+use crate::shell::socket::Endpoint;
+use crate::transfer::{CommandId, Offer, PART_BYTES, Report, SPAN, WINDOW, part_range};
+
+pub struct Uploads {
+    /// In order of arrival, at most one per client.
+    all: Vec<Upload>,
+    /// The longest request.
+    limit: usize,
+    /// The serial number of the last grant.
+    serial: u32,
+}
+
+struct Upload {
+    sender: Sender,
+    offer: Offer,
+    /// How long the reply may be.
+    reply_bytes: usize,
+    state: State,
+    heard_at: Ticks,
+    owes_report: bool,
+}
+
+/// The latest request of a client.
+#[derive(Clone, Copy)]
+pub struct Sender {
+    pub at: Endpoint,
+    pub route: ClientRoute,
+    pub number: u64,
+}
+
+enum State {
+    Queued,
+    Granted { serial: u32, bytes: Vec<u8>, has: Vec<bool>, upto: usize },
+    Whole(Vec<u8>),
+}
+
+/// Receives each report, with its bitmap.
+pub type Reports<'a> = &'a mut dyn FnMut(Sender, Report, &[u8]);
+
+impl Uploads {
+    /// `serial` must differ between processes, so that no client confuses their grants.
+    pub const fn new(limit: usize, serial: u32) -> Self {
+        Self { all: Vec::new(), limit, serial }
+    }
+
+    pub const fn is_idle(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub fn clear(&mut self) {
+        self.all.clear();
+    }
+
+    /// Drops what a client has sent before this request.
+    pub fn forget(&mut self, client: ClientId, number: u64) {
+        self.all.retain(|it| it.sender.route.client != client || it.sender.number > number);
+    }
+
+    /// Holds a command that came in one datagram. Returns false if too many requests are held.
+    pub fn hold(
+        &mut self,
+        at: Endpoint,
+        request: &ClientRequest<'_>,
+        after: Option<CommandId>,
+        now: Ticks,
+    ) -> bool {
+        let Want::Command { session, sequence, command } = request.request.want else {
+            return false;
+        };
+        let sender = Sender { at, route: request.route, number: request.number };
+        // No offer has the id zero, and no report is sent for it.
+        let offer = Offer { id: 0, bytes: 0, command: Some((session, sequence)), after };
+        let (state, reply_bytes) = (State::Whole(command.to_vec()), request.length);
+        self.insert(Upload { sender, offer, reply_bytes, state, heard_at: now, owes_report: false })
+    }
+
+    /// Queues an upload, or notes that its client still waits. Returns false if too many are held.
+    pub fn on_offer(&mut self, sender: Sender, offer: Offer, now: Ticks) -> bool {
+        match self.find(sender.route.client) {
+            Some(upload) if upload.sender.number > sender.number => true,
+            Some(upload) if upload.offer == Offer { after: upload.offer.after, ..offer } => {
+                (upload.sender, upload.offer) = (sender, offer);
+                (upload.heard_at, upload.owes_report) = (now, true);
+                true
+            }
+            _ => {
+                let (state, reply_bytes) = (State::Queued, usize::MAX);
+                self.insert(Upload {
+                    sender,
+                    offer,
+                    reply_bytes,
+                    state,
+                    heard_at: now,
+                    owes_report: true,
+                })
+            }
+        }
+    }
+
+    /// Stores a part. Returns false if there is no such upload.
+    pub fn on_part(
+        &mut self,
+        sender: Sender,
+        (serial, index): (u32, usize),
+        part: &[u8],
+        now: Ticks,
+    ) -> bool {
+        let Some(upload) = self.find(sender.route.client) else { return false };
+        match &mut upload.state {
+            State::Granted { serial: granted, bytes, has, upto } if *granted == serial => {
+                let range = part_range(index, bytes.len());
+                if let (Some(part), Some(has_it)) = (part.get(..range.len()), has.get_mut(index)) {
+                    bytes[range].copy_from_slice(part);
+                    *has_it = true;
+                }
+                *upto += has[*upto..].iter().take_while(|has_it| **has_it).count();
+                if *upto == has.len() {
+                    upload.state = State::Whole(std::mem::take(bytes));
+                }
+            }
+            State::Whole(_) if upload.offer.id != 0 => {}
+            State::Queued | State::Granted { .. } | State::Whole(_) => return false,
+        }
+        (upload.heard_at, upload.owes_report) = (now, true);
+        true
+    }
+
+    fn find(&mut self, client: ClientId) -> Option<&mut Upload> {
+        self.all.iter_mut().find(|upload| upload.sender.route.client == client)
+    }
+
+    /// A client's newer request keeps the place of its older one.
+    fn insert(&mut self, upload: Upload) -> bool {
+        let has_space = self.all.len() < MAX_UPLOADS;
+        match self.find(upload.sender.route.client) {
+            Some(known) if known.sender.number > upload.sender.number => {}
+            Some(known) => *known = upload,
+            None if has_space => self.all.push(upload),
+            None => return false,
+        }
+        true
+    }
+
+    /// Hands requests to the node, grants memory to queued ones, and reports to their clients. Returns
+    /// whether the node has new work.
+    pub fn poll<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        own: &mut Commands,
+        now: Ticks,
+        report: Reports<'_>,
+    ) -> bool {
+        self.all.retain(|upload| now.since(upload.heard_at) < SILENCE);
+        let mut has_delivered = false;
+        loop {
+            while self.deliver(node, report) {
+                has_delivered = true;
+            }
+            if !self.grant(node, own, report) {
+                break;
+            }
+        }
+        let granted =
+            self.all.iter().filter(|it| matches!(it.state, State::Granted { .. })).count();
+        // Together the clients must not overflow the socket's buffer.
+        let window = u16::try_from((IN_FLIGHT / granted.max(1)).clamp(1, WINDOW)).unwrap_or(1);
+        for upload in self.all.iter_mut().filter(|upload| upload.owes_report) {
+            upload.owes_report = false;
+            upload.report(window, node.parts_proposed(), report);
+        }
+        has_delivered
+    }
+
+    /// One pass over the complete requests. Returns whether any was handed over.
+    fn deliver<M: StateMachine>(&mut self, node: &mut HostNode<M>, report: Reports<'_>) -> bool {
+        let (before, mut is_waiting) = (self.all.len(), false);
+        self.all.retain(|upload| {
+            let Upload { sender, offer, state: State::Whole(bytes), .. } = upload else {
+                return true;
+            };
+            if !is_next(offer, node) {
+                return true;
+            }
+            if offer.command.is_some() && bytes.len() > node.short_command_limit() {
+                is_waiting = is_waiting
+                    || matches!(node.long_readiness(), LongReadiness::Busy | LongReadiness::Asking);
+                if is_waiting {
+                    return true;
+                }
+            }
+            let want = match offer.command {
+                Some((session, sequence)) => Want::Command { session, sequence, command: bytes },
+                None => Want::Query { query: bytes },
+            };
+            if let Err(error) =
+                node.receive_request(sender.at, &sender.request(want, upload.reply_bytes))
+            {
+                log_dropped(sender.at, error);
+            }
+            node.propose_parts();
+            if offer.id != 0 {
+                report(*sender, Report::Complete { moved: node.parts_proposed() }, &[]);
+            }
+            false
+        });
+        self.all.len() < before
+    }
+
+    /// Grants memory in order of arrival. A command gets none before its predecessor is proposed, or
+    /// the two could wait for each other. The member's own commands need no transfer: returns whether
+    /// any of those became whole.
+    fn grant<M: StateMachine>(
+        &mut self,
+        node: &mut HostNode<M>,
+        own: &mut Commands,
+        report: Reports<'_>,
+    ) -> bool {
+        let is_granted = |upload: &&Upload| !matches!(upload.state, State::Queued);
+        let used: usize =
+            self.all.iter().filter(is_granted).map(|it| it.offer.bytes as usize).sum();
+        let mut free = TRANSFER_BYTES.max(2 * self.limit).saturating_sub(used);
+        let (mut readiness, mut has_whole) = (None, false);
+        self.all.retain_mut(|upload| {
+            let (State::Queued, total) = (&upload.state, upload.offer.bytes as usize) else {
+                return true;
+            };
+            let readiness = match upload.offer.command {
+                Some(_) if total <= self.limit => {
+                    *readiness.get_or_insert_with(|| node.long_readiness())
+                }
+                Some(_) | None => LongReadiness::Ready,
+            };
+            let (limit, by) = match readiness {
+                LongReadiness::Asking => return true,
+                LongReadiness::Blocked(id) => (SHORT_BYTES, Some(id)),
+                LongReadiness::Ready | LongReadiness::Busy => (self.limit, None),
+            };
+            if total > limit || total == 0 {
+                let limit = u32::try_from(limit.max(SHORT_BYTES)).unwrap_or(u32::MAX);
+                report(upload.sender, Report::Refused { limit, by }, &[]);
+                return false;
+            }
+            if is_next(&upload.offer, node) {
+                if total <= free {
+                    let Sender { route, number, .. } = upload.sender;
+                    upload.state = if let Some(bytes) = own.hand_over(route.client, number) {
+                        has_whole = true;
+                        State::Whole(bytes.to_vec())
+                    } else {
+                        self.serial = self.serial.wrapping_add(1);
+                        let has = vec![false; total.div_ceil(PART_BYTES)];
+                        State::Granted { serial: self.serial, bytes: vec![0; total], has, upto: 0 }
+                    };
+                    upload.owes_report = true;
+                }
+                // Shorter ones do not pass it.
+                free = free.saturating_sub(total);
+            }
+            true
+        });
+        has_whole
+    }
+}
+
+impl Upload {
+    fn report(&self, window: u16, moved: u64, report: Reports<'_>) {
+        match &self.state {
+            State::Queued => report(self.sender, Report::Queued { moved }, &[]),
+            State::Whole(_) => report(self.sender, Report::Complete { moved }, &[]),
+            State::Granted { serial, has, upto, .. } => {
+                let mut bitmap = [0; SPAN / 8];
+                for (bit, has_it) in has[*upto..].iter().take(SPAN).enumerate() {
+                    bitmap[bit / 8] |= u8::from(*has_it) << (bit % 8);
+                }
+                let used = bitmap.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+                let upto = u32::try_from(*upto).unwrap_or(u32::MAX);
+                report(
+                    self.sender,
+                    Report::Granted { serial: *serial, window, upto },
+                    &bitmap[..used],
+                );
+            }
+        }
+    }
+}
+
+impl Sender {
+    /// The request that this client would have sent, if a datagram could hold it.
+    pub const fn request(self, want: Want<'_>, reply_bytes: usize) -> ClientRequest<'_> {
+        let Self { route, number, .. } = self;
+        ClientRequest {
+            route,
+            number,
+            request: Request { want, padding: &[] },
+            length: reply_bytes,
+        }
+    }
+}
+
+fn is_next<M: StateMachine>(offer: &Offer, node: &HostNode<M>) -> bool {
+    offer.after.is_none_or(|(session, sequence)| node.has_proposed(session, sequence))
+}
+
+/// The parts that all clients together may have in flight, unless there are more clients.
+const IN_FLIGHT: usize = 96;
+/// How long a transfer is kept for a silent client.
+pub const SILENCE: Ticks = Ticks(3_000_000);

@@ -1,0 +1,294 @@
+//! Queues datagrams, and sends them with as few system calls as Linux allows.
+//!
+//! Consecutive datagrams of equal length to one address, of which the last may be shorter, are
+//! passed to the kernel as one buffer (segmentation offload). That is six times as fast as sending
+//! them one by one, and receivers see no difference.
+
+use std::io::{self, IoSlice};
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
+
+use log::debug;
+use mio::net::UdpSocket;
+use nix::cmsg_space;
+use nix::errno::Errno;
+use nix::libc::{in_addr, in_pktinfo, in6_addr, in6_pktinfo};
+use nix::sys::socket::sockopt::UdpGsoSegment;
+use nix::sys::socket::{
+    ControlMessage, MsgFlags, MultiHeaders, SockaddrStorage, sendmmsg, setsockopt,
+};
+
+use super::Endpoint;
+use crate::environment::Network;
+use crate::shell::system::SystemNetwork;
+
+/// A batch of outgoing datagrams from one local address.
+pub struct Outgoing {
+    headers: Headers,
+    local: Option<IpAddr>,
+    /// All datagrams, concatenated.
+    bytes: Box<[u8]>,
+    used: usize,
+    runs: [Run; RUNS],
+    count: usize,
+    /// Whether segmentation offload is available.
+    cuts: bool,
+}
+
+/// Datagrams of one length to one address; the last one may be shorter.
+#[derive(Clone, Copy)]
+struct Run {
+    start: usize,
+    end: usize,
+    each: usize,
+    to: SocketAddr,
+}
+
+/// One set of headers for each combination of control messages.
+struct Headers {
+    plain: MultiHeaders<SockaddrStorage>,
+    /// With the source address.
+    addressed: MultiHeaders<SockaddrStorage>,
+    /// With the segment size of one run.
+    cut: MultiHeaders<SockaddrStorage>,
+    /// With both.
+    cut_addressed: MultiHeaders<SockaddrStorage>,
+}
+
+impl Outgoing {
+    /// Creates an empty batch for this socket.
+    ///
+    /// # Errors
+    /// If the socket has no address.
+    pub fn new(socket: &std::net::UdpSocket) -> io::Result<Self> {
+        let (own, both) = match socket.local_addr()? {
+            SocketAddr::V4(_) => (cmsg_space!(in_pktinfo), cmsg_space!(u16, in_pktinfo)),
+            SocketAddr::V6(_) => (cmsg_space!(in6_pktinfo), cmsg_space!(u16, in6_pktinfo)),
+        };
+        // A kernel without this option would send the whole run as one datagram.
+        let cuts = setsockopt(socket, UdpGsoSegment, &0).is_ok();
+        let nobody = Run { start: 0, end: 0, each: 0, to: SocketAddr::from(([0; 4], 0)) };
+        Ok(Self {
+            headers: Headers {
+                plain: MultiHeaders::preallocate(RUNS, None),
+                addressed: MultiHeaders::preallocate(RUNS, Some(own)),
+                cut: MultiHeaders::preallocate(1, Some(cmsg_space!(u16))),
+                cut_addressed: MultiHeaders::preallocate(1, Some(both)),
+            },
+            local: None,
+            bytes: vec![0; BYTES].into_boxed_slice(),
+            used: 0,
+            runs: [nobody; RUNS],
+            count: 0,
+            cuts,
+        })
+    }
+
+    /// Whether another datagram fits this batch.
+    pub fn takes(&self, to: Endpoint) -> bool {
+        self.count == 0
+            || self.local == to.local && self.count < RUNS && self.used + DATAGRAM_BYTES <= BYTES
+    }
+
+    /// Adds a datagram that fits.
+    pub fn add(&mut self, to: Endpoint, datagram: &[u8]) {
+        // Longer datagrams are never sent, since they would be fragmented.
+        let length = datagram.len().min(DATAGRAM_BYTES);
+        let (start, end) = (self.used, self.used + length);
+        let Some(place) = self.bytes.get_mut(start..end) else { return };
+        place.copy_from_slice(&datagram[..length]);
+        (self.used, self.local) = (end, to.local);
+        let last = self.count.checked_sub(1).and_then(|last| self.runs.get_mut(last));
+        match last.filter(|last| self.cuts && last.takes(to.remote, length)) {
+            Some(last) => last.end = end,
+            None => {
+                if let Some(run) = self.runs.get_mut(self.count) {
+                    *run = Run { start, end, each: length, to: to.remote };
+                    self.count += 1;
+                }
+            }
+        }
+    }
+
+    /// Flushes the batch, and returns the number of system calls. `lost` is called for each address
+    /// to which a send failed.
+    pub fn flush(&mut self, socket: &UdpSocket, lost: &mut dyn FnMut(Endpoint, io::Error)) -> u64 {
+        let (mut done, mut calls) = (0, 0);
+        while done < self.count {
+            calls += 1;
+            match self.send_from(done, socket) {
+                // A failing datagram ends the call early, and yields its error once it comes first.
+                Ok(sent) => done += sent,
+                Err(Errno::EINTR) => {}
+                // The machine no longer has this source address, so the kernel must choose one.
+                Err(Errno::EINVAL | Errno::EADDRNOTAVAIL | Errno::ENETUNREACH)
+                    if self.local.is_some_and(|own| !SystemNetwork.has_address(own)) =>
+                {
+                    self.local = None;
+                }
+                // The interface lacks offload, or its MTU is below the segment size.
+                Err(error @ (Errno::EINVAL | Errno::EIO | Errno::EMSGSIZE | Errno::EOPNOTSUPP))
+                    if self.cuts && self.runs.get(done).is_some_and(Run::has_several) =>
+                {
+                    debug!("datagrams leave one by one from now on: {error}");
+                    self.cuts = false;
+                }
+                Err(error) => {
+                    if let Some(run) = self.runs.get(done) {
+                        lost(Endpoint { remote: run.to, local: self.local }, error.into());
+                    }
+                    done += 1;
+                }
+            }
+        }
+        (self.count, self.used) = (0, 0);
+        calls
+    }
+
+    /// Sends runs starting at `first`, and returns how many were sent completely.
+    fn send_from(&mut self, first: usize, socket: &UdpSocket) -> Result<usize, Errno> {
+        let waiting = self.runs.get_mut(first..self.count).unwrap_or_default();
+        let Some(run) = waiting.first_mut().filter(|run| run.has_several()) else {
+            return self.send_single(first, socket);
+        };
+        let (is_cut, each) = (self.cuts, u16::try_from(run.each).unwrap_or(u16::MAX));
+        // Without offload, each call sends one datagram.
+        let end = if is_cut { run.end } else { run.start + run.each };
+        let slices = [[IoSlice::new(self.bytes.get(run.start..end).unwrap_or_default())]];
+        let to = [Some(SockaddrStorage::from(run.to))];
+        let cut = is_cut.then_some(ControlMessage::UdpGsoSegments(&each));
+        self.headers.send(socket, &slices, &to, self.local, cut)?;
+        run.start = end;
+        Ok(usize::from(run.start == run.end))
+    }
+
+    /// Like `send_from`, for runs of one datagram each.
+    fn send_single(&mut self, first: usize, socket: &UdpSocket) -> Result<usize, Errno> {
+        let waiting = self.runs.get(first..self.count).unwrap_or_default();
+        if let ([run], None) = (waiting, self.local) {
+            // A single datagram needs no headers.
+            let datagram = self.bytes.get(run.start..run.end).unwrap_or_default();
+            let sent = socket.send_to(datagram, run.to);
+            let error = |error: io::Error| error.raw_os_error().map_or(Errno::EIO, Errno::from_raw);
+            return sent.map(|_| 1).map_err(error);
+        }
+        // A small batch avoids zeroing the space for a large one.
+        if waiting.len() <= FEW {
+            self.send_up_to::<FEW>(first, socket)
+        } else {
+            self.send_up_to::<RUNS>(first, socket)
+        }
+    }
+
+    fn send_up_to<const MOST: usize>(
+        &mut self,
+        first: usize,
+        socket: &UdpSocket,
+    ) -> Result<usize, Errno> {
+        let waiting = self.runs.get(first..self.count).unwrap_or_default();
+        let single = waiting.iter().take_while(|run| !run.has_several());
+        let mut slices = [[IoSlice::new(&[])]; MOST];
+        let mut remotes = [None; MOST];
+        let mut count = 0;
+        for ((run, slice), remote) in single.zip(&mut slices).zip(&mut remotes) {
+            *slice = [IoSlice::new(self.bytes.get(run.start..run.end).unwrap_or_default())];
+            *remote = Some(SockaddrStorage::from(run.to));
+            count += 1;
+        }
+        let slices = slices.get(..count).unwrap_or_default();
+        self.headers.send(socket, slices, &remotes, self.local, None)
+    }
+}
+
+impl Run {
+    const fn has_several(&self) -> bool {
+        self.end - self.start > self.each
+    }
+
+    /// Whether a datagram of this length can extend the run.
+    fn takes(&self, to: SocketAddr, length: usize) -> bool {
+        let bytes = self.end - self.start;
+        let is_whole = self.each > 0 && bytes.is_multiple_of(self.each);
+        self.to == to
+            && is_whole
+            && (1..=self.each).contains(&length)
+            && bytes + length <= LONGEST_RUN
+            && bytes < self.each * MOST_CUT
+    }
+}
+
+impl Headers {
+    /// Sends one message per slice, and returns how many were sent.
+    fn send<'a>(
+        &'a mut self,
+        socket: &UdpSocket,
+        slices: &'a [[IoSlice<'a>; 1]],
+        remotes: &'a [Option<SockaddrStorage>],
+        local: Option<IpAddr>,
+        cut: Option<ControlMessage<'a>>,
+    ) -> Result<usize, Errno> {
+        let (socket, flags) = (socket.as_raw_fd(), MsgFlags::MSG_DONTWAIT);
+        let (old, new);
+        let own = match local {
+            None => None,
+            Some(IpAddr::V4(ip)) => {
+                let from = in_addr { s_addr: u32::from(ip).to_be() };
+                old = in_pktinfo { ipi_ifindex: 0, ipi_spec_dst: from, ipi_addr: from };
+                Some(ControlMessage::Ipv4PacketInfo(&old))
+            }
+            Some(IpAddr::V6(ip)) => {
+                new = in6_pktinfo { ipi6_addr: in6_addr { s6_addr: ip.octets() }, ipi6_ifindex: 0 };
+                Some(ControlMessage::Ipv6PacketInfo(&new))
+            }
+        };
+        let sent = match (cut, own) {
+            (None, None) => sendmmsg(socket, &mut self.plain, slices, remotes, [], flags),
+            (None, Some(own)) => {
+                sendmmsg(socket, &mut self.addressed, slices, remotes, [own], flags)
+            }
+            (Some(cut), None) => sendmmsg(socket, &mut self.cut, slices, remotes, [cut], flags),
+            (Some(cut), Some(own)) => {
+                sendmmsg(socket, &mut self.cut_addressed, slices, remotes, [cut, own], flags)
+            }
+        };
+        sent.map(Iterator::count)
+    }
+}
+
+const DATAGRAM_BYTES: usize = 1500;
+/// The maximum number of runs in a batch.
+const RUNS: usize = 32;
+/// The datagrams of a single command in a cluster of five.
+const FEW: usize = 4;
+const BYTES: usize = 1 << 16;
+/// The kernel's limits for one run: the size of a UDP datagram, and a number of segments.
+const LONGEST_RUN: usize = 65_000;
+const MOST_CUT: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::address::loopback;
+
+    #[test]
+    fn where_the_system_cuts_nothing_they_leave_one_by_one() {
+        let (to, from) = [(); 2].map(|()| std::net::UdpSocket::bind(loopback(0)).unwrap()).into();
+        to.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        let mut outgoing = Outgoing::new(&from).unwrap();
+        let from = UdpSocket::from_std(from);
+        let datagrams = [&b"first"[..], b"other", b"last"];
+        for datagram in datagrams {
+            outgoing.add(to.local_addr().unwrap().into(), datagram);
+        }
+        assert_eq!(outgoing.count, 1, "they go together");
+        outgoing.cuts = false;
+        assert_eq!(outgoing.flush(&from, &mut |_, error| panic!("{error}")), 3);
+        let mut buffer = [0; 100];
+        for datagram in datagrams {
+            let length = to.recv(&mut buffer).unwrap();
+            assert_eq!(&buffer[..length], datagram);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The real machine's [`Environment`].
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::Sender;
+use std::task::Waker;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+use coracle_disk::{Ballot, DiskError, Identity, Recovered};
+use log::warn;
+use rand_chacha::ChaCha8Rng;
+
+use crate::address::{Lookup, look_up_other};
+use crate::datagram::traffic::Traffic;
+use crate::environment::{Environment, Network};
+use crate::handle::request::Request;
+use crate::platform::ThreadMachine;
+use crate::storage::{HostStorage, STAGING};
+
+/// The environment of a member that [`Steps`](crate::Steps) drives.
+pub struct System<M: ThreadMachine> {
+    requests: Sender<Request<M>>,
+    waker: Waker,
+    traffic: Traffic,
+}
+
+impl<M: ThreadMachine> System<M> {
+    pub const fn new(requests: Sender<Request<M>>, waker: Waker, traffic: Traffic) -> Self {
+        Self { requests, waker, traffic }
+    }
+
+    fn wake(&self) -> impl Fn() + Send + Sync + use<M> {
+        let waker = self.waker.clone();
+        move || waker.wake_by_ref()
+    }
+
+    fn reporter(&self, name: &str) -> impl FnOnce(io::Result<Vec<SocketAddr>>) + Send + use<M> {
+        let (name, requests, wake) = (name.to_owned(), self.requests.clone(), self.wake());
+        move |result| {
+            // The member may have ended.
+            if requests.send(Request::Resolved(name, result)).is_ok() {
+                wake();
+            }
+        }
+    }
+}
+
+impl<M: ThreadMachine> Environment for System<M> {
+    fn network(&self) -> &dyn Network {
+        &SystemNetwork
+    }
+
+    fn start_lookup(&mut self, name: &str) {
+        let (asked, report) = (name.to_owned(), self.reporter(name));
+        let thread = thread::Builder::new().name("names".to_owned());
+        if let Err(error) = thread.spawn(move || report(look_up_other(&asked))) {
+            self.reporter(name)(Err(io::Error::other(format!("{name}: {error}"))));
+        }
+    }
+
+    fn spawn(&mut self, name: &str, task: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+        thread::Builder::new().name(name.to_owned()).spawn(task).map(drop)
+    }
+
+    fn date(&self) -> SystemTime {
+        SystemTime::now()
+    }
+
+    fn open_memory(&mut self, snapshot_bytes: usize) -> HostStorage {
+        HostStorage::background(snapshot_bytes, self.wake())
+    }
+
+    fn open_disk(
+        &mut self,
+        path: &Path,
+        identity: Identity,
+        random: &mut ChaCha8Rng,
+    ) -> io::Result<(HostStorage, Recovered)> {
+        check_is_directory(path)?;
+        check_restore_is_complete(path)?;
+        HostStorage::open(path, identity, random, self.wake(), self.traffic.clone())
+            .map_err(io::Error::other)
+    }
+
+    fn open_witness(
+        &mut self,
+        path: Option<&Path>,
+        identity: Identity,
+    ) -> io::Result<(HostStorage, Option<Ballot>)> {
+        path.map_or(Ok(()), check_is_directory)?;
+        HostStorage::witness(path, identity, self.wake(), self.traffic.clone())
+            .map_err(io::Error::other)
+    }
+
+    fn set_aside(&mut self, path: &Path) -> Result<PathBuf, DiskError> {
+        coracle_disk::set_aside(path)
+    }
+}
+
+/// Refuses a directory whose restore was interrupted, which would pass for an empty one.
+fn check_restore_is_complete(path: &Path) -> io::Result<()> {
+    let staging = path.join(STAGING);
+    if staging.exists() && !path.join("state").exists() {
+        return Err(io::Error::other(format!(
+            "not started: a restore into {} is unfinished. Run it again, or remove {} to start empty",
+            path.display(),
+            staging.display()
+        )));
+    }
+    Ok(())
+}
+
+/// The operating system's network.
+pub struct SystemNetwork;
+
+impl Network for SystemNetwork {
+    /// Retries for a while: the machine may have booted before its name server.
+    fn resolve_own(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
+        let deadline = Instant::now() + OWN_NAME_TIMEOUT;
+        let mut has_warned = false;
+        loop {
+            match look_up_other(name) {
+                Err(error)
+                    if error.kind() != io::ErrorKind::InvalidInput && Instant::now() < deadline =>
+                {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        warn!("{error}; trying for {} s", OWN_NAME_TIMEOUT.as_secs());
+                    }
+                    thread::sleep(RETRY_INTERVAL);
+                }
+                found => return found,
+            }
+        }
+    }
+
+    fn resolve_others(&self, names: &[&str]) -> Vec<io::Result<Vec<SocketAddr>>> {
+        let mut lookup = Lookup::begin(names);
+        lookup.wait(OTHER_NAMES_TIMEOUT);
+        lookup.found
+    }
+
+    fn has_address(&self, ip: IpAddr) -> bool {
+        UdpSocket::bind((ip, 0)).is_ok()
+    }
+
+    /// Connecting a UDP socket sends nothing.
+    fn route(&self, bound: IpAddr, to: SocketAddr) -> Option<IpAddr> {
+        let socket = UdpSocket::bind((bound, 0)).ok()?;
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_unspecified())
+    }
+}
+
+/// Refuses a file, for which the system would only report that the path exists.
+fn check_is_directory(path: &Path) -> io::Result<()> {
+    match path.metadata() {
+        Ok(found) if !found.is_dir() => {
+            let path = path.display();
+            Err(io::Error::other(format!("{path} is a file, not a directory")))
+        }
+        // A missing directory is created.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(5);
+/// Short, because these names are resolved again later.
+const OTHER_NAMES_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_not_taken_for_a_directory() {
+        let error = check_is_directory(Path::new("/dev/null")).unwrap_err().to_string();
+        assert_eq!(error, "/dev/null is a file, not a directory");
+        assert!(check_is_directory(Path::new("/nowhere")).is_ok());
+        assert!(check_is_directory(Path::new("/")).is_ok());
+    }
+}

@@ -1,0 +1,4 @@
+//! Text forms of values, for logs and for people.
+
+pub mod entries;
+pub mod span;
