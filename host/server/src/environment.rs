@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use coracle_disk::{Ballot, DiskError, Identity, Recovered};
 use rand_chacha::ChaCha8Rng;
 
-use crate::shell::socket::Endpoint;
+use crate::datagram::Endpoint;
 use crate::storage::HostStorage;
 
 /// Takes the datagrams that a member sends.

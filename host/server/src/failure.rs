@@ -1,5 +1,7 @@
 //! Why an operation failed, and whether it may have taken effect.
 
+pub mod refusals;
+
 use std::fmt;
 
 use coracle::message::Refusal;

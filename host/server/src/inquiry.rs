@@ -4,8 +4,10 @@
 //! state machines in [`Inquiries`], which it feeds with time, replies and resolved names. No
 //! executor or thread is involved.
 
+pub mod cause;
+mod listing;
+
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
@@ -30,10 +32,9 @@ use crate::failure::{Failure, ended, is_not_understood, not_started, not_underst
 use crate::guards::probe::{Probe, Probed};
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostClient, RETRY, seeded_client};
-use crate::session::{MemberList, Timeout, member_list};
-
-/// The statuses of the members that answered.
-pub type Statuses = BTreeMap<NodeId, Status>;
+pub use crate::report::Statuses;
+use crate::report::{MemberList, member_list};
+use cause::Timeout;
 
 /// A member list, and the node and epoch that it came from.
 pub struct Listed {

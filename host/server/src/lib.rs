@@ -102,16 +102,19 @@ mod witness;
 pub mod words;
 
 pub use address::roster::{Naming, Peer, Roster, servers_on};
+pub use datagram::Endpoint;
 pub use datagram::filter::{Filter, Way};
 pub use datagram::seal::FastChecksum;
 pub use datagram::seen::Seen;
 pub use datagram::traffic::{Counted, Traffic};
 pub use environment::{Environment, Network, Outbox};
 pub use failure::Failure;
+pub use failure::refusals::found_error;
 pub use handle::pending::Pending;
 pub use handle::submission::{Submission, Submitted};
 pub use handle::view::View;
 pub use handle::{End, Handle};
+pub use inquiry::cause::Cause;
 pub use keys::keyring::Keyring;
 #[doc(hidden)] // For the files of `coracle-http`.
 pub use keys::reload::FileWatch;
@@ -120,19 +123,18 @@ pub use keys::sealing::{Addressee, ClientSealing, Sealing, Transmit};
 pub use member::inbox::Inbox;
 pub use member::{Member, Questions};
 pub use platform::{CLUSTER, Host, HostClient, HostNode, ThreadMachine, client, patient_client};
-pub use report::{Listing, Report, Versions, Warning};
+pub use report::{Listing, MemberList, Report, Versions, Warning};
 pub use server::Server;
 pub use service::{Remote, Service, ServiceHandle};
-pub use session::{
-    Cause, InEpoch, MemberList, Session, Transport, decode_token, found_error, system_clock,
-};
+pub use session::{InEpoch, Session, Transport, system_clock};
 pub use shell::event_loop::bind;
 #[doc(hidden)] // For the clients of `coracle bench`.
 pub use shell::socket::Socket;
-pub use shell::socket::{Endpoint, enlarge_buffers};
+pub use shell::socket::enlarge_buffers;
 pub use shell::steps::Steps;
 pub use storage::{HostStorage, members};
 pub use survivor::{Recovery, Restore, recover, survivor};
 pub use text::entries::{Describe, content};
 pub use text::span::Span;
+pub use text::token::decode as decode_token;
 pub use witness::{Anything, Witness};

@@ -25,6 +25,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::address::roster::Roster;
+use crate::datagram::Endpoint;
 use crate::datagram::seen::Observer;
 use crate::environment::{Environment, Outbox};
 use crate::handle::End;
@@ -37,7 +38,6 @@ use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{HostNode, ThreadMachine};
 use crate::settings::Settings;
-use crate::shell::socket::Endpoint;
 use crate::text::entries::Describe;
 use chores::Chores;
 use chores::moving::Moving;

@@ -3,17 +3,20 @@
 use std::io;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use coracle::{
-    Buffers, Client, ClientOptions, ClusterId, Node, Platform, Server, Slot, StateMachine, Ticks,
+    Buffers, Client, ClientOptions, ClusterId, Node, Platform, Server, Slot, Source, StateMachine,
+    Ticks,
 };
+use coracle_disk::Recovered;
 use getrandom::SysRng;
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
+use crate::datagram::Endpoint;
 use crate::datagram::seal::FastChecksum;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, MAX_SESSIONS};
-use crate::shell::socket::Endpoint;
 use crate::storage::HostStorage;
 
 /// The platform types of a member on a host, for any state machine `M`.
@@ -43,6 +46,19 @@ pub type HostClient =
 pub trait ThreadMachine: StateMachine<Response: Send> + Send + 'static {}
 
 impl<M: StateMachine<Response: Send> + Send + 'static> ThreadMachine for M {}
+
+/// Restores the directory's snapshot, if there is one. Returns whether the state machine has read
+/// all of it.
+pub fn restore_stored<M: StateMachine>(
+    node: &mut HostNode<M>,
+    recovered: &Recovered,
+) -> io::Result<bool> {
+    let Some(mut reader) = node.storage().stored_snapshot(recovered)? else { return Ok(true) };
+    match node.restore(&mut reader) {
+        Ok(()) => Ok(reader.left() == Some(0)),
+        Err(_) => Err(io::Error::other(reader.into_error())),
+    }
+}
 
 /// Creates a client of these servers. It starts with the first.
 ///
@@ -87,6 +103,11 @@ pub fn forked_client(
 
 /// A client's usual shortest and longest retry timeouts.
 pub const RETRY: (Ticks, Ticks) = (Ticks(20_000), Ticks(200_000));
+
+/// Converts a duration to the microseconds in which a host counts.
+pub fn ticks(duration: Duration) -> Ticks {
+    u64::try_from(duration.as_micros()).map_or(Ticks::NEVER, Ticks)
+}
 
 /// Creates a generator with a seed from the system.
 pub fn random() -> io::Result<ChaCha8Rng> {

@@ -1,6 +1,7 @@
 //! A node's status and its view of its peers, as text and JSON.
 
 mod copies;
+mod member_list;
 mod members;
 mod text;
 mod versions;
@@ -14,10 +15,9 @@ use coracle::{
 };
 use serde::{Serialize, Serializer};
 
-use crate::failure::Failure;
-use crate::session::Session;
 use copies::Copies;
-pub use members::Listing;
+pub use member_list::{MemberList, check_knows_witnesses, member_list};
+pub use members::{Listing, Statuses};
 pub use versions::Versions;
 pub use warnings::Warning;
 
@@ -63,36 +63,6 @@ impl Report {
     /// Adds a warning that the status cannot express, such as one about the state machine.
     pub fn warn(&mut self, kind: &'static str, text: String) {
         self.added.push(Warning { kind, r#for: None, text });
-    }
-}
-
-impl Session {
-    /// Fetches the status and the peers of the first server that answers.
-    ///
-    /// # Errors
-    /// When none answers.
-    pub fn report(&mut self) -> Result<Report, Failure> {
-        let status = self.status_of_any()?;
-        let mut report = Report::new(status, self.peers()?);
-        let place = self.place_answered();
-        let list = if status.members > 0 {
-            Some(self.members_of(place, self.limits.write)?)
-        } else if status.leader.is_some() && status.witness.is_some_and(|it| it.is_witness) {
-            // It passes a repeated request on to its leader. Its report does not depend on that.
-            let mut lists = (0..2).map_while(|_| self.members_of(place, self.limits.status).ok());
-            lists.find(|list| !list.members.is_empty())
-        } else {
-            None
-        };
-        if let Some(list) = list {
-            let witnesses = list.members.iter().filter(|member| member.is_witness());
-            report.witnesses = witnesses.map(|member| member.member.id).collect();
-            if status.members == 0 {
-                report.status.members = u8::try_from(list.members.len()).unwrap_or(u8::MAX);
-                report.status.limits.members.used = report.status.members.into();
-            }
-        }
-        Ok(report)
     }
 }
 

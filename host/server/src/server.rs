@@ -1,5 +1,7 @@
 //! The builder of a member.
 
+mod scratch;
+
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
@@ -21,7 +23,6 @@ use crate::environment::{Environment, Network};
 use crate::guards::digest::{self, Frozen};
 use crate::guards::name::Name;
 use crate::guards::probe::Digest;
-use crate::guards::verifier::Verifier;
 use crate::handle::Handle;
 use crate::keys::keyring::Keyring;
 use crate::limits::MAX_COMMAND_BYTES;
@@ -298,7 +299,7 @@ impl<M: ThreadMachine> Server<M> {
         let shared = Arc::new(Mutex::new(machine));
         let machine = move || shared.lock().unwrap_or_else(PoisonError::into_inner)();
         self.settings.verifier =
-            Some(Verifier::new(machine.clone(), self.settings.bad_snapshot.clone()));
+            Some(scratch::verifier(machine.clone(), self.settings.bad_snapshot.clone()));
         self.application.constructor = Some(Box::new(machine));
         self
     }

@@ -1,7 +1,6 @@
 //! A blocking client: the core's client on a [`Transport`].
 
 mod admin;
-mod cause;
 mod epochs;
 mod following;
 mod inquiry;
@@ -10,8 +9,8 @@ mod names;
 mod operation;
 mod reading;
 mod refusals;
+mod reports;
 mod survey;
-mod token;
 mod transport;
 mod udp;
 mod witnesses;
@@ -28,23 +27,20 @@ use rand_core::Rng;
 use serde::de::DeserializeOwned;
 
 use crate::failure::{Failure, applied, ended, is_not_understood, not_started};
+use crate::inquiry::cause::{Cause, Timeout};
 use crate::keys::keyring::Keyring;
 use crate::limits::{DATAGRAM_BYTES, MAX_NODES};
+use crate::report::MemberList;
+use crate::text::token;
 use crate::transfer::LongClient;
 use following::Following;
 use inquiry::Inquiry;
 use link::{Link, PACE};
 use udp::Udp;
 
-pub use admin::{MemberList, change_error, found_error, may_follow_success, member_list};
-pub use cause::{Cause, Timeout};
 pub use epochs::InEpoch;
-pub(crate) use link::ticks;
-pub use token::decode as decode_token;
-pub(crate) use token::encode as encode_token;
 pub use transport::Transport;
 pub use udp::system_clock;
-pub use witnesses::check_knows_witnesses;
 
 /// A blocking client of a cluster. It runs one operation at a time, each within a time limit.
 ///

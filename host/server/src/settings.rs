@@ -23,7 +23,7 @@ use crate::guards::name::Name;
 use crate::guards::verifier::Verifier;
 use crate::keys::keyring::Keyring;
 use crate::limits::{COMMAND_BYTES, DATAGRAM_BYTES, MAX_NODES, MAX_PENDING, RESPONSE_BYTES};
-use crate::platform::{CLUSTER, HostNode, Memory};
+use crate::platform::{CLUSTER, HostNode, Memory, restore_stored};
 use crate::storage::{self, HostStorage};
 
 type HostRaft = Raft<Memory, ChaCha8Rng, FastChecksum, MAX_NODES>;
@@ -302,7 +302,7 @@ fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io
             recovered.last.index
         );
     }
-    storage::restore(node, recovered).map(drop)
+    restore_stored(node, recovered).map(drop)
 }
 
 /// Creates the protocol state, blank or recovered.

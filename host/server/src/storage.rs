@@ -36,7 +36,7 @@ use memory::Snapshots;
 use metered::Metered;
 pub use notes::{Note, Notes};
 pub use peers::Peers;
-pub use stored::{log_needed, members, restore, stated_log};
+pub use stored::{log_needed, members, stated_log};
 use unsaved::Unsaved;
 use unwritten::Unwritten;
 use witness::Ballots;

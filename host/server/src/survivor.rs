@@ -16,11 +16,11 @@ use coracle_disk::{Identity, RaftError, ReadOnly, Recovered, StartError, walk};
 use crate::datagram::seal::FastChecksum;
 use crate::datagram::traffic::Traffic;
 use crate::failure::Failure;
+use crate::failure::refusals::found_error;
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform::{HostNode, random};
-use crate::session::found_error;
+use crate::platform::{HostNode, random, restore_stored};
 use crate::settings::{Settings, memory};
-use crate::storage::{HostStorage, log_needed, members, restore, stated_log};
+use crate::storage::{HostStorage, log_needed, members, stated_log};
 use owner::Owner;
 
 pub use restore::Restore;
@@ -146,7 +146,7 @@ pub fn survivor<M: StateMachine>(
         raft => raft,
     };
     let mut node = Box::new(Node::new(raft.map_err(io::Error::other)?, storage, machine));
-    if !restore(&mut node, &recovered)? {
+    if !restore_stored(&mut node, &recovered)? {
         // Any unread state would be missing from the new snapshot.
         let snapshot = path.join("snapshot").display().to_string();
         return Err(io::Error::other(StartError::Snapshot(snapshot)));

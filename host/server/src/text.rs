@@ -2,3 +2,4 @@
 
 pub mod entries;
 pub mod span;
+pub mod token;

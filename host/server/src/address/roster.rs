@@ -8,7 +8,6 @@ use log::{info, warn};
 
 use crate::address::{OWN_NAME, listen_address, loopback, preferred, reached_from, split};
 use crate::environment::Network;
-use crate::shell::system::SystemNetwork;
 
 /// A member's initial nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,19 +58,6 @@ impl Roster {
             others: others.iter().map(peer).collect(),
             naming: Naming::Port,
         }
-    }
-
-    /// Resolves the nodes' names. This node prefers IPv4, and peers are resolved in its address
-    /// family.
-    ///
-    /// A peer's name that does not resolve is retried while the node runs. The node's own name is
-    /// retried for five seconds.
-    ///
-    /// # Errors
-    /// If the node's own name does not resolve, or a peer's is malformed or in another address
-    /// family.
-    pub fn look_up(id: NodeId, listen: &str, others: &[(NodeId, String)]) -> io::Result<Self> {
-        Self::resolve(id, listen, others, &SystemNetwork)
     }
 
     /// Like [`look_up`](Self::look_up), on any network.

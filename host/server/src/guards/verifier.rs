@@ -4,14 +4,11 @@ use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
-use std::thread;
 
 use coracle::{Contents, Full, Sink};
 use coracle_disk::Later;
 
-use crate::guards::fault::{Fault, caught};
-use crate::platform::{HostNode, ThreadMachine};
-use crate::settings::Settings;
+use crate::guards::fault::Fault;
 
 #[derive(Clone)]
 pub struct Verifier {
@@ -29,24 +26,9 @@ pub struct Draft {
 }
 
 impl Verifier {
-    /// `fault` describes the last snapshot, if that could not be restored.
-    pub fn new<M: ThreadMachine>(
-        constructor: impl Fn() -> M + Send + Sync + 'static,
-        fault: Fault,
-    ) -> Self {
-        let restore = move |bytes: &[u8]| {
-            // The node, including its state machine, is built on the stack.
-            let stack = STACK_BYTES + 4 * size_of::<HostNode<M>>();
-            let builder = thread::Builder::new().name("snapshot".to_owned()).stack_size(stack);
-            thread::scope(|scope| {
-                let thread =
-                    builder.spawn_scoped(scope, || caught(|| restore(constructor(), bytes)));
-                let thread = thread.map_err(|error| format!("no thread to verify it: {error}"))?;
-                let restored = thread.join().unwrap_or_else(|_| Err("no message".to_owned()));
-                restored.map_err(|panic| format!("`restore` has panicked: {panic}"))?
-            })
-        };
-        Self { restore: Arc::new(restore), fault }
+    /// `fault` describes the last snapshot, if `restore` rejected it.
+    pub fn new(restore: Arc<Restore>, fault: Fault) -> Self {
+        Self { restore, fault }
     }
 }
 
@@ -67,15 +49,6 @@ pub fn write(
         restored.map_or(Err(Full), |()| sink.write(&bytes))
     });
     if sink.defer(&later) { Ok(()) } else { later.write_to(sink) }
-}
-
-fn restore<M: ThreadMachine>(machine: M, mut bytes: &[u8]) -> Result<(), String> {
-    let mut node = Settings::scratch_node(machine).map_err(|error| error.to_string())?;
-    match node.restore(&mut bytes) {
-        Ok(()) if bytes.is_empty() => Ok(()),
-        Ok(()) => Err(format!("`restore` leaves {} bytes unread; {HINT}", bytes.len())),
-        Err(_) => Err(format!("`restore` rejects what `snapshot` wrote; {HINT}")),
-    }
 }
 
 impl Draft {
@@ -114,6 +87,3 @@ impl fmt::Debug for Verifier {
         f.debug_struct("Verifier").finish_non_exhaustive()
     }
 }
-
-const HINT: &str = "postcard cannot read what `skip_serializing_if`, `flatten` or `tag` produce";
-const STACK_BYTES: usize = 2 << 20;

@@ -9,9 +9,9 @@ use coracle::{
 };
 use log::warn;
 
+use crate::datagram::Endpoint;
 use crate::keys::keyring::Keyring;
 use crate::limits::{MAX_NODES, MAX_SESSIONS};
-use crate::shell::socket::Endpoint;
 
 /// The envelope of one process, and the datagrams that wait for a handshake.
 pub struct Sealing<const CLIENTS: usize> {

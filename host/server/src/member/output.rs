@@ -6,11 +6,11 @@ use coracle::{Destination, Epoch, Event, Index, RoleName, Storage};
 use log::{info, warn};
 
 use super::Member;
+use crate::datagram::Endpoint;
 use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::ThreadMachine;
-use crate::shell::socket::Endpoint;
 
 impl<M: ThreadMachine> Member<M> {
     /// Polls until nothing is left. Datagrams between the node and its own clients bypass the socket.

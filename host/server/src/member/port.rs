@@ -8,6 +8,7 @@ use coracle::{NodeId, Refused, Ticks};
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 
+use crate::datagram::Endpoint;
 use crate::datagram::filter::Way;
 use crate::datagram::seen::{Observer, Seen};
 use crate::environment::Outbox;
@@ -15,7 +16,6 @@ use crate::guards::name::Name;
 use crate::keys::sealing::{Addressee, ClientSealing, MemberSealing};
 use crate::keys::strangers::{Strangers, is_sealed};
 use crate::settings::Settings;
-use crate::shell::socket::Endpoint;
 
 /// The layer between a member and its socket.
 pub struct Port {

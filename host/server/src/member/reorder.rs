@@ -10,9 +10,9 @@ use coracle::message::Message;
 use coracle::{Dropped, Index, StateMachine, Term, wire};
 
 use super::log_dropped;
+use crate::datagram::Endpoint;
 use crate::datagram::seal::FastChecksum;
 use crate::platform::HostNode;
-use crate::shell::socket::Endpoint;
 
 #[derive(Default)]
 pub struct Reorder {

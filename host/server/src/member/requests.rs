@@ -15,12 +15,12 @@ use coracle::{ClientId, ClientRequest, RoleName};
 
 use super::chores::other_cluster::is_foreign;
 use super::{Member, log_dropped};
+use crate::datagram::Endpoint;
 use crate::datagram::seal::FastChecksum;
 use crate::environment::Outbox;
 use crate::keys::sealing::Addressee;
 use crate::limits::DATAGRAM_BYTES;
 use crate::platform::{CLUSTER, ThreadMachine};
-use crate::shell::socket::Endpoint;
 use crate::transfer::{CommandId, Echo, Extension, FULL_BYTES, Report, Step};
 use uploads::Sender;
 

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
-use std::time::Duration;
 
-use coracle::{Epoch, Health, Member, NodeId, Part, Term, Ticks};
+use coracle::{Epoch, Health, Member, NodeId, Part, Status, Term};
 use serde::{Serialize, Serializer};
 
+use super::MemberList;
 use super::text::Beside;
 use crate::address::place;
-use crate::failure::Failure;
-use crate::inquiry::{Inquiries, Listed, Statuses};
-use crate::session::{MemberList, Session};
+
+/// The statuses of the members that answered.
+pub type Statuses = BTreeMap<NodeId, Status>;
 
 /// The output of `coracle member list`: [`Display`](fmt::Display) gives the text, and serde the
 /// JSON.
@@ -29,7 +28,7 @@ pub struct Listing {
     /// The members' statuses.
     pub(crate) told: Statuses,
     /// Whether they were asked.
-    is_asked: bool,
+    pub(crate) is_asked: bool,
 }
 
 impl Listing {
@@ -57,79 +56,6 @@ impl Listing {
             })
         };
         self.is_current && 2 * voters().filter(follows).count() > voters().count()
-    }
-
-    /// Follows a node's list to the leader's own, and asks its members for their status.
-    ///
-    /// Nodes of another epoch count only at the `given` addresses, and only if the list's epoch has
-    /// no leader, as after a recovery. Members without an address are looked for at `known`.
-    pub(crate) async fn follow(
-        listed: Listed,
-        given: &[SocketAddr],
-        known: &[SocketAddr],
-        inquiries: &Inquiries,
-        limit: Ticks,
-    ) -> Self {
-        let Listed { mut source, mut epoch, list } = listed;
-        let mut listing = Self::new(list);
-        for _ in 0..MOST_LISTS {
-            let located = inquiries.locate(&listing.list.places_or(known), limit).await;
-            let places: Vec<_> = located.iter().map(|(at, it)| (it.member.id, *at)).collect();
-            let mut told: Statuses = located.iter().map(|(_, it)| (it.member.id, *it)).collect();
-            let is_led = told.values().any(|it| it.epoch == epoch && it.leader.is_some());
-            let is_given = |id| given.iter().any(|at| places.contains(&(id, *at)));
-            told.retain(|id, it| [epoch, Epoch(0)].contains(&it.epoch) || !is_led && is_given(*id));
-            (listing.told, listing.is_asked) = (told, true);
-            let Some((_, leader, follower)) = listing.leader() else { break };
-            // A leader that is not on the list, or has moved, is on that of its follower.
-            let is_named = listing.names(leader);
-            let is_reached = is_named && (source == leader || listing.told.contains_key(&leader));
-            let knows = if is_reached { leader } else { follower };
-            if source != knows {
-                let Some((_, at)) = places.iter().find(|(id, _)| *id == knows) else { break };
-                let expected = listing.told[&follower].epoch;
-                let listed = inquiries.list_at(*at, limit).await;
-                // A witness passes the request on to the leader.
-                let listed = listed.filter(|it| [knows, leader].contains(&it.source));
-                let Some(listed) = listed.filter(|it| it.epoch == expected) else {
-                    break;
-                };
-                if is_named && !is_reached && listed.list.version <= listing.list.version {
-                    break;
-                }
-                (source, epoch) = (listed.source, expected);
-                if std::mem::replace(&mut listing.list, listed.list) != listing.list {
-                    continue;
-                }
-            }
-            listing.is_current = knows == leader;
-            break;
-        }
-        listing
-    }
-}
-
-impl Session {
-    /// Fetches the member list and each member's status, waiting half a second for those, or
-    /// `limit` if that is shorter. If any member knows a leader, the list is the leader's.
-    ///
-    /// # Errors
-    /// When no node answers.
-    pub fn listing(&mut self, limit: Duration) -> Result<Listing, Failure> {
-        self.latest_listing(limit.min(STORING_LIMIT))
-    }
-
-    /// Like [`listing`](Self::listing), but waits for all of `limit`.
-    pub(crate) fn latest_listing(&mut self, limit: Duration) -> Result<Listing, Failure> {
-        let list = self.members()?;
-        let (first, given) = (Listing::new(list.clone()), self.given_servers());
-        let latest = self.answered_by().and_then(|source| {
-            let listed = Listed { source, epoch: self.heard_in, list };
-            self.inquire_aside(limit, async |it, limit| {
-                Listing::follow(listed, given, given, it, limit).await
-            })
-        });
-        Ok(latest.unwrap_or(first))
     }
 }
 
@@ -171,7 +97,7 @@ impl Listing {
         self.told.values().filter_map(|it| Some((it.term, it.leader?, it.member.id))).max()
     }
 
-    fn names(&self, id: NodeId) -> bool {
+    pub(crate) fn names(&self, id: NodeId) -> bool {
         self.list.members.iter().any(|member| member.member.id == id)
     }
 
@@ -244,8 +170,3 @@ impl fmt::Display for Listing {
         Ok(())
     }
 }
-
-/// A list that names the leader is found by the third one at the latest, unless members change meanwhile.
-const MOST_LISTS: usize = 4;
-/// The time limit for the members' statuses.
-const STORING_LIMIT: Duration = Duration::from_millis(500);

@@ -1,103 +1,19 @@
 //! Requests of operators: members, transfers of leadership, and recovery.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use coracle::message::{Admin, AdminAnswer};
 use coracle::{
-    Address, Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member, MemberId,
-    Members, NodeId, Outcome, Part, Term, TransferError,
+    Change, ChangeError, EntryId, Epoch, FoundAloneError, Index, Key, Member, NodeId, Outcome,
+    Part, Term, TransferError,
 };
 
 use super::{Failure, Inquiry, STATUS_LIMIT, Session, ended, not_started};
-use crate::address::place;
 use crate::failure::Effect;
+use crate::failure::refusals::{change_error, found_error, may_follow_success, transfer_error};
 use crate::keys::keyring::Keyring;
 use crate::platform::CLUSTER;
-
-/// The members as one node knows them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct MemberList {
-    /// The index of the configuration entry; zero without one.
-    pub version: Index,
-    /// Whether that is committed.
-    pub is_committed: bool,
-    /// By ascending id.
-    pub members: Vec<Member>,
-}
-
-impl MemberList {
-    /// Looks up this incarnation of a node.
-    pub fn find(&self, member: MemberId) -> Option<&Member> {
-        self.members.iter().find(|named| named.member == member)
-    }
-
-    /// The members that have an address.
-    pub(crate) fn places(&self) -> Vec<(NodeId, SocketAddr)> {
-        self.members.iter().filter_map(|it| Some((it.member.id, place(&it.address)?))).collect()
-    }
-
-    /// Like `places`, but looks for members without an address at the servers in `known`. A lone
-    /// server that listens on all interfaces has none.
-    pub(crate) fn places_or(&self, known: &[SocketAddr]) -> Vec<(NodeId, SocketAddr)> {
-        let unplaced = self.members.iter().filter(|it| place(&it.address).is_none());
-        let guesses = unplaced.flat_map(|it| known.iter().map(|at| (it.member.id, *at)));
-        self.places().into_iter().chain(guesses).collect()
-    }
-
-    /// Checks that this id is not a member at another address, where other nodes would keep looking
-    /// for it.
-    ///
-    /// # Errors
-    /// A message with the remedy.
-    pub fn check_place(&self, id: NodeId, address: SocketAddr) -> Result<(), String> {
-        let mut places = self.places().into_iter();
-        places.find(|other| other.0 == id && other.1 != address).map_or(Ok(()), |(_, other)| {
-            Err(format!(
-                "node {id} is a member at {other}: start it there, or give this one another id"
-            ))
-        })
-    }
-
-    /// Whether no change is under way.
-    pub fn is_settled(&self) -> bool {
-        self.is_committed && !self.members.iter().any(|member| member.part.is_joint())
-    }
-
-    /// The parts of all incarnations of a node.
-    fn parts(&self, id: NodeId) -> impl Iterator<Item = Part> {
-        self.members.iter().filter(move |it| it.member.id == id).map(|it| it.part)
-    }
-
-    /// Whether the list reflects this change, and is settled.
-    fn is_after(&self, change: Change) -> bool {
-        if !self.is_settled() || self.members.is_empty() {
-            return false;
-        }
-        let (id, is_meant): (NodeId, fn(Part) -> bool) = match change {
-            Change::Add { member, address, .. } => {
-                let is_there = |it: &Member| address == Address::EMPTY || it.address == address;
-                return self.find(member).is_some_and(is_there);
-            }
-            Change::Remove(id) => return self.parts(id).next().is_none(),
-            // It stays a recruit until it has caught up.
-            Change::Promote(id) => (id, |part| matches!(part, Part::Voter | Part::Recruit)),
-            Change::Demote(id) => (id, |part| part == Part::Learner),
-        };
-        self.parts(id).next().is_some() && self.parts(id).all(is_meant)
-    }
-
-    /// Whether this change cannot alter the list.
-    fn is_redundant(&self, change: Change) -> bool {
-        match change {
-            Change::Remove(id) => self.parts(id).next().is_none(),
-            // Promoting a recruit that has caught up gives it its vote.
-            Change::Promote(id) if self.parts(id).any(|part| part == Part::Recruit) => false,
-            Change::Add { .. } | Change::Promote(_) | Change::Demote(_) => self.is_after(change),
-        }
-    }
-}
+use crate::report::{MemberList, member_list};
 
 /// What the member list says about a change before it is requested.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -463,17 +379,6 @@ fn settled(outcome: Outcome<'_>) -> Result<Result<Done, Refused>, Failure> {
     }
 }
 
-/// The list in an outcome, if it has one.
-pub fn member_list(outcome: &Outcome<'_>) -> Option<MemberList> {
-    let Outcome::Admin(AdminAnswer::Members { version, is_committed, members }) = *outcome else {
-        return None;
-    };
-    // A node without a configuration knows no members.
-    let members =
-        if members.is_empty() { Vec::new() } else { Members::parse(members)?.iter().collect() };
-    Some(MemberList { version, is_committed, members })
-}
-
 /// The refusal of a change that leaves the list as it is.
 fn redundant(change: Change) -> Failure {
     Failure::Refused(change_error(match change {
@@ -487,11 +392,6 @@ fn beside_the_point() -> Failure {
     Failure::Unknown("the answer is not understood".to_owned())
 }
 
-/// Whether an earlier copy of the request may have caused this refusal.
-pub const fn may_follow_success(error: ChangeError) -> bool {
-    matches!(error, ChangeError::InProgress | ChangeError::AlreadyMember | ChangeError::NothingToDo)
-}
-
 /// No copy hands leadership to a node that cannot lead.
 const fn follows_a_transfer(error: TransferError) -> bool {
     !matches!(
@@ -500,168 +400,12 @@ const fn follows_a_transfer(error: TransferError) -> bool {
     )
 }
 
-fn not_leader(leader: Option<NodeId>) -> String {
-    leader.map_or_else(
-        || "no leader is known".to_owned(),
-        |leader| format!("the node that was asked does not lead; node {leader} does"),
-    )
-}
-
-/// Explains a refused change of the members.
-pub fn change_error(error: ChangeError) -> String {
-    match error {
-        ChangeError::NotLeader(leader) => not_leader(leader),
-        ChangeError::NotReady => "the leader is not ready for changes".to_owned(),
-        ChangeError::InProgress => "another change of the members is in progress".to_owned(),
-        ChangeError::AlreadyMember => "the node is a member already".to_owned(),
-        ChangeError::UnknownMember => "no member has this id".to_owned(),
-        ChangeError::NothingToDo => "the member already has this role".to_owned(),
-        ChangeError::LastVoter => "the cluster would have no voter left".to_owned(),
-        ChangeError::TooManyMembers { capacity } => {
-            format!("the cluster has room for {capacity} members, and is full")
-        }
-        ChangeError::DatagramTooSmall { least } => {
-            format!("the node must take datagrams of at least {least} bytes")
-        }
-        ChangeError::FixedVoters => "a cluster that stores nothing keeps the voters it was formed \
-            with, since a restarted node could not know of others; only learners can be added and \
-            removed"
-            .to_owned(),
-        ChangeError::LogFull => {
-            "the leader's log is full, or its entries do not fit the log of the new voter"
-                .to_owned()
-        }
-        ChangeError::Failed => "the leader has failed".to_owned(),
-        ChangeError::TooManyWitnesses => {
-            "witnesses would be a majority of the voters, and they hold no data: add a server first"
-                .to_owned()
-        }
-        other => format!("{other:?}"),
-    }
-}
-
-/// Explains why a node refuses to found a cluster alone.
-pub fn found_error(error: FoundAloneError) -> String {
-    match error {
-        FoundAloneError::OtherEpoch(epoch) => format!("the node is in epoch {epoch} now"),
-        FoundAloneError::Blank => "the node holds no data".to_owned(),
-        FoundAloneError::HasLeader(None) => "the node has just heard a leader".to_owned(),
-        FoundAloneError::HasLeader(Some(leader)) => {
-            format!(
-                "node {leader} leads, or did so a moment ago; a cluster with a leader needs no recovery"
-            )
-        }
-        FoundAloneError::HasQuorum => {
-            "a majority of the voters answers, and can elect a leader without \
-            this"
-                .to_owned()
-        }
-        FoundAloneError::TooEarly => {
-            "the node is still waiting for answers of the other members".to_owned()
-        }
-        FoundAloneError::Stored => {
-            "the node stores its state: stop it, and run `coracle recover` on \
-            its data directory"
-                .to_owned()
-        }
-        FoundAloneError::NotAllowed => "the node does not allow it".to_owned(),
-        FoundAloneError::NoRoom => "there is no room for a snapshot".to_owned(),
-        FoundAloneError::Exhausted => "the terms or indices are used up".to_owned(),
-        FoundAloneError::Failed => "the node has failed".to_owned(),
-        FoundAloneError::OtherTerm(_) => "others have elected a leader meanwhile".to_owned(),
-        other => other.to_string(),
-    }
-}
-
-/// Explains a refused transfer.
-fn transfer_error(error: TransferError) -> String {
-    match error {
-        // Followers redirect instead, so this comes from the leader of a later term.
-        TransferError::NotLeader(Some(id)) => {
-            format!("leadership has passed to node {id} meanwhile")
-        }
-        TransferError::NotLeader(None) => not_leader(None),
-        TransferError::InProgress => {
-            "a transfer or a change of the members is in progress".to_owned()
-        }
-        TransferError::UnknownMember => "no member has this id".to_owned(),
-        TransferError::NotAVoter => "the node is a learner, and cannot lead".to_owned(),
-        TransferError::Unreachable => "no such voter is both reachable and up to date".to_owned(),
-        TransferError::Failed => "the leader has failed".to_owned(),
-        TransferError::Witness => {
-            "the node is a witness, which has no data to lead with".to_owned()
-        }
-        other => format!("{other:?}"),
-    }
-}
-
 /// How long a leader without followers may take to step down; a few times the usual timeouts.
 const LEADER_LIMIT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
-    use coracle::{Incarnation, LogSize, Sizes};
-
     use super::*;
-    use crate::address::{encode, loopback};
-
-    #[test]
-    fn a_new_address_and_the_promotion_of_a_recruit_are_not_redundant() {
-        let member = MemberId { id: NodeId(1), incarnation: Incarnation(1) };
-        let sizes = Sizes { datagram: 1200, log: LogSize::new(65_536, 1024) };
-        let [old, new] = [7001, 7002].map(|port| encode(loopback(port)));
-        let [voter, recruit] = [Part::Voter, Part::Recruit].map(|part| MemberList {
-            version: Index(7),
-            is_committed: true,
-            members: vec![Member { member, sizes, part, address: old }],
-        });
-        let add = |address| Change::Add { member, sizes, address, is_voter: true };
-        assert!(voter.is_redundant(add(old)) && voter.is_redundant(add(Address::EMPTY)));
-        assert!(!voter.is_redundant(add(new)) && !voter.is_after(add(new)));
-        let promote = Change::Promote(member.id);
-        assert!(voter.is_redundant(promote) && !recruit.is_redundant(promote));
-    }
-
-    #[test]
-    fn the_members_tell_whether_a_change_was_made_for_good() {
-        let node =
-            |id, incarnation| MemberId { id: NodeId(id), incarnation: Incarnation(incarnation) };
-        let sizes = Sizes { datagram: 1200, log: LogSize::new(65_536, 1024) };
-        let member = |id, part| Member { part, ..Member::voter(node(id, 1), sizes) };
-        let list = |is_committed, parts: &[Part]| MemberList {
-            version: Index(7),
-            is_committed,
-            members: (1..).zip(parts).map(|(id, part)| member(id, *part)).collect(),
-        };
-        let address = Address::EMPTY;
-        let add = |member| Change::Add { member, sizes, address, is_voter: true };
-        let now = list(true, &[Part::Voter, Part::Recruit, Part::Learner]);
-        for done in [
-            add(node(1, 1)),
-            Change::Remove(NodeId(4)),
-            Change::Promote(NodeId(1)),
-            Change::Promote(NodeId(2)),
-            Change::Demote(NodeId(3)),
-        ] {
-            assert!(now.is_after(done), "{done:?}");
-            assert!(!list(false, &[Part::Voter, Part::Recruit, Part::Learner]).is_after(done));
-            assert!(!list(true, &[Part::Voter, Part::Incoming, Part::Learner]).is_after(done));
-        }
-        for other in [
-            add(node(1, 2)),
-            Change::Remove(NodeId(3)),
-            Change::Promote(NodeId(3)),
-            Change::Promote(NodeId(4)),
-            Change::Demote(NodeId(2)),
-            Change::Demote(NodeId(4)),
-        ] {
-            assert!(!now.is_after(other), "{other:?}");
-        }
-        assert!(
-            !list(true, &[]).is_after(Change::Remove(NodeId(1))),
-            "who knows none knows nothing"
-        );
-    }
 
     #[test]
     fn a_refusal_says_that_nothing_happened_unless_it_was_sent_twice() {

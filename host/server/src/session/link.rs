@@ -10,12 +10,12 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::Transport;
+use crate::datagram::Endpoint;
 use crate::guards::name::Name;
 use crate::keys::keyring::Keyring;
 use crate::keys::sealing::{Addressee, ClientSealing};
 use crate::limits::DATAGRAM_BYTES;
-use crate::platform::{self, HostClient};
-use crate::shell::socket::Endpoint;
+use crate::platform::{self, HostClient, ticks};
 
 /// Sends and receives datagrams, sealed if there are keys.
 pub struct Link {
@@ -137,10 +137,6 @@ impl Link {
         let opened = sealing.open(from.into(), self.incoming.get_mut(..length)?, now, transmit);
         opened.inspect_err(|why| debug!("a datagram from {from} is dropped: {why:?}")).ok()?
     }
-}
-
-pub fn ticks(duration: Duration) -> Ticks {
-    u64::try_from(duration.as_micros()).map_or(Ticks::NEVER, Ticks)
 }
 
 fn is_timeout(error: &io::Error) -> bool {

@@ -8,12 +8,12 @@ use coracle::{ClientCounters, ClientEvent, Fate, Outcome, Status, wire};
 use log::debug;
 
 use super::Session;
-use super::cause::{Cause, Timeout};
 use super::following::Following;
 use super::inquiry::Inquiry;
 use super::link::Received;
 use crate::datagram::seal::FastChecksum;
 use crate::failure::{Effect, Failure, by_fate};
+use crate::inquiry::cause::{Cause, Timeout};
 
 /// The progress of the operation under way.
 struct Operation {

@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::Session;
 use super::inquiry::Inquiry;
-use super::link::ticks;
 use crate::failure::{FORMED_ANEW, Failure, ended, is_not_understood, not_started, not_understood};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
+use crate::platform::ticks;
 use crate::transfer::LongClient;
 
 impl Session {

@@ -12,10 +12,11 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 
 use super::following::Following;
-use super::link::{Link, Received, ticks};
+use super::link::{Link, Received};
 use super::{Failure, Session};
 use crate::datagram::seal::FastChecksum;
 use crate::inquiry::{Inquiries, Statuses, Task};
+use crate::platform::ticks;
 
 /// A round in which each node is asked for its status, and then for its member list.
 #[derive(Default)]

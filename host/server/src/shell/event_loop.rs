@@ -11,11 +11,12 @@ use coracle::Ticks;
 use log::{debug, warn};
 use mio::{Events, Interest, Poll, Token};
 
+use crate::datagram::Endpoint;
 use crate::datagram::filter::{Filter, Way};
 use crate::datagram::traffic::Traffic;
 use crate::environment::Outbox;
 use crate::shell::clock::Clock;
-use crate::shell::socket::{Endpoint, Socket, enlarge_buffers};
+use crate::shell::socket::{Socket, enlarge_buffers};
 use crate::shell::timer::Timer;
 use crate::shell::unsent::Unsent;
 

@@ -9,9 +9,6 @@ mod outgoing;
 #[cfg(any(not(target_os = "linux"), test))]
 mod single;
 
-use std::fmt;
-use std::net::{IpAddr, SocketAddr};
-
 #[cfg(target_os = "linux")]
 pub use batched::{Socket, allow_fragments};
 #[cfg(not(target_os = "linux"))]
@@ -19,32 +16,11 @@ pub use single::{Socket, allow_fragments};
 
 pub use buffers::enlarge_buffers;
 
-/// The two addresses of a datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Endpoint {
-    /// The remote address.
-    pub remote: SocketAddr,
-    /// The local address, if it is known and the socket has several. Replies are sent from it,
-    /// since peers ignore a reply from an address that they did not contact.
-    pub local: Option<IpAddr>,
-}
-
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.remote.fmt(f)
-    }
-}
-
-impl From<SocketAddr> for Endpoint {
-    fn from(remote: SocketAddr) -> Self {
-        Self { remote, local: None }
-    }
-}
+use crate::datagram::Endpoint;
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, UdpSocket};
+    use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
     use std::time::Duration;
 
     use super::*;

@@ -8,10 +8,12 @@ use std::task::Waker;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use coracle::NodeId;
 use coracle_disk::{Ballot, DiskError, Identity, Recovered};
 use log::warn;
 use rand_chacha::ChaCha8Rng;
 
+use crate::address::roster::Roster;
 use crate::address::{Lookup, look_up_other};
 use crate::datagram::traffic::Traffic;
 use crate::environment::{Environment, Network};
@@ -169,6 +171,21 @@ const OWN_NAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Short, because these names are resolved again later.
 const OTHER_NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Roster {
+    /// Resolves the nodes' names. This node prefers IPv4, and peers are resolved in its address
+    /// family.
+    ///
+    /// A peer's name that does not resolve is retried while the node runs. The node's own name is
+    /// retried for five seconds.
+    ///
+    /// # Errors
+    /// If the node's own name does not resolve, or a peer's is malformed or in another address
+    /// family.
+    pub fn look_up(id: NodeId, listen: &str, others: &[(NodeId, String)]) -> io::Result<Self> {
+        Self::resolve(id, listen, others, &SystemNetwork)
+    }
+}
 
 #[cfg(test)]
 mod tests {

@@ -2,11 +2,11 @@
 
 use std::io;
 
-use coracle::{EntryKind, Index, LogSize, Member, Members, Source, StateMachine};
-use coracle_disk::{Recovered, walk};
+use coracle::{EntryKind, Index, LogSize, Member, Members};
+use coracle_disk::{Recovered, SnapshotReader, walk};
 
 use super::HostStorage;
-use crate::platform::HostNode;
+use super::metered::Metered;
 
 /// The latest configuration, committed or not, and its entry. It has no members if it cannot be
 /// decoded.
@@ -45,15 +45,15 @@ pub fn log_needed(recovered: &Recovered, (bytes, entries): (usize, usize)) -> (u
     (recovered.run.len().saturating_mul(2).max(bytes), count.max(entries))
 }
 
-/// Restores the directory's snapshot, if there is one. Returns whether the state machine has read
-/// all of it.
-pub fn restore<M: StateMachine>(node: &mut HostNode<M>, recovered: &Recovered) -> io::Result<bool> {
-    let (HostStorage::Disk(timed), Some(kept)) = (node.storage(), &recovered.snapshot) else {
-        return Ok(true);
-    };
-    let mut reader = timed.disk.reader(kept).map_err(io::Error::other)?;
-    match node.restore(&mut reader) {
-        Ok(()) => Ok(reader.left() == Some(0)),
-        Err(_) => Err(io::Error::other(reader.into_error())),
+impl HostStorage {
+    /// Opens the directory's snapshot, if there is one.
+    pub(crate) fn stored_snapshot(
+        &self,
+        recovered: &Recovered,
+    ) -> io::Result<Option<SnapshotReader<Metered>>> {
+        let (Self::Disk(timed), Some(kept)) = (self, &recovered.snapshot) else {
+            return Ok(None);
+        };
+        timed.disk.reader(kept).map(Some).map_err(io::Error::other)
     }
 }

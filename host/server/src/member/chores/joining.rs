@@ -9,12 +9,13 @@ use log::{info, warn};
 use super::moving::Moving;
 use crate::address::{encode, reached_from, server_names};
 use crate::environment::Network;
+use crate::failure::refusals::{change_error, may_follow_success};
 use crate::guards::name::Name;
 use crate::inquiry::{Inquiries, Listed, NoAnswer, Statuses, Task};
 use crate::member::contacts::Contacts;
 use crate::member::guards::vetting::check_cluster;
 use crate::platform::HostNode;
-use crate::session::{MemberList, change_error, check_knows_witnesses, may_follow_success};
+use crate::report::{MemberList, check_knows_witnesses};
 use crate::settings::{self, Settings};
 
 /// A blank member's request to join. It first surveys the cluster, and takes no part in the protocol until

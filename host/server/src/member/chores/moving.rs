@@ -16,11 +16,11 @@ use crate::address::roster::Roster;
 use crate::address::{Own, encode, place};
 use crate::datagram::seal::FastChecksum;
 use crate::environment::Network;
+use crate::failure::refusals::change_error;
 use crate::inquiry::{Inquiries, Task};
 use crate::member::contacts::{Contacts, Names};
 use crate::platform::HostNode;
 use crate::report::Listing;
-use crate::session::change_error;
 use crate::settings::{Joining, Settings};
 
 /// What is known of this member's address, and of the log's.

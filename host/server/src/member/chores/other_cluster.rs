@@ -17,9 +17,9 @@ use crate::address::encode;
 use crate::address::roster::Roster;
 use crate::datagram::seal::FastChecksum;
 use crate::environment::Network;
+use crate::failure::refusals::{change_error, may_follow_success};
 use crate::inquiry::{Inquiries, NoAnswer, Task};
 use crate::platform::HostNode;
-use crate::session::{change_error, may_follow_success};
 use crate::settings::{Joining, Settings};
 
 pub struct OtherCluster {

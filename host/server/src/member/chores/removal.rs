@@ -147,8 +147,8 @@ mod tests {
     use coracle::{Address, Incarnation, LogSize, Member, NodeId, Part, Sizes, Status, Term};
 
     use super::*;
+    use crate::report::MemberList;
     use crate::report::tests::status;
-    use crate::session::MemberList;
 
     fn id(id: u32) -> MemberId {
         MemberId { id: NodeId(id), incarnation: Incarnation(u64::from(id)) }

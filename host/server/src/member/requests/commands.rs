@@ -17,8 +17,9 @@ use crate::handle::pending::HAS_ENDED;
 use crate::handle::request::{Done, Ending};
 use crate::handle::submission::{Kind, Submission};
 use crate::limits::{DATAGRAM_BYTES, SHORT_BYTES};
+use crate::platform::ticks;
 use crate::platform::{HostNode, forked_client};
-use crate::session::{encode_token, ticks};
+use crate::text::token;
 use crate::transfer::{CommandId, LongClient};
 
 pub struct Commands {
@@ -110,7 +111,7 @@ impl Commands {
                 Fate::NothingHappened => Ending::Failed(Failure::Refused(why(caller.limit)), None),
                 Fate::Unknown => {
                     let ticket = running.client.ticket(running.submission.substitute.as_deref());
-                    let token = ticket.map(|ticket| encode_token(&ticket));
+                    let token = ticket.map(|ticket| token::encode(&ticket));
                     Ending::Failed(Effect::MayStill.after(why(caller.limit)), token)
                 }
             };

@@ -7,7 +7,7 @@
 use coracle::message::{Admin, Want};
 use coracle::{ClientId, ClientRequest, Ticks};
 
-use crate::shell::socket::Endpoint;
+use crate::datagram::Endpoint;
 
 /// Clients that were told the leader, with their addresses.
 pub struct Forwarder {

@@ -8,8 +8,8 @@ use coracle::{ReadId, Ticks};
 use super::commands::no_answer;
 use crate::failure::Failure;
 use crate::handle::request::Answer;
+use crate::platform::ticks;
 use crate::platform::{HostNode, ThreadMachine};
-use crate::session::ticks;
 
 pub struct Reads<M: ThreadMachine> {
     patience: Ticks,

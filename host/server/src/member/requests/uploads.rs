@@ -8,10 +8,10 @@ use coracle::wire::ClientRoute;
 use coracle::{ClientId, ClientRequest, LongReadiness, StateMachine, Ticks};
 
 use super::commands::Commands;
+use crate::datagram::Endpoint;
 use crate::limits::{MAX_UPLOADS, SHORT_BYTES, TRANSFER_BYTES};
 use crate::member::log_dropped;
 use crate::platform::HostNode;
-use crate::shell::socket::Endpoint;
 use crate::transfer::{CommandId, Offer, PART_BYTES, Report, SPAN, WINDOW, part_range};
 
 pub struct Uploads {

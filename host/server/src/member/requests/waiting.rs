@@ -9,12 +9,12 @@ use coracle::message::{Message, Want};
 use coracle::wire::{Header, Route};
 use coracle::{ClientId, ClientRequest, Index, Ticks, wire};
 
+use crate::datagram::Endpoint;
 use crate::datagram::seal::FastChecksum;
 use crate::environment::Outbox;
 use crate::limits::DATAGRAM_BYTES;
 use crate::member::Member;
 use crate::platform::{CLUSTER, HostNode, ThreadMachine};
-use crate::shell::socket::Endpoint;
 
 /// Keeps queries until there is an answer worth telling, or their time is over.
 ///

@@ -114,7 +114,7 @@ impl Cause {
     }
 
     /// The problem that a node reports of itself: the leader's, or else the prevailing kind.
-    pub(super) fn of_nodes(statuses: &[Status]) -> Option<Self> {
+    pub(crate) fn of_nodes(statuses: &[Status]) -> Option<Self> {
         let cause = |status: &Status| {
             let node = status.member.id;
             warnings::of(status).iter().find_map(|warning| match warning.kind {
@@ -138,7 +138,7 @@ impl Cause {
     }
 
     /// A full disk if this is a slow one, and the reverse. Curing one of them may not be enough.
-    pub(super) fn other_disk(&self, statuses: &[Status]) -> Option<Self> {
+    pub(crate) fn other_disk(&self, statuses: &[Status]) -> Option<Self> {
         let Self::Disk { is_full, .. } = *self else { return None };
         let is_other = |status: &&Status| match is_full {
             true => {
