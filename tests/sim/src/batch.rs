@@ -1,4 +1,4 @@
-//! Many seeds, on every processor there is.
+//! Runs many seeds in parallel, on all processors.
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
@@ -13,31 +13,32 @@ use crate::invariants::Violation;
 use crate::report::Counts;
 use crate::run::{Trace, run_of};
 
-/// What came of many runs.
+/// Aggregate results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// How many runs ended.
+    /// Number of completed runs.
     pub runs: u64,
-    /// A hash of all of them, whatever the order in which they ended.
+    /// A hash of all runs, independent of the order in which they finished.
     pub hash: u64,
     /// How many events there were.
     pub events: u64,
-    /// What happened how often.
+    /// Event counts by name.
     pub counts: Counts,
     /// The seeds that failed, and how.
     pub failures: BTreeMap<u64, Violation>,
 }
 
-/// What is done when a seed has failed.
+/// Whether a batch continues after a seed fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AtFailure {
-    /// No more seeds are begun.
+    /// Start no more seeds.
     Stop,
-    /// The others are run all the same.
+    /// Run the remaining seeds anyway.
     GoOn,
 }
 
-/// Runs `count` seeds from `start` on, made of what was chosen, and tells `progress` what came of each.
+/// Runs `count` seeds from `start` with the dimensions in `choice`, and calls `progress` after
+/// each.
 pub fn run_all(
     (start, count): (u64, u64),
     choice: &Choice,
@@ -60,7 +61,7 @@ pub fn run_all(
                 batch.merge(one);
             }
             if is_last {
-                // The others finish the lower seeds that they have begun.
+                // The other threads finish the lower seeds that they have started.
                 next.store(count, Ordering::Relaxed);
             }
         }

@@ -1,4 +1,4 @@
-//! Chance, drawn from the seed alone.
+//! Randomness derived only from the seed.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -6,8 +6,8 @@ use std::rc::Rc;
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// The generator of one purpose of one run. Purposes have their own, so that a change to how one
-/// draws leaves the others as they were.
+/// A random generator for one purpose within a run. Each purpose has its own, so changing how one
+/// draws does not affect the others.
 #[derive(Clone, Debug)]
 pub struct Chance(Xoshiro256PlusPlus);
 
@@ -18,7 +18,7 @@ impl Chance {
         Self(Xoshiro256PlusPlus::seed_from_u64(mix(seed, purpose)))
     }
 
-    /// A number in `0..bound`; zero if the bound is.
+    /// A number in `0..bound`, or zero if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.0.next_u64()) * u128::from(bound);
         (wide >> 64) as u64
@@ -29,17 +29,17 @@ impl Chance {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// A place in something of this length.
+    /// An index into a collection of this length.
     pub fn place(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }
 
-    /// Whether something happens that happens so often in a thousand times.
+    /// Returns true with a probability of `often` in 1000.
     pub fn permille(&mut self, often: u64) -> bool {
         self.below(1000) < often
     }
 
-    /// One of two.
+    /// A fair coin flip.
     pub fn coin(&mut self) -> bool {
         self.permille(500)
     }
@@ -49,7 +49,7 @@ impl Chance {
         self.0.next_u64()
     }
 
-    /// One of these.
+    /// Picks a random element.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.place(from.len())]
     }
@@ -79,8 +79,8 @@ pub fn mix_bytes(seed: u64, bytes: &[u8]) -> u64 {
     mix(hash, last)
 }
 
-/// What a node draws from: its own generator, or, while time-outs are to be aligned, one that gives
-/// every node of the run the same numbers.
+/// A node's random source: its own generator or, while timeouts are aligned, one that gives every
+/// node the same numbers.
 #[derive(Clone, Debug)]
 pub struct Draws {
     own: Xoshiro256PlusPlus,

@@ -1,4 +1,4 @@
-//! What the runs are made of, as it is said on the command line.
+//! Command-line options that select the dimensions of runs.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -8,34 +8,33 @@ use clap::{Args, ValueEnum};
 use coracle_sim::dimensions::{Choice, DIMENSIONS, Dimension};
 use coracle_sim::plan::Telling;
 
-/// Options that change which runs the seeds stand for.
+/// Options that change the run that each seed generates.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "What the runs are made of")]
 pub struct Wishes {
-    /// Every run has these, as far as it can.
+    /// Enable these dimensions in every run that supports them.
     #[arg(long, value_name = "WHAT", value_delimiter = ',')]
     with: Vec<Named>,
-    /// No run has these.
+    /// Disable these dimensions in every run.
     #[arg(long, value_name = "WHAT", value_delimiter = ',', hide_possible_values = true)]
     without: Vec<Named>,
-    /// Every run has these, and none has anything else of the list.
+    /// Enable these dimensions in every run, and disable all others.
     #[arg(long, value_name = "WHAT", value_delimiter = ',', hide_possible_values = true,
         conflicts_with_all = ["with", "without"])]
     only: Vec<Named>,
-    /// Runs that are not mixed draw load and witnesses too.
+    /// Draw every dimension in unmixed runs too, such as load and witnesses.
     #[arg(long, conflicts_with = "only")]
     all: bool,
-    /// Round trips between these, in heartbeats, `0..20` or `1.5..4` or `3`; makes all links slow.
+    /// Range of round trips in heartbeats, such as `0..20`, `1.5..4` or `3`; makes all links slow.
     #[arg(long, value_name = "FROM..TO", value_parser = heartbeats)]
     round_trip: Option<RangeInclusive<u64>>,
-    /// When hosts tell their nodes the time, beside at the heads of their loops; makes processes stand
-    /// still.
+    /// When hosts tick their nodes, besides at the top of the loop; enables process stops.
     #[arg(long, value_name = "WHEN")]
     time_told: Option<Telling>,
 }
 
 impl Wishes {
-    /// What that comes to.
+    /// Converts the options into a `Choice`.
     pub fn choice(&self) -> Choice {
         let mut choice = Choice::default();
         if self.all {
@@ -59,7 +58,7 @@ impl Wishes {
 }
 
 impl fmt::Display for Wishes {
-    /// The same words again, each with a space before it.
+    /// Formats the options as on the command line, each with a leading space.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.all {
             f.write_str(" --all")?;
@@ -100,7 +99,7 @@ impl ValueEnum for Named {
     }
 }
 
-/// A range of heartbeats, in thousandths.
+/// Parses a range of heartbeats into thousandths.
 fn heartbeats(text: &str) -> Result<RangeInclusive<u64>, String> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
     let thousandths = |text: &str| match text.parse::<f64>() {

@@ -1,4 +1,4 @@
-//! The clients of a run, each the real client of the core with operations to ask for.
+//! Simulated clients. Each drives the core's real client with random operations.
 
 mod keeping;
 
@@ -19,41 +19,41 @@ use crate::plan::{ClientPlan, Plan, Spans};
 use crate::queue::Micros;
 use crate::run::leftover::LEFTOVER;
 
-/// What operations leave behind, whoever asked for them.
+/// Records of all operations, shared by all clients.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     /// Calls and answers.
     pub history: History,
-    /// Operations of which it was said that nothing came of them.
+    /// Operations reported as having had no effect.
     pub denied: Vec<OperationId>,
-    /// How many writes were asked for: no two write the same.
+    /// Number of writes requested, which makes each written value unique.
     writes: u64,
-    /// Numbers that end, and the time in which they do.
+    /// Expiring values and cluster time.
     pub endings: Endings,
-    /// What clients met.
+    /// Client statistics.
     pub counts: ClientCounts,
 }
 
-/// What clients met.
+/// Client statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClientCounts {
-    /// Operations begun.
+    /// Operations started.
     pub begun: u64,
     /// Commands that were answered.
     pub applied: u64,
     /// Reads that were answered.
     pub answered: u64,
-    /// Operations given up.
+    /// Operations abandoned.
     pub given_up: u64,
-    /// Commands taken up again after that.
+    /// Abandoned commands that were retried.
     pub retried: u64,
-    /// Sessions that the cluster did not know any more.
+    /// Sessions that expired.
     pub expired: u64,
     /// Operations of sessions whose epoch has ended.
     pub worlds_ended: u64,
     /// Commands that were too large.
     pub too_large: u64,
-    /// Operations refused in another way.
+    /// Operations refused for other reasons.
     pub refused: u64,
 }
 
@@ -87,19 +87,19 @@ impl Records {
         }
     }
 
-    /// An operation begins.
+    /// Records the start of an operation.
     pub fn call(&mut self, key: u8, wish: Wish) -> OperationId {
         self.counts.begun += 1;
         self.history.call(key, wish)
     }
 
-    /// Nothing came of an operation, and nothing ever will.
+    /// Records that an operation has had no effect and never will.
     pub fn deny(&mut self, operation: OperationId) {
         self.denied.push(operation);
     }
 }
 
-/// A command in its encoding.
+/// Encodes a command.
 pub fn encode_command(operation: OperationId, key: u8, change: Change, padding: &[u8]) -> Vec<u8> {
     let command = Command { operation, key, change, padding };
     postcard::to_stdvec(&command).unwrap_or_default()
@@ -110,30 +110,30 @@ pub fn encode_command(operation: OperationId, key: u8, change: Change, padding: 
 pub struct Client {
     core: CoreClient<Address, Checksum, Xoshiro256PlusPlus, { NODES + 1 }, 2048>,
     chance: Chance,
-    /// Up to when it knows of the time.
+    /// The time of its last tick.
     told: Micros,
-    /// What it waits for.
+    /// The operation in flight.
     under_way: Option<OperationId>,
-    /// When it gives that up, or begins the next one.
+    /// When it abandons that operation or starts the next.
     decides_at: Micros,
-    /// What it keeps alive.
+    /// The value that it keeps alive.
     kept: Option<keeping::Kept>,
 }
 
-/// What a client wants done next.
+/// The output of a client's step.
 #[derive(Debug, Default)]
 pub struct Wants {
-    /// Datagrams to be sent.
+    /// Datagrams to send.
     pub datagrams: Vec<(Address, Box<[u8]>)>,
     /// When to wake it, at the latest.
     pub wake_at: Option<Micros>,
 }
 
 impl Client {
-    /// A client of the cluster. It knows the servers, and not always their ids.
+    /// Creates a client that knows the servers' addresses, but not always their ids.
     ///
     /// # Panics
-    /// When the plan makes no sense.
+    /// If the plan gives invalid client options.
     #[must_use]
     pub fn new(plan: &Plan, place: usize) -> Self {
         let mut chance = Chance::new(plan.seed, 0x636c_0000 + place as u64);
@@ -161,22 +161,22 @@ impl Client {
         self.under_way.is_some() || self.kept.is_some_and(|kept| kept.asked.is_some())
     }
 
-    /// When it first wants to be woken.
+    /// The time of its first wakeup.
     #[must_use]
     pub const fn begins_at(&self) -> Micros {
         self.decides_at
     }
 
-    /// A datagram arrived.
+    /// Handles a datagram.
     pub fn receive(&mut self, from: Address, datagram: &[u8]) {
-        // What it drops it counts itself.
+        // The client counts dropped datagrams itself.
         let _dropped = self.core.step(from, datagram);
     }
 
-    /// Lets it do what is due.
+    /// Advances the client to `now` and does any work that is due.
     ///
     /// # Errors
-    /// An answer that cannot be.
+    /// If it receives an impossible answer.
     pub fn step(
         &mut self,
         now: Micros,
@@ -188,7 +188,7 @@ impl Client {
         self.core.tick(Ticks(now.since(self.told).0));
         self.told = now;
         let mut wants = Wants::default();
-        // An operation that ends may be followed by one more, and no further.
+        // At most one new operation follows one that completes.
         for _ in 0..4 {
             self.decide(now, plan, may_begin, records);
             if !self.poll(now, plan, records, chronicle, &mut wants)? {
@@ -205,7 +205,7 @@ impl Client {
         Ok(wants)
     }
 
-    /// Begins an operation, or gives one up.
+    /// Starts or abandons an operation.
     fn decide(&mut self, now: Micros, plan: &ClientPlan, may_begin: bool, records: &mut Records) {
         if now < self.decides_at {
             return;
@@ -248,7 +248,7 @@ impl Client {
         }
     }
 
-    /// Half of the commands that are given up are taken up again at once.
+    /// Abandons an operation. Half of the abandoned commands are retried at once.
     fn give_up(
         &mut self,
         now: Micros,
@@ -274,7 +274,7 @@ impl Client {
         self.decides_at = now.plus(Micros(1 + self.chance.below(plan.think.0 + 1)));
     }
 
-    /// Polls until nothing is left; whether an operation ended.
+    /// Polls until idle. Returns whether an operation completed.
     fn poll(
         &mut self,
         now: Micros,
@@ -313,7 +313,7 @@ impl Client {
     }
 }
 
-/// An operation ended: what it was told must be so.
+/// Checks and records the outcome of an operation.
 fn end(
     operation: OperationId,
     outcome: &Outcome<'_>,
@@ -343,7 +343,8 @@ fn end(
                     records.counts.refused += 1;
                 }
             }
-            // A copy of a command that is too new for some member may come when all know it.
+            // A command refused as too new for some member may still be applied from a duplicate
+            // once all members support it.
             let wish = records.history.operation(operation).wish;
             let may_come = matches!(wish, Wish::Change(change) if change.is_new());
             if *fate == Fate::NothingHappened && !may_come {
@@ -370,7 +371,7 @@ fn end(
     }
 }
 
-/// A response or an answer.
+/// Decodes a response or an answer.
 fn number(bytes: &[u8]) -> Result<u64, crate::invariants::Violation> {
     postcard::from_bytes(bytes).map_err(|_| crate::invariants::Violation {
         invariant: 15,
@@ -380,5 +381,5 @@ fn number(bytes: &[u8]) -> Result<u64, crate::invariants::Violation> {
 
 const NEVER: Micros = Micros(u64::MAX);
 
-/// A client has at most one datagram and one outcome to tell at a time.
+/// A client yields at most one datagram and one outcome at a time.
 const MOST_POLLS: usize = 8;

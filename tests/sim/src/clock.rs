@@ -1,56 +1,56 @@
-//! A node's clock: it runs too fast or too slow, and in steps.
+//! A node's clock, which advances in ticks and may run fast or slow.
 
 use coracle::Ticks;
 
 use crate::queue::Micros;
 
-/// The rate of a clock that is right, in the units of [`Clock::set_rate`].
+/// The rate of an accurate clock, in the units of [`Clock::set_rate`].
 pub const TRUE_RATE: u64 = 64;
 
-/// How many parts each of these units has: one percent is less than one of them.
+/// Subdivisions per rate unit, needed because one percent is less than a unit.
 pub const FINE: u64 = 100;
 
-/// What a node takes for the time.
+/// A node's local clock.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// How long a tick is on a clock that is right.
+    /// The tick length of an accurate clock.
     tick: Micros,
     /// How fast it runs, in 6400ths.
     rate: u64,
-    /// The true time at which the rate was set last, and what the clock showed then, in 6400ths of a
+    /// The true time of the last rate change, and the clock's reading then, in 6400ths of a
     /// microsecond.
     since: Micros,
     shown: u64,
-    /// The ticks that the node was told of.
+    /// Ticks already reported to the node.
     told: u64,
 }
 
 impl Clock {
-    /// A clock that is right and starts now.
+    /// Creates an accurate clock that starts at `now`.
     #[must_use]
     pub const fn new(tick: Micros, now: Micros) -> Self {
         Self { tick, rate: TRUE_RATE * FINE, since: now, shown: 0, told: 0 }
     }
 
-    /// From now on the clock shows `rate` microseconds for each 64 that pass.
+    /// Sets the clock to advance `rate` microseconds for every 64 that pass.
     pub fn set_rate(&mut self, now: Micros, rate: u64) {
         self.set_fine_rate(now, rate * FINE);
     }
 
-    /// The same, for each 6400 that pass.
+    /// Like `set_rate`, but in 6400ths.
     pub fn set_fine_rate(&mut self, now: Micros, rate: u64) {
         self.shown = self.shows(now);
         self.since = now;
         self.rate = rate;
     }
 
-    /// The clock shows the same time for a while.
+    /// Freezes the clock for `length`.
     pub fn stand_still(&mut self, now: Micros, length: Micros) {
         self.set_fine_rate(now, self.rate);
         self.since = now.plus(length);
     }
 
-    /// The ticks that went by since the node was told last; now it is told.
+    /// Returns the ticks since the last call.
     pub fn elapsed(&mut self, now: Micros) -> Ticks {
         let ticks = self.shows(now) / self.tick_length();
         let elapsed = ticks - self.told;
@@ -58,13 +58,13 @@ impl Clock {
         Ticks(elapsed)
     }
 
-    /// The ticks that the clock shows.
+    /// The current reading, in ticks.
     #[must_use]
     pub const fn reads(&self, now: Micros) -> Ticks {
         Ticks(self.shows(now) / self.tick_length())
     }
 
-    /// The true time at which so many ticks have passed since the node was told last.
+    /// The true time at which `ticks` will have passed since the last call to `elapsed`.
     #[must_use]
     pub fn when(&self, ticks: Ticks) -> Micros {
         let target = self.told.saturating_add(ticks.0).saturating_mul(self.tick_length());

@@ -1,4 +1,4 @@
-//! Seeds that once failed. Each has a line: the options that run it, and behind `#` what it broke.
+//! Regression seeds. Each line has the options that run a seed and, after `#`, what it broke.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -8,20 +8,20 @@ use coracle_sim::run::Trace;
 
 use crate::seeds::One;
 
-/// A line without what stands behind `#`.
+/// A corpus line without its comment.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true)]
 struct Line {
     #[command(flatten)]
     one: One,
-    // What `One` rules out beside a seed.
+    // `One` declares conflicts with these options, so they must exist.
     #[arg(long, hide = true)]
     seeds: Option<u64>,
     #[arg(long, hide = true)]
     start: Option<u64>,
 }
 
-/// Runs all of them.
+/// Runs every seed in the corpus.
 pub fn play(path: &Path) -> ExitCode {
     match play_all(path) {
         Ok(runs) => {

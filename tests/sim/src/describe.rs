@@ -1,4 +1,4 @@
-//! Datagrams in words, for traces.
+//! Formats datagrams for traces.
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::{Route, decode};
@@ -6,7 +6,7 @@ use coracle::{Checksum, Index};
 
 use crate::entries::walk;
 
-/// One line about a datagram.
+/// Describes a datagram in one line.
 #[must_use]
 pub fn describe(datagram: &[u8]) -> String {
     match decode(datagram, &Checksum) {

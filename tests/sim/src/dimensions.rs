@@ -1,12 +1,12 @@
-//! What runs may have beside that which all of them have: one table, which the plan draws from and
-//! the command line offers.
+//! The optional features and faults of runs, in one table that both the plan and the command line
+//! use.
 
 use std::ops::RangeInclusive;
 
 use crate::chance::Chance;
 use crate::plan::Telling;
 
-/// Something that runs may have.
+/// An optional feature or fault of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the table below says what each of them is")]
 pub enum Dimension {
@@ -42,22 +42,22 @@ pub enum Dimension {
     Long,
 }
 
-/// What is known of a dimension.
+/// One row of the dimension table.
 #[derive(Clone, Copy, Debug)]
 pub struct Row {
-    /// Which it is.
+    /// The dimension described.
     pub dimension: Dimension,
     /// Its name on the command line.
     pub name: &'static str,
-    /// What it is.
+    /// Its help text.
     pub about: &'static str,
-    /// Whether runs that are not mixed draw it too.
+    /// Whether unmixed runs draw it too.
     pub is_plain: bool,
-    /// How many mixed runs in a thousand add it, at medium density. Expensive dimensions have less.
+    /// How many mixed runs per thousand add it, at medium density. Lower for expensive dimensions.
     pub weight: u64,
 }
 
-/// All of them, in the order of the variants.
+/// All dimensions, in variant order.
 pub const DIMENSIONS: &[Row] = &[
     plain(Dimension::Changes, "changes", 250, "an operator changes the members, and who leads"),
     plain(Dimension::FirstStarts, "first-starts", 50, "a majority forms the cluster"),
@@ -120,7 +120,7 @@ const fn mixed(dimension: Dimension, name: &'static str, weight: u64, about: &'s
 }
 
 impl Dimension {
-    /// What the table says of it.
+    /// Returns its row in the table.
     #[must_use]
     pub fn row(self) -> &'static Row {
         &DIMENSIONS[self as usize]
@@ -132,21 +132,21 @@ impl Dimension {
 enum Share {
     /// None.
     None,
-    /// Mixed runs whose seed says so.
+    /// Mixed runs whose seed draws it.
     Mixed,
-    /// Those whose seed says so.
+    /// Runs whose seed draws it.
     Drawn,
-    /// All that can.
+    /// All runs that support it.
     All,
 }
 
-/// What the runs of a range of seeds are made of.
+/// The dimensions enabled for a range of seeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
     shares: Vec<Share>,
-    /// How long a round trip may be where links are slow, in thousandths of a heartbeat.
+    /// The range of round trips on slow links, in thousandths of a heartbeat.
     pub round_trip: RangeInclusive<u64>,
-    /// When hosts tell their nodes the time, where processes are stopped.
+    /// When hosts tick their nodes, in runs with process stops.
     pub telling: Telling,
 }
 
@@ -162,7 +162,7 @@ impl Default for Choice {
 }
 
 impl Choice {
-    /// Runs with nothing of the list.
+    /// A choice with every dimension disabled.
     #[must_use]
     pub fn nothing() -> Self {
         let mut choice = Self::default();
@@ -170,27 +170,27 @@ impl Choice {
         choice
     }
 
-    /// Every dimension is drawn, also in runs that are not mixed.
+    /// Draws every dimension, even in unmixed runs.
     pub fn draw_all(&mut self) {
         self.shares.fill(Share::Drawn);
     }
 
-    /// No run has anything but what is asked for from here on.
+    /// Disables every dimension.
     pub fn clear(&mut self) {
         self.shares.fill(Share::None);
     }
 
-    /// Every run has it, as far as it can.
+    /// Enables a dimension in every run that supports it.
     pub fn add(&mut self, dimension: Dimension) {
         self.shares[dimension as usize] = Share::All;
     }
 
-    /// No run has it.
+    /// Disables a dimension.
     pub fn remove(&mut self, dimension: Dimension) {
         self.shares[dimension as usize] = Share::None;
     }
 
-    /// Whether a run has it, if its seed says `drawn`.
+    /// Whether a run has the dimension, given whether its seed drew it.
     #[must_use]
     pub fn has(&self, dimension: Dimension, drawn: bool) -> bool {
         match self.shares[dimension as usize] {
@@ -228,12 +228,12 @@ impl Choice {
         choice
     }
 
-    /// What the run of a seed draws a dimension from, if it has it. Each has a generator of its own, so
-    /// that runs without it stay as they are.
+    /// Returns the generator for a dimension if the seed's run has it. Each dimension has its own,
+    /// so adding one does not change runs without it.
     #[must_use]
     pub fn draws(&self, dimension: Dimension, seed: u64) -> Option<Chance> {
         let chance = Chance::new(seed, PURPOSES + dimension as u64);
-        // One of them at most, unless the run is mixed or more are asked for.
+        // At most one of these dimensions, unless the run is mixed or more are requested.
         let drawn = Chance::new(seed, PURPOSES - 1).below(SHARES) == dimension as u64;
         self.has(dimension, drawn).then_some(chance)
     }
@@ -244,7 +244,7 @@ const PURPOSES: u64 = 0x6469_6d00;
 /// How many runs in a thousand are mixed.
 const MIXED: u64 = 750;
 
-/// Of this many runs one has a certain dimension.
+/// One in this many runs draws a given dimension.
 const SHARES: u64 = 20;
 
 #[cfg(test)]

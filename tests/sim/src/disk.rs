@@ -1,5 +1,5 @@
-//! A node's disk. What was written becomes durable some time later; what was not yet is lost in a
-//! crash, from an arbitrary record on, and that record may be torn.
+//! A node's disk. Writes become durable after a delay. A crash loses the pending writes from an
+//! arbitrary record onwards, and may tear that record.
 
 mod durable;
 mod record;
@@ -22,81 +22,81 @@ use coracle::{
 use crate::chance::Chance;
 use crate::entries::{Known, walk};
 
-/// One disk: durable state, and the records on their way to it.
+/// One disk: its durable state and pending records.
 #[derive(Debug, Default)]
 pub struct Disk {
-    /// What survives any crash.
+    /// State that survives any crash.
     durable: Durable,
-    /// What was on disks that stood here before and are lost.
+    /// The contents of this node's earlier, lost disks.
     graves: Vec<Durable>,
-    /// What is in the directory that the node has for its own, while it is started with another.
+    /// The node's own directory, while it runs from a wrong one.
     own: Option<Durable>,
-    /// What was written and may be lost, in order.
+    /// Pending writes, in order. A crash may lose them.
     pub(crate) journal: VecDeque<Submitted>,
-    /// The records that ever entered the journal, and those of them that have left it.
+    /// Total records that have entered the journal, and that have left it.
     pub(crate) submitted: u64,
     pub(crate) synced: u64,
-    /// A snapshot that is saved apart from the journal, whatever is on its way there.
+    /// A snapshot being saved independently of the journal.
     aside: Option<(Snapshot, Summary)>,
-    /// Whether the node waits to hear what became of a snapshot that it saves.
+    /// Whether the node is waiting for the outcome of a snapshot save.
     is_saving: bool,
-    /// The bytes of the snapshot that the node counts on, when they are not those of the durable one.
+    /// The snapshot that the node still reads, if it differs from the durable one.
     kept: Option<Vec<u8>>,
-    /// The snapshot that is being gathered; a crash loses it.
+    /// The snapshot being received; a crash loses it.
     staged: Option<(SnapshotName, Vec<u8>)>,
-    /// What is done and was not told yet.
+    /// Completions not yet reported to the node.
     untold: Vec<News>,
-    /// Something that a correct node never asks for.
+    /// Describes a request that a correct node never makes, if there was one.
     complaint: Option<String>,
-    /// Whoever looks on, if anybody does.
+    /// An optional observer of durable writes.
     pub(crate) witness: Option<Box<dyn Witness>>,
-    /// How it behaves.
+    /// Behaviour settings.
     pub habits: Habits,
-    /// What happened to it.
+    /// Disk statistics.
     pub counts: DiskCounts,
     chance: Option<Chance>,
 }
 
-/// How a disk behaves.
+/// Behaviour settings of a disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Habits {
-    /// How many writes in a thousand are done when they return; the others are done later.
+    /// How many writes per thousand complete synchronously.
     pub at_once: u64,
-    /// Whether the hard state is written before the entries, or else behind them: then entries may
-    /// survive whose term the hard state does not know.
+    /// Whether the hard state is written before the entries. Otherwise, entries may survive whose
+    /// term is later than the hard state's.
     pub hard_first: bool,
-    /// Whether writes that wait are merged, as in a directory: the newest hard state may survive without the
-    /// entries that were submitted before it.
+    /// Whether pending writes are merged, as in a directory: the newest hard state may survive
+    /// without the entries submitted before it.
     pub merges: bool,
-    /// Whether a snapshot that is saved waits for everything written before it, or else for nothing.
+    /// Whether a snapshot save waits for all earlier writes.
     pub snapshot_is_barrier: bool,
     /// How many writes in a thousand fail.
     pub failing: u64,
-    /// How many bytes a snapshot may have.
+    /// The maximum size of a snapshot, in bytes.
     pub snapshot_room: u64,
-    /// Nothing is done at once, however often that is.
+    /// Whether it hangs: no write completes synchronously, regardless of `at_once`.
     pub hangs: bool,
-    /// There is no room for commands.
+    /// Whether it has no space for commands.
     pub is_full: bool,
-    /// How many pieces in a thousand of a leader's snapshot are damaged.
+    /// How many chunks per thousand of a leader's snapshot it corrupts.
     pub damaging: u64,
-    /// The next write is cut off by a crash.
+    /// Whether a crash interrupts the next write.
     pub crash_in_write: bool,
-    /// It is no disk at all: what is kept here is what the node holds in memory, and only images of it
-    /// outlive a process.
+    /// Whether this models the node's memory instead of a disk. Only images of it outlive a
+    /// process.
     pub is_memory: bool,
-    /// It is that of a witness, which stores which entry it has seen, and no entries.
+    /// Whether it belongs to a witness, which stores only the id of the last entry seen.
     pub is_witness: bool,
 }
 
-/// What happened to a disk.
+/// Statistics of a disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DiskCounts {
     /// Writes.
     pub writes: u64,
-    /// Records of which a part survived.
+    /// Records that partly survived a crash.
     pub torn: u64,
-    /// Records of which nothing survived.
+    /// Records lost entirely.
     pub lost: u64,
     /// Entries that survived without the hard state that was written with them.
     pub unconfirmed: u64,
@@ -104,28 +104,28 @@ pub struct DiskCounts {
     pub snapshots: u64,
     /// Snapshots installed.
     pub installed: u64,
-    /// Snapshots that were being saved when the power went.
+    /// Snapshot saves interrupted by power loss.
     pub saves_cut_short: u64,
-    /// Snapshots that were being installed when the power went.
+    /// Snapshot installs interrupted by power loss.
     pub installs_cut_short: u64,
-    /// Pieces of snapshots that it has damaged.
+    /// Snapshot chunks corrupted.
     pub damaged: u64,
-    /// Snapshots that there was no room for.
+    /// Snapshots that did not fit.
     pub too_large: u64,
     /// Writes refused.
     pub failed: u64,
 }
 
-/// Why a write was not done. The node ends.
+/// Why a write failed. The node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskError {
-    /// The power went while it was under way.
+    /// Power was lost during the write.
     Crash,
-    /// The medium refused.
+    /// The medium returned an error.
     Refused,
 }
 
-/// Something on its way to the disk, and the receipt that is given back for it.
+/// A pending operation and the receipt to return when it completes.
 #[derive(Debug)]
 pub(crate) struct Submitted {
     receipt: Option<Receipt>,
@@ -146,30 +146,30 @@ struct Entries {
     hard: Option<HardState>,
     first: Index,
     run: Vec<u8>,
-    /// What a witness has seen.
+    /// The last entry that a witness has seen.
     seen: Option<EntryId>,
 }
 
-/// What a node is told of its disk.
+/// A completion reported to the node.
 #[derive(Clone, Copy, Debug)]
 pub enum News {
-    /// What this stands for is durable.
+    /// The write with this receipt is durable.
     Durable(Receipt),
-    /// This became of a snapshot that it saves.
+    /// The outcome of a snapshot save.
     Saved(SaveOutcome),
     /// The record of a small witness with this number is durable.
     Recorded(u64),
 }
 
 impl Disk {
-    /// What survives a crash whatever happens.
+    /// The state that survives any crash.
     #[must_use]
     pub const fn durable(&self) -> &Durable {
         &self.durable
     }
 
-    /// Whether an entry of this member is here, or was when its disk was lost: it was durable as far
-    /// as anybody could know.
+    /// Whether this member's disk holds the entry, or held it when the disk was lost. Either way it
+    /// was durable as far as any node could know.
     #[must_use]
     pub fn has_held(&self, member: MemberId, epoch: Epoch, entry: Known) -> bool {
         self.graves.iter().chain(&self.own).chain([&self.durable]).any(|durable| {
@@ -178,7 +178,7 @@ impl Disk {
         })
     }
 
-    /// What this member has seen as a witness, as far as anybody could know.
+    /// The last entry that this member durably saw as a witness, including on lost disks.
     #[must_use]
     pub fn has_seen(&self, member: MemberId, epoch: Epoch) -> Option<EntryId> {
         let all = self.graves.iter().chain([&self.durable]);
@@ -189,19 +189,19 @@ impl Disk {
         its.filter_map(|durable| durable.seen).max()
     }
 
-    /// Those that have ever stored anything here.
+    /// Every incarnation that has stored anything here.
     #[must_use]
     pub fn incarnations(&self) -> Vec<Incarnation> {
         let all = self.graves.iter().chain(&self.own).chain([&self.durable]);
         all.filter_map(|durable| durable.hard).map(|hard| hard.incarnation).collect()
     }
 
-    /// What no correct node asks for, if it was asked for.
+    /// Takes the description of an invalid request, if the node made one.
     pub const fn take_complaint(&mut self) -> Option<String> {
         self.complaint.take()
     }
 
-    /// Whether there is anything on its way or to be told, and the number of the last record.
+    /// Returns whether any write or completion is pending, and the number of the last record.
     #[must_use]
     pub fn pending(&self) -> (bool, u64) {
         let is_pending =
@@ -209,7 +209,7 @@ impl Disk {
         (is_pending, self.submitted)
     }
 
-    /// Makes everything up to the record of this number durable, and gives what is to be told of it.
+    /// Makes all records up to `upto` durable, and returns the completions to report.
     pub fn sync(&mut self, upto: u64) -> Vec<News> {
         if self.aside.is_some() {
             self.save_aside();
@@ -233,7 +233,7 @@ impl Disk {
         }
     }
 
-    /// The first entries of a record are durable, and its hard state if that made it too.
+    /// Makes the first `entries` of a record durable, and its hard state if `with_hard`.
     fn store(&mut self, record: &Entries, entries: usize, with_hard: bool) {
         if let Some(witness) = &mut self.witness {
             let stored = walk(&record.run, record.first).take(entries).flatten();
@@ -244,7 +244,7 @@ impl Disk {
         let epoch = |hard: Option<HardState>| hard.map(|hard| hard.epoch);
         let is_other = record.hard.is_some() && epoch(record.hard) != epoch(self.durable.hard);
         if self.habits.is_memory && with_hard && is_other {
-            // A node that begins anew keeps no entry of the epoch that it has left.
+            // A node that starts over keeps no entries from the epoch that it left.
             self.durable.truncate(0);
         }
         self.durable.store(record, entries, with_hard);
@@ -255,7 +255,7 @@ impl Disk {
         self.submitted += 1;
     }
 
-    /// The power goes: an arbitrary number of records survive, and perhaps a part of the next.
+    /// Simulates power loss: a random number of records survive, and perhaps part of the next.
     pub fn crash(&mut self) {
         let Some(mut chance) = self.chance.take() else { return };
         self.count_cut_short();
@@ -264,7 +264,7 @@ impl Disk {
         }
         let survivors = chance.between(0, self.journal.len() as u64);
         self.flush(self.synced + survivors);
-        // Only entries are written in parts: a snapshot is there with its name, or is not.
+        // Only entry writes can be torn; snapshots are replaced atomically.
         if let Some(Submitted { work: Work::Write(entries), .. }) = self.journal.front() {
             let hard_first = self.habits.hard_first;
             let kept = chance.place(walk(&entries.run, entries.first).count() + 1);
@@ -294,7 +294,7 @@ impl Disk {
         }
     }
 
-    /// What was on its way is lost, and what was to be told.
+    /// Discards pending writes and unreported completions.
     pub(crate) fn lose(&mut self) {
         self.counts.lost += self.journal.len() as u64;
         self.journal.clear();
@@ -305,8 +305,8 @@ impl Disk {
         self.habits.crash_in_write = false;
     }
 
-    /// A node starts: entries of a term that the hard state does not know were never confirmed, so
-    /// they are cut off.
+    /// Truncates entries whose term is later than the hard state's, as at startup. They were never
+    /// acknowledged.
     pub fn cut_unconfirmed(&mut self) {
         let hard = self.durable.hard.unwrap_or_default();
         let confirmed =
@@ -316,26 +316,27 @@ impl Disk {
         self.durable.truncate(confirmed);
     }
 
-    /// The node ends and leaves an image: that has all of its memory, whatever was written before.
+    /// Records the image that an exiting node leaves. It holds all of the node's memory, regardless
+    /// of earlier writes.
     pub fn remember(&mut self, hard: HardState, last: Index, entries: &[Known]) {
         self.durable.remember(hard, last, entries);
     }
 
-    /// A node starts from what is durable.
+    /// Notifies the observer that a node starts from the durable state.
     ///
     /// # Errors
-    /// What a witness says against it.
+    /// If the observer disagrees with that state.
     pub fn ask_witness(&mut self) -> Result<(), String> {
         self.witness.as_mut().map_or(Ok(()), |witness| witness.start(&self.durable))
     }
 
-    /// Whether it took the place of one that was lost.
+    /// Whether this disk replaced a lost one.
     #[must_use]
     pub fn is_replacement(&self) -> bool {
         !self.graves.is_empty()
     }
 
-    /// The disk is replaced by an empty one.
+    /// Replaces the disk with an empty one.
     pub fn wipe(&mut self) {
         self.graves.push(std::mem::take(&mut self.durable));
         if let Some(witness) = &mut self.witness {
@@ -347,33 +348,34 @@ impl Disk {
         self.synced = self.submitted;
     }
 
-    /// The disk goes back to an earlier image of itself.
+    /// Rolls the disk back to an earlier image.
     pub fn restore(&mut self, image: Durable) {
         self.graves.push(std::mem::replace(&mut self.durable, image));
     }
 
-    /// The node is started with an empty directory, and its own stays as it is.
+    /// Switches the node to an empty directory, leaving its own untouched.
     pub fn mistake(&mut self) {
         self.own = Some(std::mem::take(&mut self.durable));
     }
 
-    /// Whether it is started with another directory than its own.
+    /// Whether the node runs from a wrong directory.
     #[must_use]
     pub const fn is_mistaken(&self) -> bool {
         self.own.is_some()
     }
 
-    /// It is started with its own again, and the other one is left.
+    /// Switches the node back to its own directory, abandoning the wrong one.
     pub fn correct(&mut self) {
         if let Some(own) = self.own.take() {
             self.graves.push(std::mem::replace(&mut self.durable, own));
         }
     }
 
-    /// Takes a write; whether it is done already. If not, the receipt is given back when it is.
+    /// Submits a write and returns whether it has completed. If not, the receipt is returned on
+    /// completion.
     ///
     /// # Errors
-    /// The node ends; nothing, or a part of it, may be durable.
+    /// The node must stop; part of the write may be durable.
     pub fn write(
         &mut self,
         write: &Write<'_>,
@@ -399,7 +401,7 @@ impl Disk {
         self.begin(at_once)
     }
 
-    /// What was submitted last is under way, or done at once with all before it.
+    /// Leaves the last submission pending, or completes it at once along with all earlier ones.
     fn begin(&mut self, at_once: bool) -> Result<bool, DiskError> {
         if self.habits.crash_in_write {
             return Err(DiskError::Crash);
@@ -418,7 +420,7 @@ impl Disk {
         self.chance.as_mut().map_or(0, |chance| chance.below(1000)) < permille
     }
 
-    /// A write goes on where the one before ended, or replaces what it names.
+    /// Checks that a write continues the previous one, or overwrites existing entries.
     fn check(&mut self, write: &Write<'_>) {
         let [first, second] = write.runs;
         let mut last = write.first.previous();

@@ -1,4 +1,4 @@
-//! Encoded entries, taken apart without the help of the core, and how the simulator names them.
+//! Decodes entries independently of the core, and identifies them for the simulator.
 
 use coracle::{EntryId, Index, Term};
 
@@ -7,20 +7,20 @@ use crate::chance::mix_bytes;
 /// One entry, as the simulator compares it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Known {
-    /// Which entry.
+    /// The entry's term and index.
     pub id: EntryId,
     /// A hash of its kind and its data.
     pub hash: u64,
 }
 
-/// A hash of what an entry says, apart from where it stands. Its kind is the byte that is stored, which says the
-/// level of a command too.
+/// Hashes an entry's contents, without its position. `kind` is the stored byte, which also encodes
+/// a command's level.
 #[must_use]
 pub fn hash_entry(kind: u8, data: &[u8]) -> u64 {
     mix_bytes(u64::from(kind) + 1, data)
 }
 
-/// The entries of a run of encoded ones: each with its bytes. `None` in place of what is no entry.
+/// Iterates over encoded entries, with the bytes of each. Yields `None` for malformed data.
 pub fn walk(run: &[u8], first: Index) -> impl Iterator<Item = Option<(Known, &[u8])>> {
     let mut rest = run;
     let mut index = first;

@@ -1,64 +1,64 @@
-//! What goes wrong in a run, and when.
+//! The schedule of faults in a run.
 
 use crate::chance::Chance;
 use crate::network::{Partition, Sieve, Weather};
 use crate::queue::Micros;
 
-/// A while in which the network is of one kind, and things happen to nodes.
+/// A period with fixed network conditions and a list of node faults.
 #[derive(Clone, Debug)]
 pub struct Phase {
-    /// How long it takes.
+    /// Its duration.
     pub length: Micros,
-    /// How datagrams fare.
+    /// Network conditions.
     pub weather: Weather,
-    /// Who cannot reach whom.
+    /// The partition in effect.
     pub partition: Partition,
-    /// How long a flapping partition stays as it is.
+    /// How long a flapping partition stays in each state.
     pub flap: Micros,
-    /// Whether all nodes draw the same time-outs.
+    /// Whether all nodes draw the same timeouts.
     pub is_aligned: bool,
-    /// What happens, and how long after the phase's beginning.
+    /// The faults, each with its offset from the start of the phase.
     pub troubles: Vec<(Micros, Trouble)>,
 }
 
-/// Something that happens to one node.
+/// A fault that affects one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// It stops after so many more steps, wherever it is then, and starts again after a while.
+    /// The node crashes after a number of steps, and restarts later.
     Crash {
         /// The node, or whoever leads.
         victim: Victim,
-        /// After so many more steps.
+        /// Steps until the crash.
         steps: u64,
         /// How long it is down.
         down: Micros,
     },
-    /// It stops in the middle of its next write.
+    /// The node crashes in the middle of its next write.
     CrashInWrite {
         /// The node, or whoever leads.
         victim: Victim,
         /// How long it is down.
         down: Micros,
     },
-    /// It stops, and its disk is lost.
+    /// The node crashes and loses its disk.
     Wipe {
         /// The node, or whoever leads.
         victim: Victim,
         /// How long it is down.
         down: Micros,
     },
-    /// It does nothing for a while.
+    /// The node pauses between turns.
     Pause {
         /// The node, or whoever leads.
         victim: Victim,
         /// How long.
         length: Micros,
     },
-    /// Its process is stopped after so many more steps, wherever it is then, and goes on there.
+    /// The process is suspended after a number of steps, and later resumes at the same point.
     Stop {
         /// The node, or whoever leads.
         victim: Victim,
-        /// After so many more steps.
+        /// Steps until the stop.
         steps: u64,
         /// How long.
         length: Micros,
@@ -79,23 +79,23 @@ pub enum Trouble {
         /// How long.
         length: Micros,
     },
-    /// Some kinds of messages between it and some others are dropped or held for a while.
+    /// Some kinds of messages between the node and some peers are dropped or held for a while.
     Filter {
         /// The node, or whoever leads.
         victim: Victim,
-        /// The others, as bits.
+        /// The peers, as a bit set.
         peers: u8,
-        /// Which messages, and what becomes of them.
+        /// Which messages are affected, and how.
         sieve: Sieve,
         /// How long.
         length: Micros,
     },
-    /// It is started with an empty directory.
+    /// The node restarts with an empty directory.
     WrongDirectory {
         /// The node.
         victim: Victim,
     },
-    /// It is started with the one that it had before.
+    /// The node restarts with its previous directory.
     OwnDirectory {
         /// The node.
         victim: Victim,
@@ -107,28 +107,28 @@ pub enum Trouble {
         /// How long.
         length: Micros,
     },
-    /// It does nothing for a while, and its clock stands still.
+    /// The node pauses, and its clock stops too.
     Sleep {
         /// The node, or whoever leads.
         victim: Victim,
         /// How long.
         length: Micros,
     },
-    /// It gets another address.
+    /// The node's address changes.
     Move {
         /// The node.
         victim: Victim,
-        /// Whether it is restarted for that.
+        /// Whether it restarts to move.
         restarts: bool,
     },
-    /// Its disk is full, or has room again.
+    /// Its disk fills up, or has space again.
     Full {
         /// The node, or whoever leads.
         victim: Victim,
-        /// Which of them.
+        /// Whether the disk becomes full.
         is_full: bool,
     },
-    /// Bytes that nobody sent arrive.
+    /// The node receives garbage or a forged datagram.
     Garbage {
         /// The node, or whoever leads.
         victim: Victim,
@@ -136,19 +136,19 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    /// Whether it only ends what another one has begun.
+    /// Whether this only ends an earlier fault.
     #[must_use]
     pub const fn is_end(&self) -> bool {
         matches!(self, Self::OwnDirectory { .. } | Self::Full { is_full: false, .. })
     }
 
-    /// Whether another one ends it.
+    /// Whether a later `Trouble` ends this one.
     #[must_use]
     pub const fn has_end(&self) -> bool {
         matches!(self, Self::WrongDirectory { .. } | Self::Full { is_full: true, .. })
     }
 
-    /// To whom it happens.
+    /// The affected node.
     pub const fn victim_mut(&mut self) -> &mut Victim {
         match self {
             Self::Crash { victim, .. }
@@ -170,17 +170,17 @@ impl Trouble {
     }
 }
 
-/// To whom something happens.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
     /// This node.
     Node(usize),
-    /// Whoever leads then; this node if nobody does.
+    /// The leader at that time, or this node if there is none.
     Leader(usize),
 }
 
-/// Which kinds of faults a run has at all. A run with few kinds reaches states in which one with all
-/// of them never is.
+/// The kinds of faults enabled in a run. A run with few kinds reaches states that one with all of
+/// them never does.
 #[derive(Clone, Copy, Debug)]
 struct Kinds {
     weather: bool,
@@ -218,7 +218,7 @@ pub fn phases(
     };
     let mut phases = Vec::new();
     if chance.permille(800) {
-        // Most clusters are formed in peace.
+        // Most clusters form without faults.
         phases.push(quiet(Micros(election.0 * chance.between(1, 4)), calm));
     }
     for _ in 0..chance.between(2, 10) {
@@ -230,7 +230,7 @@ pub fn phases(
     phases
 }
 
-/// Nothing goes wrong.
+/// A phase without faults.
 pub const fn quiet(length: Micros, weather: Weather) -> Phase {
     Phase {
         length,
@@ -310,7 +310,7 @@ fn crash(nodes: usize, election: Micros, chance: &mut Chance) -> Trouble {
     }
 }
 
-/// A node, or whoever leads then.
+/// Draws a fixed node or the leader.
 pub fn victim(nodes: usize, chance: &mut Chance) -> Victim {
     let node = chance.place(nodes);
     if chance.permille(400) { Victim::Leader(node) } else { Victim::Node(node) }
@@ -331,8 +331,7 @@ fn partition(nodes: usize, chance: &mut Chance) -> Partition {
     }
 }
 
-/// A lost disk is a new member, which takes the place of the old one: at most as many are lost as the
-/// rest can do without.
+/// Adds disk losses, for at most a minority: a node that loses its disk returns as a new member.
 fn add_wipes(phases: &mut [Phase], nodes: usize, election: Micros, chance: &mut Chance) {
     let most = (nodes - 1) / 2;
     let mut victims: Vec<usize> = (0..nodes).collect();

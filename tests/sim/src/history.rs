@@ -1,20 +1,20 @@
-//! What clients asked for and were told, and whether it is linearizable.
+//! The history of client operations, and its linearizability check.
 //!
-//! A history is linearizable exactly when that of each key is, so each key is judged alone. The
-//! order in which machines applied the changes explains every key of a sound run, and it is quickly
-//! held against the answers (`applied.rs`). Only a key that it does not explain is searched for
-//! another order, which can take exponential time.
+//! A history is linearizable exactly when each key's history is, so keys are checked separately. In
+//! a correct run, the order in which machines applied the changes explains every key, and that is
+//! quick to verify (`applied.rs`). Only a key that it does not explain is searched for another
+//! order, which can take exponential time.
 //!
 //! The search is `todc_utils::WGLChecker`, the algorithm of Wing and Gong as improved by Lowe: it
-//! remembers which partial orders it has tried. The other well-kept checker for Rust, stateright's
+//! remembers which partial orders it has tried. The other maintained checker for Rust, stateright's
 //! `LinearizabilityTester`, remembers nothing and clones the history at each step, which is meant
 //! for histories of a dozen operations.
 //!
-//! An operation whose outcome its client never learnt may have taken effect at any time after its
-//! call, and each such operation doubles the work of the search. But the simulator knows more than
-//! clients do: it saw the machines. An unanswered operation counts as answered when the first
-//! machine had applied it. One that no machine ever applied did not take effect and is left out:
-//! were its effect seen by anybody, the rest could not be explained without it.
+//! An operation whose outcome its client never learned may have taken effect at any time after its
+//! call, and each such operation doubles the work of the search. But the simulator also sees the
+//! machines, so it treats an unanswered operation as answered when the first machine applied it. An
+//! operation that no machine applied is left out: if any client had seen its effect, the remaining
+//! history would fail the check.
 
 mod applied;
 
@@ -25,17 +25,17 @@ use todc_utils::specifications::Specification;
 use crate::chance::Chance;
 use crate::machine::{Change, KEYS, OperationId};
 
-/// What a client asks.
+/// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wish {
-    /// A number.
+    /// Reads a value.
     Read,
-    /// A change of it.
+    /// Changes a value.
     Change(Change),
 }
 
 impl Wish {
-    /// The number after it, by the number before it.
+    /// Returns the value that results from applying this to `before`.
     const fn after(self, before: u64) -> u64 {
         match self {
             Self::Read => before,
@@ -47,15 +47,15 @@ impl Wish {
 /// One operation, from its call to its response.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
-    /// The number that it is about.
+    /// The key that it accesses.
     pub key: u8,
-    /// What was asked.
+    /// The request.
     pub wish: Wish,
-    /// When, as a place in the order of all calls and responses.
+    /// The position of its call among all calls and responses.
     called: u32,
-    /// When it was answered, and the number that the answer names.
+    /// When it was answered, and the value returned.
     answered: Option<(u32, u64)>,
-    /// When the first machine had applied it, and the number after it.
+    /// When the first machine applied it, and the resulting value.
     applied: Option<(u32, u64)>,
 }
 
@@ -67,7 +67,7 @@ pub struct History {
 }
 
 impl History {
-    /// An operation begins.
+    /// Records a call.
     pub fn call(&mut self, key: u8, wish: Wish) -> OperationId {
         let id = OperationId(self.operations.len() as u32);
         let called = self.moment();
@@ -75,13 +75,13 @@ impl History {
         id
     }
 
-    /// An operation is answered: its number is now this one.
+    /// Records an answer and the value returned.
     pub fn answer(&mut self, id: OperationId, value: u64) {
         let moment = self.moment();
         self.operations[id.0 as usize].answered = Some((moment, value));
     }
 
-    /// A machine has applied an operation: its number is now this one.
+    /// Records that a machine applied an operation, with the resulting value.
     pub fn apply(&mut self, id: OperationId, value: u64) {
         let moment = self.moment();
         if let Some(operation) = self.operations.get_mut(id.0 as usize) {
@@ -89,46 +89,46 @@ impl History {
         }
     }
 
-    /// A number has ended by itself, on the first machine that came so far: nobody can have seen it before.
+    /// Records that a value expired, on the first machine to get that far. No client can have seen
+    /// the expiry earlier.
     pub fn end(&mut self, key: u8) {
         let id = self.call(key, Wish::Change(Change::End { written: 0 }));
         self.apply(id, 0);
     }
 
-    /// What was last said of a key.
+    /// The value in the latest answer for a key.
     #[must_use]
     pub fn latest(&self, key: u8) -> u64 {
         let of_key = self.operations.iter().filter(|operation| operation.key == key);
         of_key.filter_map(|operation| operation.answered).max().map_or(INITIAL, |(_, value)| value)
     }
 
-    /// An operation.
+    /// Looks up an operation.
     #[must_use]
     pub fn operation(&self, id: OperationId) -> &Operation {
         &self.operations[id.0 as usize]
     }
 
-    /// How many there are, and how many of them were answered.
+    /// Returns the number of operations, and how many were answered.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         let answered = self.operations.iter().filter(|operation| operation.answered.is_some());
         (self.operations.len(), answered.count())
     }
 
-    /// Which key has no order of its operations that explains all answers, if any has none.
+    /// Returns the first key whose history is not linearizable, if any.
     #[must_use]
     pub fn unexplained_key(&self) -> Option<u8> {
         self.doubtful_keys().find(|&key| !self.is_key_linearizable(key))
     }
 
-    /// The keys that the order of the machines does not explain, so that they must be searched.
+    /// The keys that the applied order does not explain, which must be searched.
     pub fn doubtful_keys(&self) -> impl Iterator<Item = u8> {
         (0..KEYS as u8).filter(|&key| !self.is_key_explained_as_applied(key))
     }
 
-    /// The same history with one lie in it, and the key that it is about: an answer that names a
-    /// number which nobody wrote, or one that had been overwritten before the question was asked.
-    /// `None` when nothing was answered.
+    /// Returns a copy of the history with one false answer, and the affected key. The false value
+    /// was never written, or was overwritten before the call. `None` if nothing was answered.
     #[must_use]
     pub fn with_a_lie(&self, chance: &mut Chance) -> Option<(Self, u8)> {
         let answered = |operation: &&Operation| {
@@ -153,8 +153,8 @@ impl History {
         Some((lying, key))
     }
 
-    /// Whether one key's operations have an order that explains them. The search can take time that
-    /// is exponential in the operations that overlap.
+    /// Whether one key's history is linearizable. The search can take time exponential in the
+    /// number of overlapping operations.
     #[must_use]
     pub fn is_key_linearizable(&self, key: u8) -> bool {
         let actions = self.actions(key);
@@ -162,7 +162,7 @@ impl History {
             || WGLChecker::<Register>::is_linearizable(Actions::from_actions(actions))
     }
 
-    /// How many of one key's operations are under way at once, at most.
+    /// The maximum number of concurrent operations on one key.
     #[must_use]
     pub fn most_at_once(&self, key: u8) -> usize {
         let mut under_way = 0;
@@ -192,8 +192,8 @@ impl History {
         actions.into_iter().map(|(_, process, action)| (process, action)).collect()
     }
 
-    /// A number that was written, and then written over by a write that ended before `operation`
-    /// was called. Nobody can have seen it since, as no number is written twice.
+    /// A value that was overwritten by a write that completed before `operation` was called. No
+    /// client can have seen it since, as no value is written twice.
     fn overwritten_before(&self, operation: &Operation) -> Option<u64> {
         let writes = |before: u32| {
             self.operations.iter().filter(move |write| {
@@ -213,10 +213,10 @@ impl History {
     }
 }
 
-/// What each number is at first.
+/// The initial value of every key.
 const INITIAL: u64 = 0;
 
-/// No sum of writes and increments.
+/// A value that no writes and increments can produce.
 const NEVER_WRITTEN: u64 = u64::MAX / 3;
 
 /// An operation as the checker sees it.
@@ -226,7 +226,7 @@ struct Known {
     value: u64,
 }
 
-/// The sequential specification of one number.
+/// The sequential specification of one key.
 struct Register;
 
 impl Specification for Register {

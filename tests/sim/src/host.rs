@@ -22,9 +22,9 @@ use crate::run::warm::{Image, is_void};
 /// A datagram in a socket.
 #[derive(Debug)]
 pub struct Arrived {
-    /// Who has sent it, as it says.
+    /// The claimed sender.
     pub from: Address,
-    /// How it has come, if members move.
+    /// The source and destination addresses, in runs where members move.
     pub way: Way,
     /// Its bytes.
     pub datagram: Box<[u8]>,
@@ -34,65 +34,66 @@ pub struct Arrived {
 pub struct Host {
     /// The node, while it runs.
     pub peer: Option<Box<dyn Peer>>,
-    /// What it notes as it applies commands.
+    /// The commands that its state machine has applied.
     pub tape: Tape,
-    /// What it notes beside that, if it knows time.
+    /// Its state machine's other events, in runs with cluster time.
     pub diary: Diary,
-    /// The latest level of commands that its program knows.
+    /// The highest command level that its program supports.
     pub known: u8,
-    /// Up to which entry its proposals were looked at.
+    /// The last of its proposals that has been checked.
     pub looked_at: EntryId,
-    /// Where its machine was seen to be in time.
+    /// Its state machine's last observed cluster time.
     pub moment: Option<Moment>,
-    /// What it takes for the time.
+    /// Its local clock.
     pub clock: Clock,
     /// Whether a lease depended on it when the latest request for a pre-vote came from each node.
     pub must_refuse: [bool; NODES],
-    /// What has arrived and was not looked at yet.
+    /// Datagrams not yet processed.
     pub inbox: VecDeque<Arrived>,
-    /// When it is woken next.
+    /// Its next wakeup.
     pub run_at: Option<Micros>,
-    /// Until when it does nothing at all.
+    /// The end of its pause.
     pub paused_until: Micros,
-    /// After how many more steps it crashes.
+    /// Steps until it crashes, and its downtime.
     pub crash_in: Option<(u64, Micros)>,
-    /// After how many more steps its process is stopped, and for how long.
+    /// Steps until its process is suspended, and for how long.
     pub stop_in: Option<(u64, Micros)>,
-    /// Whether its process has ended for good, as its node was no longer a member.
+    /// Whether its process has exited for good because its node was removed.
     pub has_ended: bool,
-    /// Until when nothing becomes durable on its disk.
+    /// When its disk stops hanging.
     pub hangs_until: Micros,
-    /// What its loop does next.
+    /// The next step of its loop.
     pub next: Next,
-    /// What was committed when reads were asked for that nobody has taken up yet.
+    /// The commit index at the time of each read request that is still queued.
     pub probes: Vec<Index>,
-    /// How long it is down when it crashes in its next write.
+    /// Its downtime, if it is to crash in its next write.
     pub crash_in_write: Option<Micros>,
-    /// How often it was started: what belonged to an earlier life is ignored.
+    /// How often it was started. Events of earlier lives are ignored.
     pub life: u32,
-    /// The node's spans of time.
+    /// The node's heartbeat and timeouts.
     pub timing: Timing,
-    /// The number of the last record of which a sync is under way.
+    /// The last record covered by the pending sync.
     pub syncing: u64,
-    /// How many ticks went by in this life, and which configuration it has counted since when.
+    /// Ticks elapsed in this life, and the current configuration with the tick at which it took
+    /// effect.
     pub ticks: u64,
     pub counts_since: (Index, u64),
-    /// The configuration that the node was seen to have last, and whether that was a joint one.
+    /// The node's last observed configuration, and whether it was joint.
     pub configuration: (Index, bool),
-    /// How long a broadcast took at most since it began to lead.
+    /// The longest broadcast time since it became leader.
     pub broadcast: Ticks,
-    /// As the leader of which term, and with which configuration, a quorum was heard last, and at which tick.
+    /// The term, configuration and tick at which it last heard a quorum as leader.
     pub heard: (Term, Index, u64),
-    /// How often it was woken without any time going by.
+    /// Consecutive wakeups during which no time passed.
     pub idle_wakes: u32,
-    /// What the node has left in memory for the next one.
+    /// The image that the node left in memory for its next start.
     pub image: Option<Image>,
-    /// Whether the node goes on in the life that left that.
+    /// Whether the node resumed from that image.
     pub is_resumed: bool,
 }
 
 impl Host {
-    /// A machine that is switched off, and its disk.
+    /// Creates a powered-off machine and its disk.
     #[must_use]
     pub fn new(plan: &Plan, place: usize) -> (Self, Shared) {
         let chance = Chance::new(plan.seed, 0x6469_7300 + place as u64);
@@ -135,10 +136,10 @@ impl Host {
         (host, Shared::new(habits, chance))
     }
 
-    /// Starts the node from what its disk holds.
+    /// Starts the node from its disk.
     ///
     /// # Errors
-    /// The core refuses what it wrote itself.
+    /// If the core rejects data that it wrote itself.
     pub fn start(
         &mut self,
         plan: &Plan,
@@ -181,7 +182,7 @@ impl Host {
         self.take_up_image(plan.ids[place])
     }
 
-    /// Goes on in the life that left an image, if there is one and nothing is wrong with it.
+    /// Resumes from the image, if there is an intact one.
     fn take_up_image(&mut self, id: NodeId) -> Result<(), Violation> {
         self.is_resumed = false;
         let (Some(peer), Some(mut image)) = (&mut self.peer, self.image.take()) else {
@@ -193,12 +194,12 @@ impl Host {
         })?;
         self.is_resumed = resumed.is_ok();
         let verdict = is_void(&image.bytes);
-        // It stays in memory, and must not be believed again after a crash.
+        // The image stays in memory, and must not be accepted again after a crash.
         self.image = Some(Image { is_intact: false, ..image });
         verdict
     }
 
-    /// The power goes.
+    /// Cuts the power.
     pub fn stop(&mut self, disk: &Shared) {
         self.peer = None;
         self.inbox.clear();
@@ -211,7 +212,7 @@ impl Host {
         disk.0.borrow_mut().crash();
     }
 
-    /// Whether one more step is the last one before a crash.
+    /// Counts one step. Returns the downtime if the node crashes now.
     pub fn is_last_step(&mut self) -> Option<Micros> {
         let (steps, down) = self.crash_in?;
         if steps == 0 {
@@ -222,5 +223,5 @@ impl Host {
     }
 }
 
-/// In bytes: hardly any snapshot is as short.
+/// A snapshot limit in bytes that almost no snapshot fits.
 const SMALL_ROOM: u64 = 150;

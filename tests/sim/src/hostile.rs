@@ -1,6 +1,6 @@
-//! Well-formed datagrams that no correct node sends. Where nothing is sealed, nothing authenticates
-//! members, so these come from somebody who knows the cluster, but cannot name a living pair of members: from strangers, from
-//! the receiver itself, from and to lives and epochs that are not there.
+//! Well-formed datagrams that no correct node sends. Without seals, nothing authenticates members,
+//! so these model a sender that knows the cluster but cannot name a live pair of members. They come
+//! from strangers or from the receiver itself, or name lives and epochs that do not exist.
 
 use coracle::message::{
     Append, AppendOutcome, AppendReply, Hello, Message, VoteReply, VoteRequest,
@@ -13,7 +13,7 @@ use coracle::{
 
 use crate::chance::Chance;
 
-/// Whom a hostile datagram is for, and as what the receiver knows itself.
+/// The receiver of a hostile datagram, and its identity.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
     /// The cluster.
@@ -26,14 +26,14 @@ pub struct Target {
     pub other: NodeId,
 }
 
-/// A hostile datagram.
+/// Forges a hostile datagram.
 #[must_use]
 pub fn forge(target: &Target, chance: &mut Chance) -> Box<[u8]> {
     let us = MemberId { id: target.id, incarnation: target.hard.incarnation };
     let stranger = MemberId { id: NodeId(0), incarnation: Incarnation(chance.number()) };
     let mut to =
         Introduction { cluster: target.cluster, epoch: target.hard.epoch, from: stranger, to: us };
-    // Without seals a stranger of our epoch is believed, so strangers have another one.
+    // Without seals a stranger from our epoch is trusted, so strangers use another epoch.
     let elsewhere = Epoch(if target.hard.epoch.0 == 0 { 0 } else { chance.number() });
     match chance.below(6) {
         0 => to.epoch = elsewhere,
@@ -47,7 +47,7 @@ pub fn forge(target: &Target, chance: &mut Chance) -> Box<[u8]> {
             to.from.id = target.other;
             to.to.incarnation = Incarnation(chance.number());
         }
-        // A blank node would join whatever epoch it is told of, so it is spared this one.
+        // A blank node would join any epoch that it hears of, so it is spared this case.
         _ => {
             to.from = MemberId { id: target.other, incarnation: Incarnation(0) };
             to.epoch = Epoch(chance.number());

@@ -1,10 +1,9 @@
 //! What must hold after every step of every run, whatever happens. The numbers are those of the
 //! list in ARCHITECTURE.md.
 //!
-//! The chronicle sees all nodes and all disks at once. For each epoch it keeps what was ever true:
-//! who led, who voted for whom, which entries there were, which were committed and by the leader of
-//! which term, and what the machines were after each of them. Each node's new state is held against
-//! that, and then becomes a part of it.
+//! The chronicle sees all nodes and all disks at once. For each epoch it records the leaders, the
+//! votes, the entries, which entries were committed and in which term, and the machines' state
+//! after each entry. Each node's new state is checked against that record and then added to it.
 
 mod applying;
 mod durability;
@@ -28,12 +27,12 @@ use coracle::{EntryId, Epoch, HardState, Index, MemberId, RoleName, Term};
 use crate::entries::Known;
 use crate::machine::OperationId;
 
-/// An invariant does not hold.
+/// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Its number.
     pub invariant: u8,
-    /// What was seen.
+    /// Describes what was observed.
     pub seen: String,
 }
 
@@ -43,10 +42,10 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Whether what was seen may be.
+/// The result of a check.
 pub type Verdict = Result<(), Violation>;
 
-/// What an invariant says, in short.
+/// A short description of an invariant.
 #[must_use]
 pub const fn name(invariant: u8) -> &'static str {
     match invariant {
@@ -76,17 +75,17 @@ pub const fn name(invariant: u8) -> &'static str {
     }
 }
 
-/// A violation, unless the condition holds. The words are only made if they are needed.
+/// Returns a violation unless the condition holds. The message is built lazily.
 pub fn ensure(invariant: u8, holds: bool, seen: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(Violation { invariant, seen: seen() }) }
 }
 
-/// What can be seen of a node from outside, without its log.
+/// A node's observable state, without its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// Its incarnation, epoch, term and vote.
     pub hard: HardState,
-    /// Who it is.
+    /// Its identity.
     pub member: MemberId,
     /// Its role.
     pub role: Role,
@@ -118,15 +117,15 @@ impl View {
     }
 }
 
-/// The rest of the world, as far as a check asks for it.
+/// The simulation state that checks can query.
 pub trait Scene {
-    /// An entry that the node which is looked at keeps.
+    /// An entry in the observed node's log.
     fn entry(&self, index: Index) -> Option<Known>;
-    /// Whether that is a command.
+    /// Whether that entry is a command.
     fn is_command(&self, index: Index) -> bool;
-    /// The voters that it counts: one list, or two while they change.
+    /// The node's voters: one list, or two in a joint configuration.
     fn halves(&self) -> Vec<Vec<MemberId>>;
-    /// Whether these are they.
+    /// Whether its voters equal `halves`.
     fn has_halves(&self, halves: &[Vec<MemberId>]) -> bool {
         self.halves() == halves
     }
@@ -142,9 +141,9 @@ pub trait Scene {
     fn is_durable(&self, member: MemberId, entry: Known) -> bool;
     /// The last entry that would survive a crash of this member, unless its disk is lost.
     fn durable_last(&self, member: MemberId) -> Option<EntryId>;
-    /// A digest of what its machine has applied.
+    /// A digest of the commands that its machine has applied.
     fn digest(&self) -> u64;
-    /// What a witness has seen that would survive a crash of it; nothing if it is none.
+    /// The last entry that a witness has durably seen; `None` for other members.
     fn seen(&self, _member: MemberId) -> Option<EntryId> {
         None
     }
@@ -154,7 +153,7 @@ pub trait Scene {
     }
 }
 
-/// Everything that was ever seen.
+/// A record of everything observed in a run.
 #[derive(Clone, Debug)]
 pub struct Chronicle {
     epochs: Vec<(Epoch, Annals)>,
@@ -162,30 +161,30 @@ pub struct Chronicle {
     taken: BTreeMap<OperationId, Application>,
     /// Whether an epoch may follow another one.
     may_lose_worlds: bool,
-    /// What happened that a run may or may not reach.
+    /// Coverage counters.
     pub sightings: Sightings,
 }
 
-/// What happened to the logs and the terms.
+/// Counts of notable events in logs and terms.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sightings {
     /// Leaders.
     pub leaders: u64,
-    /// Entries that a node took back.
+    /// Entries truncated.
     pub truncated: u64,
-    /// Logs that a leader's snapshot took the place of.
+    /// Logs replaced by a leader's snapshot.
     pub installed: u64,
     /// Entries committed.
     pub committed: u64,
-    /// Entries of an earlier term that became committed with one of the leader's own.
+    /// Entries of earlier terms committed along with one of the leader's own.
     pub committed_of_earlier_terms: u64,
-    /// Leaderships of a term below that of a leader that was seen earlier.
+    /// Leaders first seen after the leader of a later term.
     pub late_leaders: u64,
-    /// Steps of a candidate beside a leader or a candidate of its term that counts other voters.
+    /// Steps of a candidate while a leader or candidate of its term has different voters.
     pub rivals: u64,
 }
 
-/// What was true in one epoch.
+/// The record of one epoch.
 #[derive(Clone, Debug, Default)]
 struct Annals {
     leaders: BTreeMap<Term, Leadership>,
@@ -195,7 +194,7 @@ struct Annals {
     committed: Vec<Committed>,
     /// The digest of the machine by the last entry applied.
     states: BTreeMap<Index, u64>,
-    /// What each witness has stored.
+    /// The last entry that each witness has stored.
     seen: BTreeMap<MemberId, EntryId>,
     /// Whether another epoch has begun to commit since.
     is_over: bool,
@@ -211,7 +210,7 @@ impl Annals {
 #[derive(Clone, Copy, Debug)]
 struct Leadership {
     member: MemberId,
-    /// Its last entry when it was seen to lead first.
+    /// Its last entry when it was first seen to lead.
     last: EntryId,
 }
 
@@ -228,16 +227,16 @@ struct Committed {
     by: Term,
 }
 
-/// What was seen of a node since it was started.
+/// Observations of a node since it started.
 #[derive(Clone, Debug, Default)]
 struct Life {
     view: View,
     /// The latest term that it was seen to lead.
     led: Term,
     digest: u64,
-    /// The voters that it counted.
+    /// Its last observed voters.
     halves: Vec<Vec<MemberId>>,
-    /// Its whole log from index 1, with what it no longer keeps.
+    /// Its whole log from index 1, including compacted entries.
     log: Vec<(Term, u64)>,
     /// Which of these entries are commands.
     commands: BTreeSet<Index>,
@@ -245,7 +244,7 @@ struct Life {
 }
 
 impl Chronicle {
-    /// Nothing has happened.
+    /// Creates an empty chronicle.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
         Self {
@@ -257,7 +256,7 @@ impl Chronicle {
         }
     }
 
-    /// Holds the state of a node against everything that was seen before.
+    /// Checks a node's state against all earlier observations.
     ///
     /// # Errors
     /// The invariant that does not hold.
@@ -266,7 +265,7 @@ impl Chronicle {
         life.looks += 1;
         let digest = scene.digest();
         let is_audit = life.looks.is_multiple_of(AUDIT_EVERY);
-        // Who elects itself alone leads before that is durable, and nobody hears of it before.
+        // A lone voter leads before its term is durable, but no other node can learn of that yet.
         let leads = || view.is_leader() && scene.is_term_durable(view.member, view.hard.term);
         let is_new = life.led != view.hard.term && leads();
         if life.view == *view && life.digest == digest && !is_audit && !is_new {
@@ -326,7 +325,7 @@ impl Chronicle {
         Ok(())
     }
 
-    /// From now on an epoch may die, and another one follow it.
+    /// Allows an epoch to die and another to follow it.
     pub fn let_worlds_end(&mut self) {
         self.may_lose_worlds = true;
     }
@@ -337,8 +336,8 @@ impl Chronicle {
         self.epochs.iter().filter(|(_, annals)| annals.is_world()).count()
     }
 
-    /// Of two formations only one can ever have had all members, unless the first one has died: then
-    /// it commits nothing more.
+    /// Checks that only one epoch commits. A second can form only after the first has died, and the
+    /// first then commits nothing more.
     fn only_one_epoch_commits(&mut self, epoch: Epoch) -> Verdict {
         let annals = annals(&mut self.epochs, epoch);
         let (is_world, is_over) = (annals.is_world(), annals.is_over);
@@ -366,5 +365,5 @@ fn annals(epochs: &mut Vec<(Epoch, Annals)>, epoch: Epoch) -> &mut Annals {
     &mut epochs[place].1
 }
 
-/// How often a whole log is compared, instead of what changed at its end.
+/// The interval, in observations, at which the whole log is compared instead of only its tail.
 const AUDIT_EVERY: u64 = 256;

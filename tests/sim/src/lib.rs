@@ -1,9 +1,9 @@
 //! A deterministic simulation of coracle.
 //!
-//! The real core, with its real datagrams, over a network, disks and clocks that fail in every way
-//! that a seed can think of. A seed gives the same run, bit for bit. After every step of every node
-//! the invariants of the list in ARCHITECTURE.md are checked; in the end the faults stop, and then
-//! the cluster must come back to life. See `cargo sim --help`.
+//! Runs the real core, with real datagrams, over networks, disks and clocks that fail as a seed
+//! dictates. A seed always gives the same run, bit for bit. The invariants listed in
+//! ARCHITECTURE.md are checked after every step of every node. Finally the faults stop, and the
+//! cluster must recover. See `cargo sim --help`.
 
 #![forbid(unsafe_code)]
 #![allow(

@@ -1,4 +1,4 @@
-//! The replicated state of the simulation: a few numbers, whose every change leaves a trace.
+//! The simulated state machine: a few integer registers, and a record of every change.
 
 mod lives;
 
@@ -14,47 +14,46 @@ use lives::Lives;
 
 use crate::chance::mix;
 
-/// How many numbers there are.
+/// The number of keys.
 pub const KEYS: usize = 8;
 
-/// A number that is written is a multiple of this, so that whatever is added to it in one run never
-/// makes it another number that is written.
+/// Written values are multiples of this, so that a run's increments never turn one into another.
 pub const WRITE_STEP: u64 = 1 << 20;
 
-/// Which operation of the run's history a command carries out. No two have the same.
+/// The unique id of the operation that a command carries out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct OperationId(pub u32);
 
-/// What happens to one number.
+/// A change to one value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// It becomes this one.
+    /// Sets the value.
     Write(u64),
-    /// It grows by one: done twice, it shows.
+    /// Adds one, which exposes duplicate application.
     Increment,
-    /// Level 2: it becomes `value` if it is still the `expected` one.
+    /// Level 2: sets the value to `value` if it equals `expected`.
     WriteIf {
-        /// What it must be.
+        /// The required current value.
         expected: u64,
-        /// What it becomes.
+        /// The new value.
         value: u64,
     },
-    /// Level 2: it becomes this one, and zero when the cluster's time has gone on by `span`.
+    /// Level 2: sets the value, which expires to zero after `span` of cluster time.
     WriteFor {
-        /// What it becomes.
+        /// The new value.
         value: u64,
-        /// For how long.
+        /// Its time to live.
         span: u64,
     },
-    /// Level 2: it becomes this one, and zero when nobody has asked for it to be kept for `span`.
+    /// Level 2: sets the value, which expires to zero after `span` without a renewal.
     WriteKept {
-        /// What it becomes.
+        /// The new value.
         value: u64,
-        /// For how long it may be silent.
+        /// The longest time allowed between renewals.
         span: u64,
     },
-    /// Of leaders only: what this entry has written is silent, and becomes zero. With no entry only time
-    /// passes.
+    /// Proposed only by leaders: expires the unrenewed value that this entry wrote. Without an
+    /// entry, it only advances time.
     End {
         /// The entry.
         written: u64,
@@ -62,7 +61,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The number after it, by the number before it.
+    /// Returns the value that results from applying this to `before`.
     #[must_use]
     pub const fn after(self, before: u64) -> u64 {
         match self {
@@ -88,23 +87,23 @@ impl Change {
     }
 }
 
-/// The operation of what leaders propose by themselves.
+/// The operation id of commands that leaders propose on their own.
 pub const ERRAND: OperationId = OperationId(u32::MAX);
 
-/// A query with this and the number's place keeps the number alive. The answer is the index of the entry that
-/// has written it, or zero if it has ended.
+/// A query flag that renews the key's value. The answer is the index of the entry that wrote it, or
+/// zero if it has expired.
 pub const RENEWAL: u8 = 0x80;
 
 /// One command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command<'a> {
-    /// Which it is.
+    /// The operation that it carries out.
     pub operation: OperationId,
-    /// Which number changes.
+    /// The key to change.
     pub key: u8,
-    /// How.
+    /// The change to apply.
     pub change: Change,
-    /// Makes commands of many lengths.
+    /// Varies the length of commands.
     #[serde(borrow, serialize_with = "as_bytes")]
     pub padding: &'a [u8],
 }
@@ -116,16 +115,16 @@ fn as_bytes<S: serde::Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
 /// A command that a machine has applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Taken {
-    /// Which.
+    /// The command's operation.
     pub operation: OperationId,
-    /// The number after it.
+    /// The resulting value.
     pub value: u64,
 }
 
-/// Where a machine notes what it applies, for the simulator to read.
+/// A machine's record of applied commands, which the simulator reads.
 pub type Tape = Rc<RefCell<Vec<Taken>>>;
 
-/// The numbers, and a digest of all the commands that made them, in their order.
+/// The values, and an order-sensitive digest of all applied commands.
 #[derive(Clone, Debug)]
 pub struct Machine {
     values: [u64; KEYS],
@@ -133,14 +132,14 @@ pub struct Machine {
     tape: Tape,
     /// How many zeros a snapshot ends with.
     ballast: usize,
-    /// The most padding of a long command.
+    /// The maximum padding of a long command.
     long_bytes: usize,
-    /// Which numbers end, in runs that know time.
+    /// Expiry state, in runs with cluster time.
     lives: Option<Lives>,
 }
 
 impl Machine {
-    /// All zero.
+    /// Creates a machine with all values zero.
     #[must_use]
     pub fn new(tape: &Tape) -> Self {
         Self {
@@ -153,55 +152,55 @@ impl Machine {
         }
     }
 
-    /// Its snapshots are longer by so many bytes.
+    /// Pads its snapshots with `ballast` bytes.
     #[must_use]
     pub fn with_ballast(self, ballast: usize) -> Self {
         Self { ballast, ..self }
     }
 
-    /// It checks the padding of long commands, which has up to so many bytes.
+    /// Makes it verify the padding of long commands, up to `long_bytes` bytes.
     #[must_use]
     pub fn with_long_bytes(self, long_bytes: usize) -> Self {
         Self { long_bytes, ..self }
     }
 
-    /// The most padding of a long command, or zero if there are none.
+    /// The maximum padding of a long command, or zero if there are none.
     #[must_use]
     pub const fn long_bytes(&self) -> usize {
         self.long_bytes
     }
 
-    /// It has the commands of the levels that this era knows.
+    /// Enables the commands of the levels that `era` supports.
     #[must_use]
     pub fn with_era(self, era: Era, diary: &Diary) -> Self {
         Self { lives: Some(Lives::new(era, diary)), ..self }
     }
 
-    /// Where it is in the log, if it knows time.
+    /// Its log position and cluster time, once it has reached level 2.
     #[must_use]
     pub fn moment(&self) -> Option<Moment> {
         let moment = self.lives.as_ref()?.era.moment();
         Some(moment).filter(|moment| moment.level > 1)
     }
 
-    /// The entries that have written numbers which will end.
+    /// The entries that wrote values which will expire.
     pub fn finite(&self) -> impl Iterator<Item = Index> {
         self.lives.iter().flat_map(Lives::finite)
     }
 
-    /// The same for two machines that have applied the same commands in the same order.
+    /// A digest that is equal on machines that applied the same commands in the same order.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// A number has ended.
+    /// Expires a value.
     fn end(&mut self, key: usize) {
         self.values[key] = 0;
         self.digest = mix(self.digest, !(key as u64));
     }
 
-    /// One number.
+    /// The value of a key.
     #[must_use]
     pub fn value(&self, key: u8) -> u64 {
         self.values[usize::from(key) % KEYS]
@@ -324,7 +323,7 @@ impl StateMachine for Machine {
     }
 }
 
-/// The padding of an operation's long command, in which no stretch resembles another.
+/// The non-repeating padding of an operation's long command.
 #[must_use]
 pub fn long_padding(operation: OperationId, most: usize) -> Vec<u8> {
     let seed = mix(0, u64::from(operation.0));
@@ -334,7 +333,7 @@ pub fn long_padding(operation: OperationId, most: usize) -> Vec<u8> {
 
 const LONG_MARK: u8 = 0xaa;
 
-/// The place of the number that a renewal is about.
+/// The key that a renewal refers to.
 const fn place(query: u8) -> usize {
     (query & !RENEWAL) as usize % KEYS
 }

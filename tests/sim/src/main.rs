@@ -30,35 +30,35 @@ struct Arguments {
     /// Print every event of that run.
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Make the failure of that seed smaller, and print what is left of the run.
+    /// Shrink that seed's failure, and print the reduced run.
     #[arg(long, requires = "seed", conflicts_with_all = ["trace", "omit", "redraw"])]
     shrink: bool,
-    /// Run so many seeds.
+    /// The number of seeds to run.
     #[arg(long, value_name = "COUNT", default_value_t = 1000)]
     seeds: u64,
-    /// Begin with this seed.
+    /// The first seed.
     #[arg(long, value_name = "SEED", default_value_t = 0)]
     start: u64,
-    /// Run all of them, whatever fails, and say how many broke what.
+    /// Continue after failures, and count them by invariant.
     #[arg(long, conflicts_with = "seed")]
     keep_going: bool,
-    /// Run the seeds that once failed, which are in this file.
+    /// Run the regression seeds in this file.
     #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "tests/sim/corpus",
         conflicts_with_all = ["seed", "seeds", "start", "script"])]
     corpus: Option<PathBuf>,
-    /// Play these scenarios and print what came of them; `tests/sim/README.md` is their language.
+    /// Play these scenarios and print their output; `tests/sim/README.md` describes the language.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["seed", "seeds", "start"])]
     script: Vec<PathBuf>,
-    /// Write into the scenarios what came of them, instead of holding it against what is there.
+    /// Rewrite the scenarios' expected output instead of comparing it.
     #[arg(long, requires = "script")]
     update: bool,
     /// Draw that scenario as a space-time diagram, in an SVG file.
     #[arg(long, value_name = "FILE", requires = "script", conflicts_with = "update")]
     picture: Option<PathBuf>,
-    /// Draw it from this line of the scenario on.
+    /// The first line of the scenario to draw.
     #[arg(long, value_name = "LINE", requires = "picture", default_value_t = 1)]
     from: usize,
-    /// Draw it up to this line.
+    /// The last line to draw.
     #[arg(long, value_name = "LINE", requires = "picture", default_value_t = usize::MAX, hide_default_value = true)]
     to: usize,
     /// Print the commands of scenarios.
@@ -129,7 +129,7 @@ fn play(path: &Path, update: bool) -> Result<(), String> {
     Ok(())
 }
 
-/// Plays a scenario and draws it, up to what stops it. What it says of its output does not matter.
+/// Plays and draws a scenario, up to its first error. Ignores its expected output.
 fn draw(scripts: &[PathBuf], to: &Path, lines: RangeInclusive<usize>) -> Result<(), String> {
     let [path] = scripts else {
         return Err("a picture shows one scenario: name one file behind --script".to_owned());
@@ -151,7 +151,8 @@ fn draw(scripts: &[PathBuf], to: &Path, lines: RangeInclusive<usize>) -> Result<
     error.map_or(Ok(()), Err)
 }
 
-/// A script without what editors add: a byte-order mark, other line ends, and white space behind lines.
+/// Removes what editors add to a script: a byte-order mark, CR line endings and trailing
+/// whitespace.
 fn plain(text: &str) -> String {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
     let lines: Vec<&str> = text.trim_end().lines().map(str::trim_end).collect();

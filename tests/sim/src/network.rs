@@ -1,4 +1,4 @@
-//! The network: datagrams are lost, delayed, overtaken, doubled, kept for minutes and damaged.
+//! The network, which loses, delays, reorders, duplicates, replays and corrupts datagrams.
 
 mod filter;
 
@@ -13,15 +13,15 @@ use coracle::wire::decode;
 use crate::chance::Chance;
 use crate::queue::Micros;
 
-/// The most nodes of a run.
+/// The maximum number of nodes in a run.
 pub const NODES: usize = 7;
 
 /// Where a datagram comes from or goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Address {
-    /// A node, by its place in the run.
+    /// A node, by index.
     Node(usize),
-    /// A client, by its place.
+    /// A client, by index.
     Client(usize),
 }
 
@@ -34,16 +34,16 @@ impl fmt::Display for Address {
     }
 }
 
-/// How datagrams fare.
+/// Network conditions.
 #[derive(Clone, Copy, Debug)]
 pub struct Weather {
-    /// How long a datagram is on its way at least.
+    /// The minimum delay.
     pub latency: Micros,
-    /// How much longer it may be.
+    /// The maximum random extra delay.
     pub jitter: Micros,
-    /// How many in a thousand are much slower, and by how much at most.
+    /// How many in a thousand are much slower.
     pub slow: u64,
-    /// How much slower those are at most.
+    /// The maximum extra delay of those.
     pub slow_by: Micros,
     /// How many in a thousand are lost.
     pub lost: u64,
@@ -51,9 +51,9 @@ pub struct Weather {
     pub doubled: u64,
     /// How many in a thousand arrive again very late.
     pub replayed: u64,
-    /// How late that is at most.
+    /// The maximum delay of a replay.
     pub replayed_by: Micros,
-    /// How many in a thousand are damaged or cut off.
+    /// How many in a thousand are corrupted or truncated.
     pub damaged: u64,
 }
 
@@ -65,52 +65,51 @@ impl Weather {
     }
 }
 
-/// How much a link takes; the rest is dropped.
+/// A link's rate limit; excess datagrams are dropped.
 #[derive(Clone, Copy, Debug)]
 pub struct Narrowness {
-    /// So many datagrams.
+    /// Datagrams allowed per interval.
     pub datagrams: u64,
-    /// In such a span.
+    /// The interval.
     pub span: Micros,
 }
 
-/// Which nodes a node cannot reach.
+/// A pattern of cut links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Partition {
-    /// None.
+    /// No link is cut.
     Whole,
-    /// Two sides, one of them the set bits.
+    /// Two sides, one given as a bit set.
     Split(u8),
-    /// The nodes of the set bits hear the others, which do not hear them.
+    /// The nodes in the bit set hear the others, but are not heard.
     OneWay(u8),
-    /// The leader is alone.
+    /// The leader is isolated.
     LeaderAlone,
-    /// The leader hears nobody, but is heard.
+    /// The leader can send but not receive.
     LeaderDeaf,
-    /// The leader is not heard, but hears.
+    /// The leader can receive but not send.
     LeaderMute,
-    /// One node reaches everybody; the others are in two sides, one of them the set bits.
+    /// One node reaches all others, which are split into two sides.
     Bridge {
-        /// The node that reaches everybody.
+        /// The node that reaches all others.
         over: usize,
-        /// One side.
+        /// One side, as a bit set.
         side: u8,
     },
     /// Each node reaches only its two neighbours in a row.
     Chain,
-    /// As `Split`, but it comes and goes.
+    /// Like `Split`, but intermittent.
     Flapping(u8),
-    /// Each new leader is soon cut off with a minority, other than the one before: so figure 8
-    /// comes about.
+    /// Each new leader is soon isolated with a different minority, which provokes figure 8.
     Hunt,
 }
 
-/// What became of datagrams.
+/// Datagram statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NetworkCounts {
     /// Sent.
     pub sent: u64,
-    /// Lost by chance.
+    /// Lost at random.
     pub lost: u64,
     /// Lost to a partition.
     pub blocked: u64,
@@ -122,36 +121,36 @@ pub struct NetworkCounts {
     pub damaged: u64,
     /// Much delayed.
     pub slow: u64,
-    /// Too many for their link.
+    /// Dropped by a rate limit.
     pub squeezed: u64,
-    /// Chunks of snapshots among these.
+    /// Snapshot chunks dropped by a rate limit.
     pub chunks_squeezed: u64,
-    /// Chunks that a narrow link took.
+    /// Snapshot chunks that a rate-limited link carried.
     pub chunks_carried: u64,
 }
 
 /// The network of one run.
 #[derive(Clone, Debug)]
 pub struct Network {
-    /// How datagrams fare now.
+    /// Current network conditions.
     pub weather: Weather,
-    /// What became of them.
+    /// Datagram statistics.
     pub counts: NetworkCounts,
-    /// How much links take, if that is little.
+    /// The rate limit of links, if any.
     pub narrowness: Option<Narrowness>,
     /// The links that drop or hold some kinds of messages.
     pub filters: Filters,
-    /// For each link which span it is in, and how many datagrams it took in that.
+    /// Each link's current interval, and its datagram count in that interval.
     taken: [[(u64, u64); NODES]; NODES],
     blocked: [u8; NODES],
     chance: Chance,
 }
 
-/// A datagram on its way: when it arrives, and as what.
+/// A datagram in flight: its delay and its possibly corrupted bytes.
 pub type Arrival = (Micros, Box<[u8]>);
 
 impl Network {
-    /// A whole network.
+    /// Creates a network without partitions.
     #[must_use]
     pub fn new(weather: Weather, chance: Chance) -> Self {
         Self {
@@ -165,7 +164,7 @@ impl Network {
         }
     }
 
-    /// Cuts the links of a partition, and none but these.
+    /// Applies a partition, replacing the previous one.
     pub fn cut(&mut self, partition: Partition, leader: Option<usize>, nodes: usize) {
         self.blocked = [0; NODES];
         for from in 0..nodes {
@@ -184,7 +183,7 @@ impl Network {
         self.blocked[from] & (1 << to) != 0
     }
 
-    /// Sends a datagram: gives each arrival of it to `arrive`.
+    /// Sends a datagram, calling `arrive` for each copy delivered.
     pub fn send(
         &mut self,
         from: Address,
@@ -219,7 +218,7 @@ impl Network {
         arrive((self.delay(), bytes));
     }
 
-    /// Whether a datagram is too much for its link now.
+    /// Counts a datagram against its link's rate limit, and returns whether it exceeds it.
     pub fn squeezes(&mut self, now: Micros, from: Address, to: Address, datagram: &[u8]) -> bool {
         let (Address::Node(from), Address::Node(to)) = (from, to) else { return false };
         let Some(Narrowness { datagrams, span }) = self.narrowness else { return false };
@@ -234,7 +233,7 @@ impl Network {
         is_too_much
     }
 
-    /// Bytes that nobody sent.
+    /// Generates random bytes.
     pub fn garbage(&mut self) -> Box<[u8]> {
         let length = self.chance.place(100);
         let mut bytes: Vec<u8> = (0..length).map(|_| self.chance.number() as u8).collect();
@@ -273,7 +272,7 @@ impl Network {
 }
 
 impl Partition {
-    /// The same, when a node never was and those behind it move up.
+    /// The same partition with `node` removed and later nodes renumbered.
     #[must_use]
     pub fn without(self, node: usize) -> Self {
         let moved = |side: u8| {
@@ -335,7 +334,7 @@ mod tests {
         assert!(!deaf[0][1] && deaf[1][0] && deaf[0][2]);
         let bridge = reach(Partition::Bridge { over: 2, side: 0b00011 }, None);
         assert!(bridge[0][2] && bridge[2][4] && bridge[0][1] && !bridge[1][3]);
-        // Without node 1 node 2 is node 1.
+        // Without node 1, node 2 becomes node 1.
         assert_eq!(Partition::Split(0b00101).without(1), Partition::Split(0b00011));
         let chain = reach(Partition::Chain, None);
         assert!(chain[1][2] && !chain[1][3]);

@@ -1,4 +1,4 @@
-//! One running node: the real one, of one of a few sizes.
+//! A running node: the real `Node`, in one of a few sizes.
 
 mod board;
 mod long;
@@ -19,15 +19,15 @@ use crate::machine::{Command, Machine};
 use crate::network::Address;
 use crate::plan::{Plan, Tables};
 
-/// Room for members: more than any run has.
+/// The member capacity, which no run reaches.
 pub const MEMBERS: usize = 8;
 
-/// The protocol as it is in the simulation.
+/// The simulation's `Raft` type.
 pub type SimRaft = Raft<SimMemory, Draws, Checksum, MEMBERS>;
 
 type SimMemory = Buffers<Box<[u8]>, Box<[Slot]>>;
 
-/// What a node stands on.
+/// The simulated platform.
 #[derive(Debug)]
 pub struct Sim;
 
@@ -40,49 +40,49 @@ impl Platform for Sim {
     type Address = Address;
 }
 
-/// What a node tells.
+/// An event from a node.
 pub type NodeEvent<'b> = Event<'b, Address, u64>;
 
-/// What a poll gives.
+/// The result of a poll.
 pub type Polled<'b> = Result<Option<NodeEvent<'b>>, NodeError<DiskError>>;
 
-/// A node, whatever the sizes of its tables.
+/// A node with its table sizes erased.
 pub trait Peer {
-    /// The protocol inside, or what can be seen of a small witness.
+    /// The inner `Raft`, or a stand-in that mirrors a small witness.
     fn raft(&self) -> &SimRaft;
     /// The state machine.
     fn machine(&self) -> &Machine;
     /// The leader that it hears.
     fn leader(&self) -> Option<NodeId>;
-    /// The member that a datagram says it comes from.
+    /// The claimed sender of a datagram.
     fn sender(&self, datagram: &[u8]) -> Option<NodeId>;
-    /// Lets time pass.
+    /// Advances its time.
     fn tick(&mut self, elapsed: Ticks);
-    /// It was down for so long before it started.
+    /// Reports how long it was down before it started.
     fn was_down_for(&mut self, _downtime: Ticks) {}
-    /// So many of its ticks are a millisecond.
+    /// Sets the number of ticks per millisecond.
     fn set_millisecond(&mut self, millisecond: Ticks);
-    /// When it wants to be woken.
+    /// Ticks until its next timeout.
     fn next_timeout(&self) -> Option<Ticks>;
-    /// A datagram arrived.
+    /// Handles a datagram.
     fn receive(&mut self, from: Address, datagram: &[u8]) -> Result<(), Dropped>;
-    /// A command without a session.
+    /// Proposes a command without a session.
     fn propose(&mut self, command: &Command<'_>) -> Result<EntryId, ProposeError>;
-    /// A change of the members.
+    /// Proposes a membership change.
     fn change(&mut self, change: Change) -> Result<EntryId, ChangeError>;
-    /// From now on it requires this many copies, if it is a server.
+    /// Sets the number of copies that it requires, if it is a server.
     fn need_copies(&mut self, _copies: u8) {}
-    /// Another leader.
+    /// Transfers leadership.
     fn transfer(&mut self, to: Option<NodeId>) -> Result<NodeId, TransferError>;
-    /// A linearizable read.
+    /// Starts a linearizable read.
     fn read(&mut self) -> Result<ReadId, ReadError>;
-    /// Its disk is done with something.
+    /// Handles a disk completion.
     fn hear(&mut self, news: News);
-    /// It ends on purpose.
+    /// Shuts down, writing its state to `image`.
     fn retire(&mut self, image: &mut [u8]) -> Result<usize, RetireError>;
-    /// It goes on in the life that left this.
+    /// Resumes from an image.
     fn resume(&mut self, image: &mut [u8]) -> Result<(), ResumeError>;
-    /// What is to be done.
+    /// Returns the next event.
     fn poll<'b>(&mut self, buffer: &'b mut [u8]) -> Polled<'b>;
 }
 
@@ -171,10 +171,10 @@ impl<const SESSIONS: usize, const PENDING: usize> Peer for Node<Sim, MEMBERS, SE
     }
 }
 
-/// Makes a node of what its disk holds.
+/// Boots a node from its disk.
 ///
 /// # Errors
-/// What the core says to its own writing.
+/// If the core rejects data that it wrote itself.
 pub fn boot(
     plan: &Plan,
     (place, life): (usize, u32),
@@ -217,7 +217,7 @@ pub fn boot(
     }
 }
 
-/// How a node is set up, and with which others.
+/// Returns a node's options and its peers.
 fn options(plan: &Plan, (place, life): (usize, u32), disk: &Shared) -> (Options, Vec<NodeId>) {
     let (id, timing) = (plan.ids[place], plan.timing_of(place, life));
     let mut options = Options::new(plan.cluster, id, timing);
@@ -232,7 +232,7 @@ fn options(plan: &Plan, (place, life): (usize, u32), disk: &Shared) -> (Options,
     options.is_joining = place >= plan.founders;
     let founders = plan.ids.iter().copied().take(plan.founders);
     let others = founders.filter(|other| *other != id && !options.is_joining).collect();
-    // Whoever replaces a disk knows that there was a start before.
+    // An operator who replaces a disk knows that this is not the first start.
     let is_replacement = disk.0.borrow().is_replacement();
     options.is_first_start = plan.is_first_start && !options.is_joining && !is_replacement;
     (options, others)
@@ -287,11 +287,11 @@ fn node<const SESSIONS: usize, const PENDING: usize>(
     Ok(Box::new(node))
 }
 
-/// What can be seen of a node.
+/// Captures a node's observable state.
 #[must_use]
 pub fn view(peer: &dyn Peer) -> View {
     let raft = peer.raft();
-    // What a witness has seen is its last entry; it keeps none behind that or before.
+    // A witness reports the last entry that it has seen, and keeps no log.
     let base = if raft.is_witness() { EntryId::default() } else { raft.base() };
     View {
         hard: raft.hard_state(),
@@ -320,7 +320,7 @@ fn names_witness(members: &[u8]) -> bool {
     Members::parse(members).is_some_and(|members| members.iter().any(|it| it.is_witness()))
 }
 
-/// The kind of an entry that names members with a witness among them, as it is stored.
+/// The stored kind of a configuration entry that includes a witness.
 const WITNESSED: u8 = 64;
 
 impl Storage for Shared {

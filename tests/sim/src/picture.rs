@@ -19,14 +19,14 @@ use thin::Shown;
 
 use crate::script::film::{Fate, Film, Letter, Moment};
 
-/// What a picture shows of a scenario.
+/// The part of a scenario that a picture shows.
 #[derive(Clone, Debug)]
 pub struct Frame<'a> {
     /// The scenario's file.
     pub name: &'a str,
-    /// Its commands in these lines.
+    /// The lines whose commands are drawn.
     pub lines: RangeInclusive<usize>,
-    /// What stopped it.
+    /// The error that stopped it, if any.
     pub error: Option<&'a str>,
 }
 
@@ -38,7 +38,7 @@ pub fn draw(film: &Film, frame: &Frame<'_>) -> String {
     let moments = moments(film, &shown, &frame.lines, first);
     let (begin, end) =
         (moments.first().copied().unwrap_or(0), moments.last().map_or(0, |last| last + 1));
-    // Which terms occur is known when the lanes are laid out, and they begin below the legend.
+    // The legend lists the terms in the lanes, which start below it, so lay out twice.
     let draft = Layout::of(film, &shown, &moments, 0);
     let legend = Legend {
         title: &title,
@@ -86,7 +86,7 @@ pub fn draw(film: &Film, frame: &Frame<'_>) -> String {
     text + "</svg>\n"
 }
 
-/// The first sentence of the first comment, the rest of that comment, and the moment behind it.
+/// Returns the first comment's first sentence, the rest of that comment, and the next moment.
 fn title<'a>(film: &'a Film, name: &str) -> (String, &'a str, usize) {
     let Some(Moment::Remark(remark)) = film.moments.first() else {
         return (name.to_owned(), "", 0);
@@ -97,7 +97,7 @@ fn title<'a>(film: &'a Film, name: &str) -> (String, &'a str, usize) {
     }
 }
 
-/// What is shown of these lines. A comment belongs to the command below it.
+/// The moments to draw for these lines. A comment belongs to the command below it.
 fn moments(film: &Film, shown: &Shown, lines: &RangeInclusive<usize>, first: usize) -> Vec<usize> {
     let mut moments = Vec::new();
     let mut is_in = false;
@@ -119,7 +119,7 @@ fn moments(film: &Film, shown: &Shown, lines: &RangeInclusive<usize>, first: usi
     moments
 }
 
-/// What stands below the title. `span` has the moments that are drawn.
+/// The notes below the title. `span` is the range of moments drawn.
 fn notes(
     film: &Film,
     shown: &Shown,
@@ -157,7 +157,7 @@ fn is_in(layout: &Layout, letter: &Letter) -> bool {
     is_taken || layout.steps.contains_key(&letter.sent)
 }
 
-/// The walls that stand in a moment.
+/// The partition walls in effect at a moment.
 fn walls_at(film: &Film, moment: usize) -> &[usize] {
     let walls = film.moments[..=moment].iter().rev().find_map(|moment| match moment {
         Moment::Walls(walls) => Some(walls.as_slice()),
@@ -166,6 +166,6 @@ fn walls_at(film: &Film, moment: usize) -> &[usize] {
     walls.unwrap_or_default()
 }
 
-/// No box of a node is higher, as a rule.
+/// The usual maximum height of a node's box.
 const HIGHEST_BOX: i32 = 52;
 const STYLE: &str = include_str!("picture/style.css");

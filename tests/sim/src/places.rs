@@ -1,63 +1,63 @@
-//! Where machines are, and where the others take them to be: members that move are looked for at their
-//! old address, until they are heard from the new one, or their name is looked up again.
+//! Actual and believed addresses. Peers send to a moved member's old address until they hear from
+//! the new one or resolve its name again.
 
 use crate::network::NODES;
 use crate::queue::Micros;
 
-/// An address: how often the machine has moved before.
+/// An address, represented by the number of times that the machine has moved.
 pub type Place = u32;
 
-/// From where to where a datagram goes.
+/// A datagram's source and destination addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Way {
-    /// Where the sender is.
+    /// The sender's address.
     pub from: Place,
-    /// Where it takes the receiver to be.
+    /// The receiver's address, as the sender knows it.
     pub to: Place,
 }
 
-/// The places of all nodes of a run, as they are and as they are known.
+/// The actual and believed addresses of all nodes.
 #[derive(Clone, Debug)]
 pub struct Places {
     at: [Place; NODES],
-    /// For each node where it takes each other one to be, and when that was heard there.
+    /// Each node's address for each peer, and when it last heard the peer there.
     known: [[(Place, Option<Micros>); NODES]; NODES],
-    /// How long a node must be silent before it is looked for elsewhere.
+    /// How long a peer must be silent before its address may change.
     pub silence: Micros,
 }
 
 impl Places {
-    /// All are where their names say.
+    /// Starts with every node at its resolved address.
     #[must_use]
     pub const fn new(silence: Micros) -> Self {
         Self { at: [0; NODES], known: [[(0, None); NODES]; NODES], silence }
     }
 
-    /// A node gets another address.
+    /// Moves a node to a new address.
     pub fn go(&mut self, node: usize) {
         self.at[node] += 1;
     }
 
-    /// Whether a datagram that goes there reaches the node.
+    /// Whether a datagram sent this way reaches the node.
     #[must_use]
     pub const fn reaches(&self, node: usize, way: Way) -> bool {
         self.at[node] == way.to
     }
 
-    /// How a datagram goes from one node to another.
+    /// The addresses that one node uses to reach another.
     #[must_use]
     pub const fn way(&self, from: usize, to: usize) -> Way {
         Way { from: self.at[from], to: self.known[from][to].0 }
     }
 
-    /// How a datagram goes to where a node really is.
+    /// Like `way`, but with the receiver's actual address.
     #[must_use]
     pub const fn shortcut(&self, from: usize, to: usize) -> Way {
         Way { from: self.at[from], to: self.at[to] }
     }
 
-    /// A node has heard another one from there. One that was heard elsewhere lately stays there: the
-    /// datagram may be old.
+    /// Records that a node heard a peer at `place`. A peer recently heard elsewhere keeps that
+    /// address, since the datagram may be old.
     pub fn hear(&mut self, node: usize, from: usize, place: Place, now: Micros) {
         let known = &mut self.known[node][from];
         let is_silent = known.1.is_none_or(|heard| now.0 - heard.0 >= self.silence.0);
@@ -66,7 +66,7 @@ impl Places {
         }
     }
 
-    /// A node looks up the names of those that are silent, or of all after a restart.
+    /// Resolves the names of silent peers again, or of all peers after a restart.
     pub fn look_up(&mut self, node: usize, now: Micros, is_new: bool) {
         for (known, at) in self.known[node].iter_mut().zip(self.at) {
             let is_silent = known.1.is_none_or(|heard| now.0 - heard.0 >= self.silence.0);

@@ -1,4 +1,4 @@
-//! What a seed decides before its run begins: the cluster, its sizes and its speeds.
+//! The plan that a seed generates before its run: the cluster, its sizes and its timing.
 
 mod aims;
 mod directories;
@@ -34,10 +34,10 @@ use crate::network::{NODES, Narrowness, Weather};
 use crate::queue::Micros;
 use witnesses::Shape;
 
-/// One run.
+/// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// From which all of it follows.
+    /// The seed that determines everything else.
     pub seed: u64,
     /// The cluster's name.
     pub cluster: ClusterId,
@@ -47,72 +47,72 @@ pub struct Plan {
     pub founders: usize,
     /// Whether an operator changes the members.
     pub is_operated: bool,
-    /// Whether whoever crashes comes back with nothing, as long as the rest can do without it.
+    /// Whether crashed nodes restart without data, as long as the rest keep a quorum.
     pub is_forgetful: bool,
-    /// Whether nothing is stored anywhere, and how many may be restarted at once.
+    /// Set if no node stores anything; limits how many may restart at once.
     pub storm: Option<Storm>,
-    /// Whether nothing is stored, and whoever ends may leave an image of itself.
+    /// Whether nodes store nothing, but may leave an image when they exit.
     pub is_warm: bool,
-    /// Whether operators say that this is the first start: of every disk that was not lost. Then the
-    /// founders have logs and datagrams of one size, so that whoever comes late fits.
+    /// Whether nodes start with the first-start option, except on replaced disks. The founders then
+    /// share one log size and datagram size, so that latecomers fit.
     pub is_first_start: bool,
-    /// When each founder that is absent then is started first.
+    /// When each initially absent founder first starts.
     pub late: Vec<(usize, Micros)>,
-    /// How large a log each of them has.
+    /// Each node's log size.
     pub logs: Vec<LogSize>,
-    /// The largest datagram that each of them takes.
+    /// Each node's maximum datagram size.
     pub datagrams: Vec<u16>,
-    /// How many sessions and pending requests each node has room for.
+    /// Each node's capacity for sessions and pending requests.
     pub tables: Tables,
-    /// How many bytes may be on their way to one follower.
+    /// The maximum bytes in flight to one follower.
     pub window_bytes: usize,
     /// How long a tick is.
     pub tick: Micros,
-    /// Their spans of time.
+    /// The default heartbeat and timeouts.
     pub timing: Timing,
-    /// Those of each node, one life after another, where they have their own.
+    /// Per-node timings for each successive life, if they differ.
     pub timings: Vec<Vec<Timing>>,
-    /// How far clocks may drift apart, in a run whose reads need no round.
+    /// The allowed clock drift, in runs with lease reads.
     pub lease: Option<Lease>,
-    /// Whether a node is woken only when something is due, or else at each tick.
+    /// Whether nodes wake only when something is due, instead of at every tick.
     pub is_tickless: bool,
-    /// How long a node takes from a datagram's arrival to looking at it: others may arrive meanwhile.
+    /// The delay before a node handles an arrived datagram, which lets others queue up.
     pub batching: Micros,
-    /// How many times in a thousand a node looks at new datagrams before it has polled everything.
+    /// How many times in a thousand a node handles new datagrams before it has finished polling.
     pub impatience: u64,
     /// How the disks behave.
     pub disk: DiskPlan,
-    /// What the clients do.
+    /// The client workload.
     pub clients: ClientPlan,
-    /// How the network is when all is well.
+    /// Network conditions without faults.
     pub calm: Weather,
-    /// What goes wrong, one phase after another.
+    /// The fault phases, in order.
     pub phases: Vec<Phase>,
     /// How slow the links are.
     pub slowness: Slowness,
-    /// Whether a process ends for good when its node says that it is no longer a member.
+    /// Whether a process exits for good when its node reports that it was removed.
     pub heeds_removal: bool,
     /// Whether the disk of a leader hangs through the whole calm.
     pub hangs_in_calm: bool,
     /// Whether the disk of a leader is full through the whole calm.
     pub is_full_in_calm: bool,
-    /// Whether commands keep coming in the calm, and a node is taken in meanwhile.
+    /// Whether commands keep coming in the calm, while a node is added.
     pub has_load: bool,
     /// Whether members move.
     pub has_moves: bool,
-    /// Who has little room for snapshots until the calm.
+    /// The nodes that have little space for snapshots until the calm.
     pub small_rooms: Vec<usize>,
-    /// How much links take, where that is little.
+    /// The rate limit of links, if any.
     pub narrowness: Option<Narrowness>,
     /// How many bytes machines add to their snapshots.
     pub ballast: usize,
-    /// The most padding of a long command, or zero if there are none.
+    /// The maximum padding of a long command, or zero if there are none.
     pub long_bytes: usize,
-    /// When hosts tell their nodes the time.
+    /// When hosts tick their nodes.
     pub telling: Telling,
     /// Whether datagrams are sealed.
     pub is_sealed: bool,
-    /// Whether machines know time, and which programs know less at first.
+    /// Set if machines use cluster time; says which programs start at the old level.
     pub levels: Option<Levels>,
     /// Which nodes are witnesses: they vote, and keep no log.
     pub witnesses: Vec<usize>,
@@ -122,7 +122,7 @@ pub struct Plan {
     pub fails_singly: bool,
     /// Faults that wait for a step of the protocol instead of a time.
     pub ambushes: Vec<Ambush>,
-    /// The options of each node, one life after another, where they have their own.
+    /// Per-node options for each successive life, if they differ.
     pub options: Vec<Vec<Own>>,
     /// How many copies each node requires; empty where one is enough.
     pub copies: Vec<u8>,
@@ -138,12 +138,12 @@ pub struct Plan {
     pub has_rollback: bool,
 }
 
-/// How bad the restarts are where nothing is stored.
+/// The severity of restarts when nothing is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Storm {
-    /// At most so many are down or recovering at once as the rest can do without.
+    /// A quorum always remains while others are down or recovering.
     Borne,
-    /// Any number.
+    /// Any number may restart at once.
     Beyond,
 }
 
@@ -170,16 +170,16 @@ pub enum Tables {
 /// How the disks of a run behave.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskPlan {
-    /// Each disk.
+    /// Settings shared by all disks.
     pub habits: Habits,
-    /// How long a write takes that is not done at once.
+    /// The maximum duration of an asynchronous write.
     pub sync: Micros,
-    /// How much later the node may hear of it.
+    /// The maximum further delay until the node is notified.
     pub news: Micros,
 }
 
 impl DiskPlan {
-    /// No disk at all, if it is memory: what is written is there at once, and never refused.
+    /// If `is_memory`, turns the disk into memory, where writes complete at once and never fail.
     const fn or_memory(mut self, is_memory: bool) -> Self {
         if is_memory {
             self.habits.is_memory = true;
@@ -190,38 +190,38 @@ impl DiskPlan {
     }
 }
 
-/// What the clients of a run do.
+/// The client workload of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientPlan {
     /// How many there are.
     pub count: usize,
-    /// How many different numbers they work on.
+    /// The number of keys that they use.
     pub keys: u64,
     /// How long they think between two operations, at most.
     pub think: Micros,
-    /// How long they wait for an answer at first.
+    /// Their initial retry timeout.
     pub patience: Micros,
-    /// How many bytes are added to commands at most.
+    /// The maximum padding of a command, in bytes.
     pub padding: u64,
-    /// How many operations a leader may be given at once, so that it has more than one datagram of
-    /// entries which are not committed.
+    /// The largest burst of operations given to a leader, so that its uncommitted entries exceed
+    /// one datagram.
     pub burst: u64,
-    /// How many operations in a thousand are given up while they wait.
+    /// How many operations in a thousand are abandoned while pending.
     pub quitting: u64,
-    /// How many are begun in all, at most.
+    /// The maximum total number of operations.
     pub operations: u64,
-    /// How long numbers live that end by themselves, if there are any.
+    /// The lifetimes of expiring values, if there are any.
     pub spans: Option<Spans>,
 }
 
 impl Plan {
-    /// The run of a seed.
+    /// Generates a seed's plan with the default dimensions.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self::of(seed, &Choice::default())
     }
 
-    /// The run of a seed, made of what was chosen.
+    /// Generates a seed's plan with the dimensions in `choice`.
     #[must_use]
     pub fn of(seed: u64, choice: &Choice) -> Self {
         let choice = &choice.of_seed(seed);
@@ -290,7 +290,7 @@ impl Plan {
             has_load: is_operated
                 && growth.is_none()
                 && choice.draws(Dimension::Load, seed).is_some(),
-            // Beside whatever else a run has, since every kind of run must work sealed.
+            // Drawn independently of other dimensions, since every kind of run must work sealed.
             is_sealed: choice.has(Dimension::Seals, Chance::new(seed, SEALING).permille(SEALED)),
             levels: None,
             witnesses: shape.as_mut().map(|shape| shape.witnesses(nodes)).unwrap_or_default(),
@@ -340,7 +340,7 @@ impl Plan {
             .with_single_failures()
     }
 
-    /// What comes in a round trip must fit the window, or nobody new ever catches up.
+    /// The window must fit a round trip's worth of commands, or a new member never catches up.
     fn with_window_for_load(mut self) -> Self {
         if self.has_load {
             self.window_bytes = self.window_bytes.max(4096);
@@ -348,7 +348,7 @@ impl Plan {
         self
     }
 
-    /// Without troubles phases pass, and nothing happens in them.
+    /// Makes every phase fault-free if troubles are disabled.
     fn with_troubles(mut self, choice: &Choice) -> Self {
         if !choice.has(Dimension::Troubles, true) {
             let calm = self.calm;
@@ -357,8 +357,8 @@ impl Plan {
         self
     }
 
-    /// A quarter of the runs whose disks keep what they have are first starts; in most of these a
-    /// minority is absent for a while.
+    /// Makes a quarter of the runs with reliable disks first starts. In most of these, a minority
+    /// is absent for a while.
     fn with_first_start(mut self, choice: &Choice, chance: &mut Chance) -> Self {
         let is_sound = !self.is_forgetful
             && self.storm.is_none()
@@ -380,7 +380,7 @@ impl Plan {
         self
     }
 
-    /// How long the longest election time-out is, when clocks are right.
+    /// The longest election timeout on an accurate clock.
     #[must_use]
     pub fn election(&self) -> Micros {
         Micros(self.timing.election_max.0 * self.tick.0)
@@ -394,7 +394,7 @@ impl Plan {
 }
 
 impl fmt::Display for Plan {
-    /// The sizes and speeds, for the head of a trace.
+    /// Formats the plan for the head of a trace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Timing { heartbeat, election_min, election_max, .. } = self.timing;
         write!(
@@ -471,7 +471,7 @@ fn growth_of(mut chance: Chance) -> (usize, usize) {
     )
 }
 
-/// Ids that are not in the order in which the nodes were made.
+/// Draws distinct ids, unrelated to the nodes' order.
 fn ids(nodes: usize, chance: &mut Chance) -> Vec<NodeId> {
     let mut ids: Vec<NodeId> = Vec::with_capacity(nodes);
     let highest = chance.pick(&[9, 9, 65_535, u64::from(u32::MAX)]);
@@ -484,7 +484,8 @@ fn ids(nodes: usize, chance: &mut Chance) -> Vec<NodeId> {
     ids
 }
 
-/// From microseconds to ticks so coarse that a time-out has two lengths.
+/// Draws a timing, from microsecond ticks to ticks so coarse that a timeout has only two possible
+/// lengths.
 fn timing(chance: &mut Chance) -> (Micros, Timing) {
     let heartbeat = match chance.below(10) {
         0 => return (Micros(10_000), ticks(1, 2, 3)),
@@ -510,14 +511,14 @@ const fn ticks(heartbeat: u64, election_min: u64, election_max: u64) -> Timing {
     }
 }
 
-/// Clocks of such a run are within a sixteenth of the truth.
+/// Draws whether the run uses leases. Its clocks then drift by at most a sixteenth.
 fn lease(timing: Timing, choice: &Choice, chance: &mut Chance) -> Option<Lease> {
     let lease = Lease { drift_permille: 63 };
     let is_long = timing.election_min.0 * 937 / 1063 > timing.heartbeat.0 + 1;
     (is_long && choice.has(Dimension::Leases, chance.permille(250))).then_some(lease)
 }
 
-/// Round trips of a fiftieth to a tenth of an election time-out.
+/// Round trips of a fiftieth to a tenth of an election timeout.
 fn calm(election: Micros, chance: &mut Chance) -> Weather {
     let latency = Micros(election.0 / chance.between(40, 400));
     Weather {
@@ -557,7 +558,7 @@ fn datagrams(nodes: usize, chance: &mut Chance) -> Vec<u16> {
     (0..nodes).map(|_| if differ { chance.pick(&[280, 512, 1200]) } else { one }).collect()
 }
 
-/// A fifth of the seeds, half of them without a bound.
+/// A fifth of the seeds have a storm, half of them unbounded.
 fn storm(mut chance: Chance) -> Option<Storm> {
     let storm = if chance.coin() { Storm::Borne } else { Storm::Beyond };
     chance.permille(200).then_some(storm)

@@ -1,27 +1,27 @@
-//! Virtual time, and what is going to happen in it.
+//! Virtual time and the event queue.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fmt;
 
-/// A point or span of virtual time, in microseconds. It has nothing to do with any clock.
+/// An instant or duration of virtual time, in microseconds, independent of any node's clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Micros(pub u64);
 
 impl Micros {
-    /// This time and `span` more, saturating.
+    /// Adds `span`, saturating.
     #[must_use]
     pub const fn plus(self, span: Self) -> Self {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// How long ago `earlier` was, zero if it is still to come.
+    /// The time since `earlier`, or zero if that is in the future.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self(self.0.saturating_sub(earlier.0))
     }
 
-    /// The span, so many times.
+    /// Multiplies by `count`, saturating.
     #[must_use]
     pub const fn times(self, count: u64) -> Self {
         Self(self.0.saturating_mul(count))
@@ -34,23 +34,22 @@ impl fmt::Display for Micros {
     }
 }
 
-/// Events in the order of their times; those of one time in the order in which they were put in.
+/// Events ordered by time, then by insertion.
 ///
-/// A heap moves its items many times, so they are numbers: the events lie apart from it and stay where they are.
-/// The earliest item is kept outside of it, since many an event is followed by another one at once.
+/// A heap moves its items often, so they are plain integers and the events are stored separately.
+/// The earliest item is kept outside the heap, since many events schedule an immediate successor.
 #[derive(Debug)]
 pub struct Queue<T> {
     first: Option<Item>,
     heap: BinaryHeap<Reverse<Item>>,
     events: Vec<Option<T>>,
-    /// Which places among the events are empty.
+    /// Free slots in `events`.
     free: Vec<u32>,
     sequence: u32,
     now: Micros,
 }
 
-/// When something happens, its number in the order of all events, and where it lies, from the high bits to the low
-/// ones.
+/// An event's time, sequence number and slot, from the high bits to the low.
 type Item = u128;
 
 impl<T> Default for Queue<T> {
@@ -67,13 +66,13 @@ impl<T> Default for Queue<T> {
 }
 
 impl<T> Queue<T> {
-    /// The time of the event that was taken out last.
+    /// The time of the last event taken.
     #[must_use]
     pub const fn now(&self) -> Micros {
         self.now
     }
 
-    /// Lets an event happen at `at`, or now if that is in the past.
+    /// Schedules an event at `at`, or now if that is in the past.
     pub fn put_at(&mut self, at: Micros, event: T) {
         self.sequence += 1;
         let place = match self.free.pop() {
@@ -101,12 +100,12 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Lets an event happen in a while.
+    /// Schedules an event after a delay.
     pub fn put_in(&mut self, span: Micros, event: T) {
         self.put_at(self.now.plus(span), event);
     }
 
-    /// Takes the next event out and moves the time to it.
+    /// Takes the next event and advances time to it.
     pub fn take(&mut self) -> Option<T> {
         let item = self.first.take().or_else(|| self.heap.pop().map(|Reverse(item)| item))?;
         self.now = Micros((item >> 64) as u64);

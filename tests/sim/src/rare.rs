@@ -1,13 +1,13 @@
-//! What happens seldom, and must have happened in a large batch: a check of something that never happens proves
+//! Rare events that a large batch must reach: a check of something that never happens proves
 //! nothing.
 
 use crate::dimensions::{Choice, Dimension};
 use crate::report::Counts;
 
-/// From this many runs on each of these must have happened.
+/// A batch of at least this many runs must reach every rare event.
 pub const MANY: u64 = 10_000;
 
-/// Something rare, by the name under which it is counted, and what runs must have for it.
+/// A rare event's counter name, and the dimension that it needs.
 type Row = (&'static str, Option<Dimension>);
 
 const RARE: &[Row] = &[
@@ -62,7 +62,7 @@ const RARE: &[Row] = &[
     ("witnesses: votes granted", Some(Dimension::Witnesses)),
 ];
 
-/// What no run with witnesses has.
+/// Events that cannot occur in runs with witnesses.
 const WITHOUT_WITNESSES: [&str; 4] = [
     "founders that all lost their disks",
     "images damaged",
@@ -70,7 +70,7 @@ const WITHOUT_WITNESSES: [&str; 4] = [
     "nodes with a wrong directory",
 ];
 
-/// What never happened in a batch, and should have.
+/// The rare events that a batch should have reached but did not.
 #[must_use]
 pub fn missing(counts: &Counts, runs: u64, choice: &Choice) -> Vec<&'static str> {
     if runs < MANY {

@@ -1,4 +1,4 @@
-//! What happened how often: a check of something that never happens proves nothing.
+//! Event counts: a check of something that never happens proves nothing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,21 +10,21 @@ pub struct Counts(BTreeMap<&'static str, Count>);
 /// How often something happened, and in how many runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Count {
-    /// How often.
+    /// Total occurrences.
     pub times: u64,
-    /// In how many runs.
+    /// Runs in which it occurred.
     pub runs: u64,
 }
 
 impl Counts {
-    /// It happened so many more times in this run.
+    /// Adds occurrences within one run.
     pub fn add(&mut self, name: &'static str, times: u64) {
         let count = self.0.entry(name).or_default();
         count.times += times;
         count.runs = u64::from(count.times > 0);
     }
 
-    /// The counts of other runs.
+    /// Adds the counts of other runs.
     pub fn merge(&mut self, other: &Self) {
         for (name, count) in &other.0 {
             let ours = self.0.entry(name).or_default();

@@ -43,27 +43,27 @@ use coracle::{Index, NodeId};
 use leftover::{LEFTOVER, Leftover};
 use local::Locals;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// Whether every invariant held.
     pub verdict: Verdict,
     /// A hash of everything that happened.
     pub hash: u64,
-    /// What happened how often.
+    /// Event counts by name.
     pub counts: Counts,
     /// How many events there were.
     pub events: u64,
-    /// What clients asked and were told.
+    /// The clients' operations and answers.
     pub history: History,
 }
 
 /// Whether each event is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trace {
-    /// No.
+    /// Print nothing.
     Off,
-    /// Yes, to the standard output.
+    /// Print to standard output.
     On,
 }
 
@@ -73,7 +73,7 @@ pub fn run(seed: u64, trace: Trace) -> Outcome {
     run_of(seed, &Choice::default(), trace)
 }
 
-/// Runs a seed, made of what was chosen.
+/// Runs a seed with the dimensions in `choice`.
 #[must_use]
 pub fn run_of(seed: u64, choice: &Choice, trace: Trace) -> Outcome {
     run_plan(Plan::of(seed, choice), trace)
@@ -85,7 +85,7 @@ pub fn run_plan(plan: Plan, trace: Trace) -> Outcome {
     Run::new(plan, trace).end()
 }
 
-/// Runs a plan, with a witness beside each disk.
+/// Runs a plan with an observer on each disk.
 #[must_use]
 pub fn run_witnessed<W: Witness + 'static>(plan: Plan, witness: impl Fn() -> W) -> Outcome {
     let run = Run::new(plan, Trace::Off);
@@ -95,72 +95,72 @@ pub fn run_witnessed<W: Witness + 'static>(plan: Plan, witness: impl Fn() -> W) 
     run.end()
 }
 
-/// Something that is going to happen.
+/// A scheduled event.
 #[derive(Debug)]
 enum Event {
-    /// A datagram reaches its end.
+    /// A datagram reaches its destination.
     Arrive { from: Address, to: Address, way: Way, datagram: Box<[u8]> },
-    /// A node looks at what has arrived, and at its clock.
+    /// A node checks its clock and its inbox.
     Wake { node: usize },
-    /// Records are durable.
+    /// Records become durable.
     Sync { node: usize, life: u32, upto: u64 },
-    /// A node hears of it.
+    /// A node is notified of a disk completion.
     News { node: usize, life: u32, news: News },
     /// A node that is down is started.
     Start { node: usize, life: u32 },
-    /// A client looks at its clock.
+    /// A client checks its clock.
     Client { client: usize },
-    /// Somebody asks a node directly.
+    /// An embedder sends its node a local request.
     Local,
-    /// A node is asked how far it is.
+    /// A node gets a read that probes for staleness.
     Probe,
-    /// A leader that another one has overtaken is asked how far it is.
+    /// A deposed leader gets such a read.
     ProbeDeposed { node: usize },
     /// An operator changes the members.
     Operate,
-    /// An ambush has the operator ask for one change.
+    /// An ambush makes the operator request one change.
     OperateOnce,
-    /// An ambush restarts a node in no time.
+    /// An ambush restarts a node instantly.
     Reboot(Victim),
-    /// A slow clock is right again.
+    /// A slow clock returns to its normal rate.
     ClockMended { node: usize },
     /// The cluster outgrows its founders by one step.
     Outgrow(outgrow::Step),
-    /// The next step towards a disk's rollback, and how often it may still be tried.
+    /// The next step of a disk rollback, and the attempts left.
     Rollback(rollback::Step, u32),
-    /// Where one thing fails at a time: the next one does, or is over.
+    /// In runs with one failure at a time, the next one starts or ends.
     Singly,
-    /// A node gets a later program.
+    /// A node's program is upgraded.
     Upgrade { node: usize },
     /// Hosts look for silent members.
     Search,
     /// A phase begins.
     Phase(usize),
-    /// A flapping partition comes or goes.
+    /// A flapping partition is cut or healed.
     Flap { phase: usize, is_cut: bool },
     /// A leader is cut off.
     Hunt { node: usize, phase: usize },
-    /// Something happens to a node.
+    /// A fault strikes a node.
     Trouble(Trouble),
-    /// A command comes, as they keep coming in the calm.
+    /// The steady load in the calm issues a command.
     Load,
-    /// No more of them come.
+    /// The steady load ends.
     LoadEnds,
-    /// An operator sends a wish.
+    /// An operator sends an admin request.
     Wish,
-    /// Somebody speaks in the name of a node that is down.
+    /// The adversary replays the datagrams of a node that is down.
     Haunt { node: usize, life: u32 },
     /// A leader dies although the faults have stopped.
     Siege,
-    /// There must be another one, and it comes back.
+    /// A new leader is due, and the old one restarts.
     Relief,
     /// The faults stop.
     Calm,
     /// The round trip of the calm changes, and there must be a leader before and after.
     Turn,
-    /// There must be a leader; clients begin nothing more.
+    /// A leader is due; clients start no more operations.
     LeaderDue,
-    /// Clients fall silent.
+    /// Clients stop sending.
     Silence,
     /// All nodes must agree, and the run ends.
     AgreementDue,
@@ -173,13 +173,13 @@ struct Run {
     queue: Queue<Event>,
     network: Network,
     hosts: Vec<Host>,
-    /// Where they are, if they move.
+    /// The hosts' addresses, in runs where they move.
     places: Option<Places>,
     /// The envelopes of all processes, if there are any.
     sealed: Option<Box<Sealed>>,
-    /// The leader that was taken away for a while.
+    /// The leader that is down for the siege.
     besieged: Option<usize>,
-    /// The one thing that fails now.
+    /// The current failure, in runs with one at a time.
     failure: Option<singly::Failure>,
     disks: Vec<Shared>,
     clients: Vec<Client>,
@@ -197,26 +197,26 @@ struct Run {
     counts: Counts,
     is_aligned: Rc<Cell<bool>>,
     phase: usize,
-    /// Whether the faults have stopped, and what was so when they did.
+    /// Set once the faults have stopped.
     calm: Option<calm::Calm>,
-    /// Whether more were restarted with nothing than the others could do without.
+    /// Whether so many nodes restarted without data that no quorum remained.
     has_gone_beyond: bool,
     /// When the last leader was first seen to lead.
     led_since: Micros,
-    /// Whose disk hangs for good, what was committed while it did, and when a node was taken in.
+    /// The node whose disk hangs for good, the commit index before that, and when a node was added.
     hung: Option<usize>,
     committed_before: Index,
     recruited: Option<Micros>,
-    /// Whether clients may begin operations, and whether they may speak at all.
+    /// Whether clients may start operations, and whether they have stopped sending.
     may_begin: bool,
     is_silent: bool,
     /// Whether commands keep coming in the calm.
     is_loaded: bool,
     is_over: bool,
     buffer: Vec<u8>,
-    /// What was sent, encoded a second time.
+    /// A buffer for re-encoding sent datagrams.
     again: Vec<u8>,
-    /// How often a host did not wait until a node was done.
+    /// How often a host stopped polling before its node was idle.
     broken_off: u64,
     hash: u64,
     events: u64,
@@ -276,7 +276,7 @@ impl Run {
         self.outcome(verdict)
     }
 
-    /// Lets everything happen, in order.
+    /// Processes all events in order.
     fn play(&mut self) -> Verdict {
         self.note(|| self.plan.to_string());
         if self.plan.has_leftover {
@@ -386,7 +386,7 @@ impl Run {
         }
     }
 
-    /// What can only be judged at the end: the histories, and the judge.
+    /// Runs the final checks, of the histories and of the checker itself.
     fn judge(&mut self) -> Verdict {
         for operation in &self.records.denied {
             ensure(11, self.chronicle.application(*operation).is_none(), || {
@@ -394,7 +394,7 @@ impl Run {
             })?;
         }
         if self.chronicle.worlds() > 1 {
-            // What was done in one world is gone in the next, and clients are told.
+            // A new epoch loses the effects of the old one, and clients are notified of that.
             self.counts.add("runs with more than one world", 1);
             return Ok(());
         }
@@ -422,7 +422,7 @@ impl Run {
         match (from, to) {
             (Address::Client(_), _) | (_, Address::Client(_)) if self.is_silent => Ok(()),
             (_, LEFTOVER) => self.ask_leftover(&arrived),
-            // What the adversary has kept would make a cut link come and go: more than one failure.
+            // Replays by the adversary would make a cut link flap, which is more than one failure.
             _ if self.plan.fails_singly && self.plan.is_sealed && self.network.is_cut(from, to) => {
                 Ok(())
             }
@@ -480,7 +480,7 @@ impl Run {
         }
     }
 
-    /// Wakes a node at a time, unless it is woken earlier.
+    /// Schedules a node's wakeup, unless an earlier one is pending.
     fn wake(&mut self, node: usize, at: Micros) {
         let host = &mut self.hosts[node];
         let at = at.max(host.paused_until);
@@ -490,7 +490,7 @@ impl Run {
         }
     }
 
-    /// The node that leads in the latest term, as far as anybody leads.
+    /// The leader with the highest term, if any node leads.
     fn leader(&self) -> Option<usize> {
         let leads = |place: &usize| {
             let peer = self.hosts[*place].peer.as_ref();
@@ -516,9 +516,9 @@ impl Run {
     }
 }
 
-/// The search is asked to reject a lie only if at most this many operations on its key overlap. To
-/// reject, it tries every order there is, and at each response that can be every set of these.
+/// The search must reject a falsified answer only if at most this many operations on its key
+/// overlap. Rejecting takes an exhaustive search, which is exponential in that number.
 const MOST_AT_ONCE: usize = 6;
 
-/// A run of this many events is one that feeds itself.
+/// A run with this many events is assumed to be livelocked.
 const MOST_EVENTS: u64 = 2_000_000;

@@ -1,9 +1,9 @@
-//! Scenarios: the protocol as golden text. A script says what happens to a cluster, and beneath each
-//! command stands what came of it. `tests/sim/README.md` is the language.
+//! Scenarios: the protocol as golden text. A script lists what happens to a cluster, with each
+//! command's output beneath it. `tests/sim/README.md` describes the language.
 //!
-//! The cluster is the real core on the simulator's machines, disks and clocks. Nothing happens but
-//! what the script says, so that a run depends on the script alone; after every step the invariants
-//! of the simulator are checked.
+//! The cluster is the real core on the simulator's machines, disks and clocks. Only what the script
+//! says happens, so a run is deterministic. The simulator's invariants are checked after every
+//! step.
 
 mod client;
 mod commands;
@@ -27,18 +27,18 @@ pub use file::{Played, Ran, Script, ScriptError};
 
 use crate::invariants::Violation;
 
-/// Why a command was not carried out to its end.
+/// Why a command did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The command makes no sense. Nothing has happened.
+    /// The command is invalid. Nothing has happened.
     Misused(String),
-    /// What the script expects is not so.
+    /// An expectation failed.
     Failed(String),
     /// An invariant does not hold.
     Broken(Violation),
 }
 
-/// Whether a command was carried out.
+/// The result of a command.
 pub type Done = Result<(), Stop>;
 
 impl From<Violation> for Stop {
@@ -56,12 +56,12 @@ impl std::fmt::Display for Stop {
     }
 }
 
-/// What a script tells of what happens.
+/// The verbosity of a script's output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loudness {
     /// Nothing.
     Quiet,
-    /// Who campaigns, leads and follows, what is taken back, and what askers are told.
+    /// Role changes, truncations and answers to requests.
     #[default]
     Events,
     /// Every datagram and every write too.

@@ -1,7 +1,7 @@
-//! Runs whose datagrams are sealed: each process has an envelope between its core and the network, as a
-//! host has it, and somebody without a key may stand in the network.
+//! Runs with sealed datagrams. As in a real host, each process has an envelope between its core and
+//! the network, where an adversary without a key may interfere.
 //!
-//! A process is one start of a program. All of them are kept here, and so is what each has sealed.
+//! A process is one start of a program. This module tracks all processes and what each has sealed.
 
 mod adversary;
 mod ledger;
@@ -22,7 +22,7 @@ use crate::invariants::Violation;
 use crate::network::Address;
 use crate::plan::Plan;
 
-/// All processes of a run, and what stands between them.
+/// All processes of a run, and the adversary between them.
 #[derive(Debug)]
 pub struct Sealed {
     processes: BTreeMap<Address, Process>,
@@ -30,27 +30,27 @@ pub struct Sealed {
     /// Draws salts: no two processes have the same.
     salts: Chance,
     member: Key,
-    /// Who repeats and changes what passes.
+    /// Replays and modifies traffic.
     pub adversary: Adversary,
-    /// What operators ask for.
+    /// The operator's admin requests.
     pub wishes: Wishes,
 }
 
-/// What came of a datagram that has arrived.
+/// The result of opening a datagram.
 #[derive(Debug, Default)]
 pub struct Opening {
-    /// What is in it, for the core.
+    /// The plaintext for the core.
     pub text: Option<Box<[u8]>>,
-    /// What goes back to where it came from.
+    /// A reply to the sender.
     pub answer: Option<Leaving>,
-    /// What has waited for its sender.
+    /// A datagram that was waiting for the handshake with the sender.
     pub released: Option<Leaving>,
     /// Why it was dropped.
     pub refused: Option<Refused>,
 }
 
 impl Sealed {
-    /// Those of a run, if its datagrams are sealed. Clients run from its beginning.
+    /// Creates the state if the run is sealed. Clients run from the start.
     #[must_use]
     pub fn new(plan: &Plan) -> Option<Box<Self>> {
         if !plan.is_sealed {
@@ -77,9 +77,9 @@ impl Sealed {
         Some(Box::new(sealed))
     }
 
-    /// A node is started: that is another process.
+    /// Starts a new process for a node.
     pub fn start_node(&mut self, node: usize, heartbeat: Ticks, plan: &Plan) {
-        // Clients do not know the heartbeat of the cluster, and take it to be the usual one.
+        // Clients do not know the cluster's heartbeat, and assume the default.
         let beat = heartbeat.max(plan.timing.heartbeat);
         self.start(Address::Node(node), self.member, plan, beat);
     }
@@ -91,7 +91,7 @@ impl Sealed {
         self.processes.insert(at, process);
     }
 
-    /// What leaves a process that sends this datagram now.
+    /// Returns the datagrams that a process emits in order to send `text`.
     pub fn send(&mut self, from: Address, to: Address, text: &[u8], now: Ticks) -> Vec<Leaving> {
         let Some(process) = self.processes.get_mut(&from) else { return Vec::new() };
         let leaving = process.send(to, text, now);
@@ -99,10 +99,10 @@ impl Sealed {
         leaving
     }
 
-    /// A process takes a datagram from its socket.
+    /// Opens a datagram that a process has received.
     ///
     /// # Errors
-    /// Invariant 18: it takes what it must not take.
+    /// Invariant 18: the process accepts a datagram that it must refuse.
     pub fn open(
         &mut self,
         at: Address,

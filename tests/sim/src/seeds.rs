@@ -1,4 +1,4 @@
-//! Runs of seeds, one or many, and what is said of those that fail.
+//! Runs one seed or many, and reports failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,16 +18,16 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::choose::Wishes;
 
-/// One run: a seed, what runs are made of, and what is left out of this one.
+/// One run: its seed, its dimensions and its omitted parts.
 #[derive(Clone, Debug, Args)]
 pub struct One {
     /// Run this one seed.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "start"])]
     pub seed: Option<u64>,
-    /// Leave parts out of that run, by the numbers that `--shrink` names, `3,7,12-20`.
+    /// Omit parts of that run, by the numbers that `--shrink` prints, such as `3,7,12-20`.
     #[arg(long, value_name = "NUMBERS", requires = "seed", value_parser = Numbers::parse)]
     omit: Option<Numbers>,
-    /// Draw anew what is drawn while it runs; each number gives another run of the same parts.
+    /// Reseed the draws made at run time; each number gives another run with the same parts.
     #[arg(
         long,
         value_name = "NUMBER",
@@ -79,7 +79,7 @@ impl fmt::Display for Numbers {
     }
 }
 
-/// No run has as many parts.
+/// An upper bound on the parts of a run.
 const MOST_PARTS: usize = 10_000;
 
 impl One {
@@ -103,7 +103,7 @@ impl One {
         run_plan(plan.without(&omitted, self.redraw), trace)
     }
 
-    /// Runs it, and says what has happened.
+    /// Runs it and prints the result.
     pub fn show(&self, trace: Trace) -> ExitCode {
         let outcome = self.run(trace);
         print!("{}", outcome.counts);
@@ -127,7 +127,7 @@ impl One {
         ExitCode::FAILURE
     }
 
-    /// Makes its failure smaller, and says what is left.
+    /// Shrinks its failure and prints the reduced run.
     pub fn shrink(&self) -> ExitCode {
         let choice = self.wishes.choice();
         // Many runs may end in the same panic.
@@ -164,7 +164,7 @@ impl One {
 }
 
 impl fmt::Display for One {
-    /// The same words again.
+    /// Formats the options as on the command line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "--seed {}{}", self.number(), self.wishes)?;
         if let Some(omit) = &self.omit {
@@ -191,7 +191,7 @@ pub fn many((start, seeds): (u64, u64), wishes: &Wishes, keep_going: bool) -> Ex
     let ended = AtomicU64::new(0);
     let batch = run_all((start, seeds), &choice, at_failure, |one| {
         bar.inc(1);
-        // Hours may pass until the end, and a log has no bar.
+        // Report failures at once: a batch may take hours, and a log shows no progress bar.
         for (seed, violation) in one.failures.iter().filter(|_| keep_going) {
             bar.suspend(|| eprintln!("seed {seed} breaks {violation}"));
         }
@@ -223,7 +223,7 @@ pub fn many((start, seeds): (u64, u64), wishes: &Wishes, keep_going: bool) -> Ex
     if missing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Failures that differ only in their numbers are of one kind; the first of each is shown.
+/// Groups failures that differ only in their numbers, and prints the first of each group.
 fn tell_kinds(failures: &BTreeMap<u64, Violation>) {
     let mut kinds: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     for (seed, violation) in failures {

@@ -1,5 +1,5 @@
-//! Makes a failure smaller, as long as the same invariant breaks: without faults, members, clients and whatever else
-//! it does not need.
+//! Shrinks a failing run by removing faults, members, clients and other parts, as long as the same
+//! invariant breaks.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,34 +9,34 @@ use crate::invariants::Violation;
 use crate::plan::Plan;
 use crate::run::{Trace, run_plan};
 
-/// A run that breaks what another one breaks, with less in it.
+/// A reduced run that breaks the same invariant.
 #[derive(Clone, Debug)]
 pub struct Small {
     /// The numbers of the parts that are left out.
     pub omitted: BTreeSet<usize>,
-    /// With which luck; zero is that of the seed.
+    /// The reseeding number; zero keeps the seed's own draws.
     pub redraw: u64,
-    /// What it breaks.
+    /// The invariant that it breaks.
     pub violation: Violation,
-    /// After how many events.
+    /// The number of events until then.
     pub events: u64,
 }
 
-/// What came of the search.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
-    /// The whole run.
+    /// The original run.
     pub whole: Small,
-    /// What is left of it.
+    /// The reduced run.
     pub small: Small,
     /// How many runs that took.
     pub runs: u64,
 }
 
-/// What a plan breaks, and after how many events.
+/// Returns a plan's violation, and the number of events until then.
 type Judge<'a> = &'a dyn Fn(Plan) -> Option<(Violation, u64)>;
 
-/// Makes the failure of a seed smaller. `None` if it does not fail.
+/// Shrinks a seed's failure. `None` if it does not fail.
 #[must_use]
 pub fn shrink(seed: u64, choice: &Choice) -> Option<Shrunk> {
     shrink_plan(Plan::of(seed, choice), &play)
@@ -66,13 +66,13 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Leaves out half of what is left, then smaller pieces, then one part after the other.
+    /// Tries removing half of the remaining parts, then smaller groups, then single parts.
     fn leave_out(&mut self, mut small: Small) -> Small {
         let parts = self.plan.parts().len();
         let mut piece = parts.div_ceil(2).max(1);
         loop {
             let left: Vec<usize> = (0..parts).filter(|it| !small.omitted.contains(it)).collect();
-            // From the end: what is late in a run is needed least.
+            // Start from the end: late parts are the least likely to matter.
             for part in left.rchunks(piece) {
                 let omitted: BTreeSet<usize> = small.omitted.iter().chain(part).copied().collect();
                 small = self.with_any_luck(&omitted, small.redraw).unwrap_or(small);
@@ -84,13 +84,13 @@ impl Search<'_> {
         }
     }
 
-    /// Less in a run changes all that chance does in it, so it may break a little later or with other luck.
+    /// Tries several redraws, since removing parts changes all later random draws.
     fn with_any_luck(&mut self, omitted: &BTreeSet<usize>, redraw: u64) -> Option<Small> {
         let others = (0..TRIES).filter(|other| *other != redraw);
         [redraw].into_iter().chain(others).find_map(|redraw| self.fails(omitted, redraw))
     }
 
-    /// Finds the luck with which it breaks soonest.
+    /// Finds the redraw that fails soonest.
     fn be_lucky(&mut self, mut small: Small) -> Small {
         for redraw in 0..LUCKY {
             if self.is_over() {
@@ -108,7 +108,7 @@ impl Search<'_> {
         }
         self.runs += 1;
         let failure = (self.judge)(self.plan.clone().without(omitted, redraw));
-        // One that holds comes to its end: what that takes is much alike.
+        // A passing run goes to its end, at a roughly constant cost.
         self.events += failure.as_ref().map_or(USUAL, |(_, events)| *events);
         let (violation, events) = failure?;
         let is_same = violation.invariant == self.invariant;
@@ -127,14 +127,14 @@ fn play(plan: Plan) -> Option<(Violation, u64)> {
     }
 }
 
-/// With how much luck a smaller run is tried.
+/// How many redraws are tried for each reduced run.
 const TRIES: u64 = 6;
 const LUCKY: u64 = 300;
 
-/// About the events of a whole run.
+/// The typical number of events in a whole run.
 const USUAL: u64 = 15_000;
 
-/// The search ends after as many events, which takes about a minute.
+/// The search ends after this many events, which takes about a minute.
 const MOST_EVENTS: u64 = 60_000_000;
 
 #[cfg(test)]
@@ -144,7 +144,7 @@ mod tests {
     use crate::faults::Trouble;
     use crate::network::Partition;
 
-    /// As if a run broke as soon as a node crashes while the network is split.
+    /// A fake judge that fails any plan with a crash during a split.
     fn breaks(plan: Plan) -> Option<(Violation, u64)> {
         let is_crash = |trouble: &Trouble| matches!(trouble, Trouble::Crash { .. });
         let mut phases = plan.phases.iter();

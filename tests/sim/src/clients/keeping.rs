@@ -1,4 +1,4 @@
-//! Clients that keep a number alive for a while.
+//! Clients that keep a value alive for a while.
 
 use coracle::{Index, NodeId, Outcome};
 
@@ -8,19 +8,19 @@ use crate::machine::{Change, RENEWAL};
 use crate::plan::ClientPlan;
 use crate::queue::Micros;
 
-/// A number that a client keeps alive.
+/// A value that a client keeps alive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kept {
     key: u8,
     span: Micros,
-    /// How many more times it asks for that.
+    /// Renewals remaining.
     times: u64,
-    /// When it has asked, if it waits for the answer.
+    /// When the pending renewal was sent, if any.
     pub(super) asked: Option<Micros>,
 }
 
 impl Client {
-    /// It has written a number that has to be kept, and does so for a while.
+    /// Starts renewing the value just written, if it needs renewals.
     pub(super) fn keep(&mut self, key: u8, change: Change, plan: &ClientPlan) {
         if let (Change::WriteKept { span, .. }, Some(spans)) = (change, plan.spans) {
             let times = self.chance.below(15);
@@ -28,7 +28,7 @@ impl Client {
         }
     }
 
-    /// Asks for a number to be kept, if there is one; whether it does.
+    /// Requests a renewal if any remain. Returns whether it did.
     pub(super) fn renew(&mut self, now: Micros) -> bool {
         let Some(kept) = self.kept.as_mut().filter(|kept| kept.times > 0) else { return false };
         kept.times -= 1;
@@ -40,7 +40,7 @@ impl Client {
         true
     }
 
-    /// That is answered: it is kept, or has ended. When the client asks again.
+    /// Handles the answer to a renewal. Returns the delay until the next one, if any.
     pub(super) fn end_renewal(
         &mut self,
         from: NodeId,
@@ -56,10 +56,10 @@ impl Client {
             records.endings.counts.lost += 1;
             return Ok(None);
         }
-        // It may be what another client has written since: that is kept as well.
+        // Another client may have written the value since; then that one was renewed.
         let verdict: Verdict = records.endings.promise(written, asked);
         verdict?;
-        // A client that was answered by a deposed leader falls silent: what it was told holds all the same.
+        // A client answered by a deposed leader stops renewing: the promise must hold anyway.
         self.kept = Some(kept).filter(|_| records.endings.leader == Some(from));
         Ok(Some(Micros(kept.span.0 / 5)))
     }

@@ -1,45 +1,45 @@
-//! What is on a medium whatever happens.
+//! The durable contents of a disk.
 
 use coracle::{EntryId, HardState, Index, Members, Saved};
 
 use super::{Entries, Record};
 use crate::entries::{Known, walk};
 
-/// What is on the medium.
+/// The state on the medium.
 #[derive(Clone, Debug, Default)]
 pub struct Durable {
     /// The hard state, if it was ever written.
     pub hard: Option<HardState>,
     /// The snapshot, if there is one.
     pub snapshot: Option<Snapshot>,
-    /// The last entry that a witness has seen, which is all that it has of a log.
+    /// The last entry that a witness has seen. It stores no log.
     pub seen: Option<EntryId>,
-    /// All that a small witness stores; the hard state and what it has seen are in it.
+    /// A small witness's only record, which holds its hard state and the last entry seen.
     pub record: Option<Record>,
-    /// The entries behind the snapshot, without a gap.
+    /// The contiguous entries after the snapshot.
     entries: Vec<Known>,
     /// Their bytes, and where each of them ends.
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-/// A snapshot, and where the entries go on that must be kept beside it.
+/// A snapshot, and the point from which the log is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The last entry that is applied in it.
+    /// The last entry applied in it.
     pub applied: EntryId,
     /// The entry before the first one kept.
     pub base: EntryId,
-    /// The entry that names the members when `applied` is the last one.
+    /// The index of the configuration in effect at `applied`.
     pub configuration: Index,
-    /// Those members, encoded.
+    /// That configuration's members, encoded.
     pub members: Vec<u8>,
-    /// What the node saved.
+    /// The bytes that the node saved.
     pub contents: Vec<u8>,
 }
 
 impl Durable {
-    /// What a node goes on from that has this hard state, beside the entries.
+    /// The state, apart from entries, from which a node with this hard state recovers.
     #[must_use]
     pub fn saved(&self, hard: HardState) -> Saved<'_> {
         let snapshot = self.snapshot.as_ref();
@@ -64,7 +64,7 @@ impl Durable {
         self.snapshot.as_ref().map_or_else(EntryId::default, |snapshot| snapshot.applied)
     }
 
-    /// Where the last entry stands.
+    /// The index of the last entry.
     #[must_use]
     pub fn end(&self) -> Index {
         self.base().index.plus(self.entries.len() as u64)
@@ -76,13 +76,13 @@ impl Durable {
         self.seen.or(self.entries.last().map(|known| known.id)).unwrap_or_else(|| self.base())
     }
 
-    /// The entries behind the snapshot, to be read back in order.
+    /// The encoded entries after the snapshot, in order.
     #[must_use]
     pub fn run(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The entries behind the snapshot.
+    /// The entries after the snapshot.
     #[must_use]
     pub fn entries(&self) -> &[Known] {
         &self.entries
@@ -95,14 +95,14 @@ impl Durable {
         entry.id.index <= base || self.entry(entry.id.index) == Some(entry)
     }
 
-    /// The entry at an index behind the snapshot.
+    /// The entry at an index after the snapshot.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<Known> {
         let place = index.0.checked_sub(self.base().index.0 + 1)?;
         self.entries.get(place as usize).copied()
     }
 
-    /// Stores the first entries of a record, and its hard state if that made it too.
+    /// Stores the first `entries` of a record, and its hard state if `with_hard`.
     pub(super) fn store(&mut self, record: &Entries, entries: usize, with_hard: bool) {
         if with_hard && let Some(hard) = record.hard {
             self.hard = Some(hard);
@@ -126,8 +126,8 @@ impl Durable {
         }
     }
 
-    /// A node's memory takes the place of all that was written; these are the last entries of it, of
-    /// which only what they are is kept.
+    /// Replaces the written state with a node's memory. `entries` is the tail of its log; only
+    /// their ids and hashes are kept.
     pub(super) fn remember(&mut self, hard: HardState, last: Index, entries: &[Known]) {
         self.hard = Some(hard);
         let base = self.base().index;
@@ -141,7 +141,7 @@ impl Durable {
         self.truncate(last.since(base) as usize);
     }
 
-    /// A leader's snapshot takes the place of everything but the hard state.
+    /// Replaces everything but the hard state with a leader's snapshot.
     pub(super) fn replace(&mut self, snapshot: Snapshot) {
         self.truncate(0);
         self.snapshot = Some(snapshot);
@@ -153,8 +153,8 @@ impl Durable {
         self.bytes.truncate(self.ends.last().copied().unwrap_or(0));
     }
 
-    /// Drops the entries that a snapshot up to `base` covers: all of them, when the one at its end
-    /// is another.
+    /// Drops the entries that a snapshot up to `base` covers, or all entries if the log disagrees
+    /// with `base`.
     pub(super) fn rebase(&mut self, base: EntryId) {
         let covered = base.index.since(self.base().index) as usize;
         let agrees = match covered.checked_sub(1) {

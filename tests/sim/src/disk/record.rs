@@ -1,4 +1,4 @@
-//! The record of a small witness: all that it stores, replaced as a whole.
+//! A small witness's record, which is its entire stored state and is replaced atomically.
 
 use coracle::{
     EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, Term, WITNESS_RECORD,
@@ -6,15 +6,15 @@ use coracle::{
 
 use super::{Disk, DiskError, News, Work};
 
-/// Its bytes.
+/// An encoded record.
 pub type Record = [u8; WITNESS_RECORD];
 
 impl Disk {
-    /// Takes a record in place of the one before. Its number, if it is not durable yet: then the node hears of
-    /// that.
+    /// Submits a replacement record. Returns its number if it is not durable yet; the node is then
+    /// notified later.
     ///
     /// # Errors
-    /// The node ends; the record before or this one is durable.
+    /// The node must stop; either the old or the new record is durable.
     pub fn write_record(&mut self, record: Record) -> Result<Option<u64>, DiskError> {
         self.counts.writes += 1;
         if self.chance_of(self.habits.failing) {
@@ -27,7 +27,7 @@ impl Disk {
         Ok((!is_done).then_some(self.submitted))
     }
 
-    /// A record is durable.
+    /// Makes a record durable.
     pub(super) fn keep_record(&mut self, record: Record) {
         let (hard, seen) = read(&record);
         self.remember_witness(hard, seen);
@@ -38,13 +38,13 @@ impl Disk {
         self.untold.push(News::Recorded(self.synced));
     }
 
-    /// What a witness knows is what would be found here, also where that is its memory.
+    /// Records a witness's state, whether it is on disk or only in memory.
     pub fn remember_witness(&mut self, hard: HardState, seen: EntryId) {
         (self.durable.hard, self.durable.seen) = (Some(hard), Some(seen));
     }
 }
 
-/// Takes a record apart without the help of the core.
+/// Decodes a record independently of the core.
 fn read(record: &Record) -> (HardState, EntryId) {
     let number = |place: usize| {
         let bytes = record.iter().skip(8 * place).take(8).rev();

@@ -1,14 +1,14 @@
-//! Snapshots on their way to a disk. A crash leaves the old one or the new one, never a mix.
+//! Snapshot writes. A crash leaves the old snapshot or the new one, never a mix.
 
 use coracle::{Place, Receipt, SaveOutcome, Saving, SnapshotName, Summary};
 
 use super::{Disk, DiskError, News, Snapshot, Work};
 
 impl Disk {
-    /// Replaces the snapshot, now or later; entries up to its base are dropped then.
+    /// Replaces the snapshot, now or later, and then drops the entries up to its base.
     ///
     /// # Errors
-    /// The node ends; the old one is intact, or the new one is there.
+    /// The node must stop; either the old or the new snapshot is intact.
     pub fn save(&mut self, snapshot: Snapshot, summary: Summary) -> Result<Saving, DiskError> {
         self.is_free("saved");
         let at_once = self.habits.is_memory || self.is_at_once();
@@ -16,7 +16,7 @@ impl Disk {
             self.push(None, Work::Save(snapshot, summary));
         } else {
             self.aside = Some((snapshot, summary));
-            // What is on its way has a number, for whoever waits for it.
+            // Number the pending save, so that a sync is scheduled for it.
             self.submitted += u64::from(!at_once);
         }
         self.is_saving = true;
@@ -32,7 +32,7 @@ impl Disk {
             self.flush(self.submitted);
         }
         let mut outcome = SaveOutcome::NoRoom;
-        // It is told now, and not once more.
+        // The outcome is returned now, so do not report it again.
         self.untold.retain(|news| match news {
             News::Saved(news) => {
                 outcome = *news;
@@ -44,7 +44,7 @@ impl Disk {
         Ok(Saving::Done(outcome))
     }
 
-    /// The snapshot apart from the journal is done.
+    /// Completes the snapshot save that bypasses the journal.
     pub(super) fn save_aside(&mut self) {
         if let Some((snapshot, summary)) = self.aside.take() {
             self.keep(snapshot, summary);
@@ -61,7 +61,7 @@ impl Disk {
             self.complaint = Some("a snapshot is older than the one before".to_owned());
         }
         self.untold.push(News::Saved(SaveOutcome::Kept(summary)));
-        // Until the node hears of it, it reads the one before.
+        // The node reads the previous snapshot until it is notified.
         let before = self.durable.snapshot.as_ref().map(|before| before.contents.clone());
         self.kept = self.kept.take().or(before);
         if let Some(witness) = &mut self.witness {
@@ -71,7 +71,7 @@ impl Disk {
         self.durable.snapshot = Some(snapshot);
     }
 
-    /// The node hears what became of the snapshot that it saves.
+    /// Records that the node was notified of a save's outcome.
     pub fn told(&mut self, outcome: SaveOutcome) {
         self.is_saving = false;
         if let SaveOutcome::Kept(_) = outcome {
@@ -82,7 +82,7 @@ impl Disk {
     /// Reads a part of a snapshot.
     ///
     /// # Errors
-    /// The node ends.
+    /// The node must stop.
     pub fn read(&mut self, place: Place, offset: u64, into: &mut [u8]) -> Result<(), DiskError> {
         let durable = self.durable.snapshot.as_ref().map(|snapshot| &snapshot.contents);
         let contents = match place {
@@ -100,10 +100,10 @@ impl Disk {
         Ok(())
     }
 
-    /// Keeps a piece of a snapshot; whether there is room for that.
+    /// Stages a snapshot chunk. Returns whether it fits.
     ///
     /// # Errors
-    /// The node ends.
+    /// The node must stop.
     pub fn stage(
         &mut self,
         name: SnapshotName,
@@ -122,7 +122,7 @@ impl Disk {
             return Ok(false);
         }
         if self.staged.as_ref().is_none_or(|(of, _)| *of != name) {
-            // What was not written reads as something else than zeros.
+            // Unwritten bytes do not read as zeros.
             self.staged = Some((name, vec![0xa5; name.length as usize]));
         }
         let is_damaged = self.habits.damaging > 0 && self.chance_of(self.habits.damaging);
@@ -141,11 +141,11 @@ impl Disk {
         Ok(true)
     }
 
-    /// The staged snapshot takes the place of the kept one and of all entries; whether it has done so
-    /// already. If not, the receipt is given back when it has.
+    /// Replaces the kept snapshot and all entries with the staged snapshot, and returns whether
+    /// that has completed. If not, the receipt is returned on completion.
     ///
     /// # Errors
-    /// The node ends; everything is as it was, or as it is to be.
+    /// The node must stop; the disk holds either the old or the new state.
     pub fn install(&mut self, snapshot: Snapshot, receipt: Receipt) -> Result<bool, DiskError> {
         self.is_free("installed");
         let Some((name, contents)) = self.staged.take() else {
@@ -173,7 +173,7 @@ impl Disk {
         self.durable.replace(snapshot);
     }
 
-    /// A node replaces one snapshot at a time.
+    /// Checks that the node replaces one snapshot at a time.
     fn is_free(&mut self, done: &str) {
         if self.is_saving || self.is_installing() {
             self.complaint = Some(format!("a snapshot is {done} while another is on its way"));
@@ -184,7 +184,7 @@ impl Disk {
         self.journal.iter().any(|record| matches!(record.work, Work::Install(_)))
     }
 
-    /// The power goes: counts what was under way.
+    /// Counts the snapshot operations that a power loss interrupts.
     pub(super) fn count_cut_short(&mut self) {
         let is_save = |record: &super::Submitted| matches!(record.work, Work::Save(..));
         let saves = self.journal.iter().any(is_save) || self.aside.is_some();

@@ -1,4 +1,4 @@
-//! What a disk keeps and what it loses.
+//! Tests of what a disk keeps and loses.
 
 use super::*;
 use coracle::{Saving, Term};

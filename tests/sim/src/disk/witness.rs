@@ -1,4 +1,4 @@
-//! Whoever looks on as a disk takes what a node writes: real storage, to be held against the model.
+//! An observer of disk writes, used to compare real storage with the model.
 
 use std::fmt::Debug;
 
@@ -6,23 +6,23 @@ use coracle::{HardState, Index};
 
 use super::{Durable, Snapshot};
 
-/// Is told all that becomes durable on a disk, in its order.
+/// Receives everything that becomes durable on a disk, in order.
 pub trait Witness: Debug {
-    /// A hard state, if it has changed, and entries, which replace all from this index on.
+    /// Stores the hard state, if it changed, and entries that replace the log from `first` onwards.
     fn write(&mut self, hard: Option<HardState>, first: Index, run: &[u8]);
 
-    /// A snapshot of the node's own state, and entries up to its base are dropped.
+    /// Saves the node's own snapshot and drops the entries up to its base.
     fn save(&mut self, snapshot: &Snapshot);
 
-    /// A leader's snapshot in the place of the one before and of all entries.
+    /// Replaces the snapshot and all entries with a leader's snapshot.
     fn install(&mut self, snapshot: &Snapshot);
 
-    /// Another disk stands here, and it is empty.
+    /// Replaces the disk with an empty one.
     fn wipe(&mut self);
 
-    /// A node starts from this.
+    /// Checks the state from which a node starts.
     ///
     /// # Errors
-    /// What is not so. The run ends.
+    /// Describes the mismatch, which ends the run.
     fn start(&mut self, durable: &Durable) -> Result<(), String>;
 }

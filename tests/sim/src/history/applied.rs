@@ -1,4 +1,4 @@
-//! Whether the order in which machines applied the changes explains what clients were told.
+//! Checks clients' answers against the order in which machines applied the changes.
 
 use std::collections::BTreeSet;
 
@@ -9,18 +9,19 @@ impl History {
     /// applied. It takes n log n steps, however many operations overlap.
     ///
     /// A key that passes is linearizable. Let each change take effect at the moment when the first
-    /// machine had applied it, and each read at a moment when the number that it names was current.
-    /// All these moments lie between call and answer, so in their order each operation comes after
-    /// those that had ended before its call. And in that order every answer is the one that a
-    /// single copy of the number would have given.
+    /// machine had applied it, and each read at a moment when the value that it returned was
+    /// current. All these moments lie between call and answer, so in their order each operation
+    /// comes after those that had ended before its call. And in that order every answer is the one
+    /// that a single copy of the value would have given.
     ///
-    /// A key that fails may have another order that explains it: clients do not see machines.
+    /// A key that fails may still be linearizable in another order, since clients cannot see the
+    /// machines.
     #[must_use]
     pub fn is_key_explained_as_applied(&self, key: u8) -> bool {
         let Some(numbers) = self.numbers_as_applied(key) else { return false };
         let places: BTreeSet<(u64, usize)> =
             numbers.iter().enumerate().map(|(place, (_, number))| (*number, place)).collect();
-        // The first number is there before every moment, so there is always one before.
+        // The initial value precedes every moment, so the subtraction cannot underflow.
         let place_at = |moment| numbers.partition_point(|(since, _)| *since < moment) - 1;
         self.operations.iter().filter(|read| read.key == key && read.wish == Wish::Read).all(
             |read| {
@@ -31,9 +32,9 @@ impl History {
         )
     }
 
-    /// The numbers that a key had, each with the moment at which it became current. `None` if a
-    /// change was answered and never applied, was not applied between its call and its answer, or
-    /// gave a number that does not follow from the one before.
+    /// The values that a key had, each with the moment at which it became current. `None` if a
+    /// change was answered but never applied, was not applied between its call and its answer, or
+    /// gave a value that does not follow from the previous one.
     fn numbers_as_applied(&self, key: u8) -> Option<Vec<(u32, u64)>> {
         let mut changes = Vec::new();
         for operation in &self.operations {

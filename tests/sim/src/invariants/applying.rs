@@ -1,4 +1,4 @@
-//! Invariants 2 and 11, as far as the machines show them.
+//! The state machine checks of invariants 2 and 11.
 
 use coracle::{EntryId, Index};
 
@@ -10,13 +10,13 @@ use crate::machine::{OperationId, Taken};
 pub struct Application {
     /// The entry that it was applied from.
     pub index: Index,
-    /// The number after it.
+    /// The resulting value.
     pub value: u64,
 }
 
 impl Annals {
-    /// Invariant 2: after the same entries all machines are the same. A machine that left one out,
-    /// took one twice or took two in another order has another digest for ever.
+    /// Invariant 2: machines that applied the same entries have the same state. Skipping, repeating
+    /// or reordering an entry changes the digest permanently.
     pub(super) fn on_applied(&mut self, view: &View, digest: u64) -> Verdict {
         let first = *self.states.entry(view.applied).or_insert(digest);
         ensure(2, first == digest, || {
@@ -29,8 +29,8 @@ impl Annals {
 }
 
 impl Chronicle {
-    /// Invariant 11: a machine applied an operation, which no machine ever applies from another
-    /// entry or with another result.
+    /// Invariant 11: records an applied operation, which no machine may apply from another entry or
+    /// with another result.
     ///
     /// # Errors
     /// The operation that took effect twice.
@@ -45,7 +45,7 @@ impl Chronicle {
         })
     }
 
-    /// Invariant 11: a client was told where its operation took effect, and with what result.
+    /// Invariant 11: checks the entry and result reported to a client.
     ///
     /// # Errors
     /// An answer that no machine has given.

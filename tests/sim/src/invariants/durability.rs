@@ -1,4 +1,4 @@
-//! Invariants 6 and 14: what a datagram says, and what a disk holds.
+//! Invariants 6 and 14: checks datagrams and recovered state against the disk.
 
 use coracle::message::{AppendOutcome, AppendReply, Message, TimeoutNow};
 use coracle::{EntryId, HardState, Index, MemberId, Term};
@@ -7,20 +7,20 @@ use super::{Chronicle, Life, Scene, Verdict, View, ensure};
 use crate::disk::Durable;
 use crate::entries::Known;
 
-/// A datagram that is about to leave a node.
+/// A datagram that a node is about to send.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent<'a> {
-    /// The node, as it was seen last.
+    /// The sender's last observed state.
     pub view: &'a View,
-    /// The life of the node that it goes to, as the sender counts it.
+    /// The destination incarnation, as the sender knows it.
     pub to: Option<MemberId>,
-    /// What it says.
+    /// The decoded message.
     pub message: &'a Message<'a>,
-    /// What would survive a crash of the sender at this moment.
+    /// The sender's durable state at this moment.
     pub durable: &'a Durable,
 }
 
-/// What a node was after it was started from its disk.
+/// A node's state just after recovery from its disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Recovered<'a> {
     /// The node.
@@ -30,10 +30,10 @@ pub struct Recovered<'a> {
 }
 
 impl Chronicle {
-    /// Invariant 6: nothing leaves before what it says is durable.
+    /// Invariant 6: no message is sent before the state that it reports is durable.
     ///
     /// # Errors
-    /// What a crash would undo.
+    /// If a crash could undo what the message reports.
     pub fn sent(&mut self, node: usize, sent: &Sent<'_>) -> Verdict {
         let epoch = sent.view.hard.epoch;
         let me = sent.view.member;
@@ -84,7 +84,7 @@ impl Chronicle {
         }
     }
 
-    /// An acknowledged entry is on the disk, and the one that the leader has.
+    /// Checks that an acknowledged entry is on disk and matches the leader's.
     fn acknowledged(&self, node: usize, sent: &Sent<'_>, reply: &AppendReply) -> Verdict {
         let AppendOutcome::Matched(index) = reply.outcome else { return Ok(()) };
         let (me, epoch) = (sent.view.member, sent.view.hard.epoch);
@@ -109,11 +109,11 @@ impl Chronicle {
         })
     }
 
-    /// A node was started: what it knows is what its disk held (invariant 14), and from here on it
-    /// is watched as a new life.
+    /// Checks that a started node's state matches its disk (invariant 14), and tracks it as a new
+    /// life.
     ///
     /// # Errors
-    /// What it knows too much or too little.
+    /// If it recovered more or less than the disk held.
     pub fn start(&mut self, node: usize, recovered: &Recovered<'_>, scene: &impl Scene) -> Verdict {
         let Recovered { view, durable } = *recovered;
         let id = view.member.id;
@@ -137,7 +137,8 @@ impl Chronicle {
             log = self.covered(hard, base)?;
             let mut previous = base;
             for known in durable.entries() {
-                // A leader may crash in the very step that appends and writes an entry, before anybody looks.
+                // A leader may crash in the same step that appends and writes an entry, before it
+                // is observed.
                 super::annals(&mut self.epochs, hard.epoch).on_entry(*known, previous)?;
                 previous = known.id;
                 ensure(14, scene.entry(known.id.index) == Some(*known), || {
@@ -147,7 +148,7 @@ impl Chronicle {
             }
             let applied = durable.applied().index;
             let commit = applied.max(hard.commit.min(last.index));
-            // What is no command counts as applied as soon as it is committed.
+            // Entries other than commands count as applied once they are committed.
             ensure(14, applied <= view.applied && view.commit == commit, || {
                 let (has_applied, has_committed) = (view.applied, view.commit);
                 format!(
@@ -176,13 +177,13 @@ impl Chronicle {
         super::annals(&mut self.epochs, view.hard.epoch).on_applied(view, scene.digest())
     }
 
-    /// A node goes on in the life that it had (invariant 14): nothing of it is another.
+    /// Checks that a node resumed from an image has exactly its earlier state (invariant 14).
     ///
     /// # Errors
-    /// What it knows too much or too little.
+    /// If the state differs.
     pub fn resume(&mut self, node: usize, view: &View, scene: &impl Scene) -> Verdict {
         let life = &mut self.lives[node];
-        // How far a medium would know the log to be committed is nothing that a life remembers.
+        // An image does not preserve the stored commit index.
         let hard = HardState { commit: view.hard.commit, ..life.view.hard };
         let before = View { role: view.role, hard, ..life.view };
         ensure(14, *view == before && scene.digest() == life.digest, || {
@@ -217,7 +218,7 @@ impl Sent<'_> {
         self.durable.hard.unwrap_or_default()
     }
 
-    /// What is said in a term is said by somebody who will not forget that term.
+    /// Checks that the sender's incarnation, epoch and term are durable.
     fn has_term(&self, term: Term) -> Verdict {
         let (hard, view) = (self.hard(), self.view);
         let remembers =

@@ -7,9 +7,9 @@ use coracle::{Epoch, MemberId, Term};
 use super::{Annals, Chronicle, Leadership, Life, Sightings, Verdict, View, annals, ensure};
 
 impl Annals {
-    /// Invariant 1: nobody else has led this term. Invariant 3: the leader has everything that was
-    /// committed by a leader of an earlier term. It is the term of that leader which counts; an
-    /// entry may be older (section 5.4.2).
+    /// Invariant 1: no other node has led this term. Invariant 3: the leader has every entry
+    /// committed by a leader of an earlier term. The committing leader's term counts, not the
+    /// entry's, which may be older (section 5.4.2).
     pub(super) fn on_leader(
         &mut self,
         view: &View,
@@ -48,10 +48,11 @@ impl Annals {
 }
 
 impl Chronicle {
-    /// Invariant 6: a vote left its voter, which votes for nobody else in this term, ever.
+    /// Invariant 6: records a vote that was sent. The voter never votes for another candidate in
+    /// this term.
     ///
     /// # Errors
-    /// The second candidate.
+    /// If it has already voted for another candidate.
     pub fn vote(
         &mut self,
         epoch: Epoch,
@@ -62,7 +63,7 @@ impl Chronicle {
         annals(&mut self.epochs, epoch).on_vote(term, voter, candidate)
     }
 
-    /// In how many terms several candidates had votes, and none of them won.
+    /// The number of terms in which several candidates got votes and none won.
     #[must_use]
     pub fn split_votes(&self) -> u64 {
         let mut split = 0;
@@ -77,7 +78,7 @@ impl Chronicle {
         split
     }
 
-    /// Who led a term.
+    /// The leader of a term.
     #[must_use]
     pub fn leader(&self, epoch: Epoch, term: Term) -> Option<MemberId> {
         let (_, annals) = self.epochs.iter().find(|(of, _)| *of == epoch)?;

@@ -1,4 +1,4 @@
-//! Invariants 19 and 20: the cluster's time, what ends in it, and the commands that came with it.
+//! Invariants 19 and 20: cluster time, expiry and level 2 commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,62 +8,62 @@ use super::{Verdict, ensure};
 use crate::machine::{Change, OperationId};
 use crate::queue::Micros;
 
-/// What was ever seen of time and of numbers that end.
+/// A record of cluster time and expiring values.
 #[derive(Clone, Debug, Default)]
 pub struct Endings {
     /// The time at each entry.
     moments: BTreeMap<Index, Moment>,
-    /// When each operation was first asked for.
+    /// When each operation was first requested.
     asked: BTreeMap<OperationId, Micros>,
-    /// Numbers that end, by the entry that has written them.
+    /// Expiring values, by the entry that wrote them.
     claims: BTreeMap<Index, Claim>,
-    /// Members that have said that they know level 2.
+    /// Members that have announced level 2.
     knowing: BTreeSet<MemberId>,
     /// Whether a command of level 2 was ever in a log.
     pub has_begun: bool,
-    /// The node that leads now, whatever others believe.
+    /// The actual current leader.
     pub leader: Option<NodeId>,
-    /// What happened.
+    /// Expiry statistics.
     pub counts: EndingCounts,
 }
 
-/// What happened to numbers that end.
+/// Statistics of expiring values and conditional writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EndingCounts {
-    /// Numbers that were written for a span.
+    /// Values written with a time to live.
     pub timed: u64,
-    /// Numbers that were written to be kept alive.
+    /// Values written that need renewals.
     pub kept: u64,
-    /// Numbers that have ended.
+    /// Values that expired.
     pub ended: u64,
-    /// Numbers that were written since they were what was expected.
+    /// Conditional writes that succeeded.
     pub met: u64,
-    /// Numbers that were not, since they were something else.
+    /// Conditional writes that failed.
     pub unmet: u64,
-    /// Clients that were told that their number is kept alive.
+    /// Renewals granted.
     pub renewed: u64,
-    /// Clients that were told that it is not.
+    /// Renewals refused.
     pub lost: u64,
 }
 
-/// A number that ends.
+/// An expiring value.
 #[derive(Clone, Copy, Debug)]
 struct Claim {
     span: Micros,
-    /// Before this it must not end, whatever happens.
+    /// The earliest time at which it may expire.
     until: Micros,
-    /// The last thing that may have made it live longer.
+    /// The last time at which it may have been renewed.
     prolonged: Micros,
     ended: Option<Micros>,
 }
 
 impl Endings {
-    /// An operation is asked for.
+    /// Records when an operation was requested.
     pub fn ask(&mut self, operation: OperationId, now: Micros) {
         self.asked.insert(operation, now);
     }
 
-    /// A machine was told the time at an entry: it is the same everywhere, and never falls.
+    /// Checks that the cluster time at an entry is the same on all machines, and never decreases.
     ///
     /// # Errors
     /// Invariant 19.
@@ -82,7 +82,7 @@ impl Endings {
         ensure(19, holds, || format!("n{node} is at {moment:?}, between {before:?} and {after:?}"))
     }
 
-    /// A machine has applied an operation.
+    /// Records that a machine applied an operation.
     pub fn apply(
         &mut self,
         operation: OperationId,
@@ -93,7 +93,7 @@ impl Endings {
         let (written, now) = at;
         let asked = self.asked.get(&operation).copied().unwrap_or(now);
         let (span, percent) = match change {
-            // Clocks that are one percent quick.
+            // Allow for clocks that run one percent fast.
             Change::WriteFor { span, .. } => (unit.times(span), 99),
             Change::WriteKept { span, .. } => (unit.times(span), KEPT_PERCENT),
             Change::Write(_) | Change::Increment | Change::WriteIf { .. } | Change::End { .. } => {
@@ -109,10 +109,10 @@ impl Endings {
         });
     }
 
-    /// A number has ended on a machine. Whether it is the first one.
+    /// Records that a value expired on a machine. Returns whether that machine was the first.
     ///
     /// # Errors
-    /// Invariant 19: it is too early.
+    /// Invariant 19: it expired too early.
     pub fn end(&mut self, written: Index, now: Micros) -> Result<bool, super::Violation> {
         let Some(claim) = self.claims.get_mut(&written) else {
             ensure(19, false, || format!("what entry {written} has written never was to end"))?;
@@ -133,16 +133,16 @@ impl Endings {
         Ok(true)
     }
 
-    /// A conditional write was answered: whether it has happened.
+    /// Counts the outcome of a conditional write.
     pub fn decide(&mut self, has_happened: bool) {
         let count = if has_happened { &mut self.counts.met } else { &mut self.counts.unmet };
         *count += 1;
     }
 
-    /// A client was told that a number is kept alive, as it has asked then.
+    /// Records that a renewal requested at `asked` was granted.
     ///
     /// # Errors
-    /// Invariant 19: it has ended.
+    /// Invariant 19: the value has already expired.
     pub fn promise(&mut self, written: Index, asked: Micros) -> Verdict {
         self.counts.renewed += 1;
         let Some(claim) = self.claims.get_mut(&written) else {
@@ -161,13 +161,13 @@ impl Endings {
         })
     }
 
-    /// A renewal has reached a node: it may count for anything that is kept.
+    /// Records that a renewal reached a node. It may prolong any live value.
     pub fn prolong(&mut self, now: Micros) {
         let living = self.claims.values_mut().filter(|claim| claim.ended.is_none());
         living.for_each(|claim| claim.prolonged = now);
     }
 
-    /// Whether a number that still lives should have ended: since `calm` all is well, and no election takes
+    /// Whether a live value should have expired, given no faults since `calm` and no election
     /// longer than `election`.
     #[must_use]
     pub fn is_overdue(&self, written: Index, now: Micros, calm: Micros, election: Micros) -> bool {
@@ -177,12 +177,12 @@ impl Endings {
         })
     }
 
-    /// A member says that it knows level 2.
+    /// Records that a member announced level 2.
     pub fn know(&mut self, member: MemberId) {
         self.knowing.insert(member);
     }
 
-    /// Whether it has ever said so.
+    /// Whether a member has ever announced level 2.
     #[must_use]
     pub fn knows(&self, member: MemberId) -> bool {
         self.knowing.contains(&member)
@@ -193,7 +193,7 @@ const fn part(span: Micros, percent: u64) -> Micros {
     Micros(span.0 * percent / 100)
 }
 
-/// How much of its span a client counts on, from when it has asked.
+/// The percentage of a value's lifetime that a client relies on, counted from its request.
 const KEPT_PERCENT: u64 = 98;
 
 #[cfg(test)]

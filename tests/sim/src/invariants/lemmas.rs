@@ -5,7 +5,7 @@ use coracle::{EntryId, Epoch, MemberId, RoleName, Term};
 
 use super::{Annals, Chronicle, Life, Scene, Verdict, View, annals, ensure};
 
-/// A node that stands for a term.
+/// A candidate in some term.
 #[derive(Clone, Copy)]
 struct Contender<'a> {
     member: MemberId,
@@ -14,7 +14,7 @@ struct Contender<'a> {
 }
 
 impl Chronicle {
-    /// Holds the new state of a node against the lemmas; [`look`](Self::look) must follow.
+    /// Checks a node's new state against the lemmas; [`look`](Self::look) must follow.
     ///
     /// # Errors
     /// The lemma that does not hold.

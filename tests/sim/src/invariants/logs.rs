@@ -6,17 +6,18 @@ use super::{Annals, Committed, Life, Origin, Scene, Sightings, Verdict, View, en
 use crate::entries::Known;
 
 impl Life {
-    /// Invariants 7 and 9, without the log.
+    /// Checks invariants 7 and 9, apart from the log.
     pub(super) fn check_progress(&self, view: &View) -> Verdict {
         let (old, id) = (&self.view, view.member.id);
-        // Only a coordinator whose forming was cut off by a crash goes back to being blank: it has
+        // Only a coordinator that crashed while forming the cluster may become blank again: it has
         // its own vote in the first term and no log. In a later term it would forget its votes.
         let has_formed = old.hard.term == Term(1) && old.hard.vote == Some(old.member);
         let was_cut_off = has_formed && old.last == EntryId::default();
         if was_cut_off && view.hard.epoch.0 == 0 {
             return ensure(7, old.member == view.member, || format!("{id} is another life"));
         }
-        // Whoever leaves an epoch that is dead does so as another life, and held no command.
+        // A node that leaves a dead epoch must become a new incarnation, and must have held no
+        // command.
         if view.hard.epoch.0 == 0 && old.hard.epoch.0 != 0 && view.member != old.member {
             let command = self.commands.first();
             return ensure(7, command.is_none() && old.base == EntryId::default(), || {
@@ -59,8 +60,8 @@ impl Life {
         })
     }
 
-    /// Follows what changed at the log's end. Each entry is compared with the entry of that id
-    /// that was seen first, on whichever node.
+    /// Tracks changes at the end of the log. Each entry is compared with the first one seen with
+    /// that id, on any node.
     pub(super) fn follow_log(
         &mut self,
         view: &View,
@@ -106,7 +107,7 @@ impl Life {
     }
 
     /// The only voter can append, commit and drop parts of a long command within one poll. No other
-    /// node ever holds those entries, so their ids stand for those that have left its disk too.
+    /// node ever holds those entries, so ids alone identify those that are no longer on its disk.
     fn follow_lone_voter(
         &mut self,
         view: &View,
@@ -128,7 +129,7 @@ impl Life {
         Ok(())
     }
 
-    /// A leader's snapshot may have taken the place of the log: what it covers was committed.
+    /// If a leader's snapshot replaced the log, checks that everything it covers was committed.
     fn follow_snapshot(
         &mut self,
         view: &View,
@@ -139,7 +140,7 @@ impl Life {
         if base.index <= self.view.base.index || base.index == Index::ZERO {
             return Ok(());
         }
-        // What it had itself it may commit and drop in one step; whether it may is judged as a commit.
+        // A node may commit and compact its own entries in one step. The commit check covers that.
         if self.known(base.index).map(|known| known.id) == Some(base) && base.index <= view.commit {
             return Ok(());
         }
@@ -160,7 +161,7 @@ impl Life {
         Ok(())
     }
 
-    /// Compares the whole log with what was seen of it.
+    /// Compares the whole log with earlier observations.
     pub(super) fn audit(&self, view: &View, scene: &impl Scene) -> Verdict {
         let mut index = view.base.index.next();
         while index <= view.last.index {
@@ -180,7 +181,7 @@ impl Life {
         Some(Known { id: EntryId { term, index }, hash })
     }
 
-    /// Up to where the log is as it was.
+    /// The last index up to which the log is unchanged.
     fn kept(&self, view: &View, scene: &impl Scene) -> Index {
         let mut kept = Index(self.log.len() as u64).min(view.last.index);
         while kept > view.base.index && scene.entry(kept) != self.known(kept) {
@@ -205,9 +206,9 @@ impl Life {
     }
 }
 
-/// Invariant 3, before it comes to an election: from what the disks hold, no member that lacks the
-/// entry could get the votes of a majority. That fails when an entry of an earlier term is committed
-/// by counting (figure 8), long before it is lost.
+/// Invariant 3, ahead of any election: given what the disks hold, no member that lacks the entry
+/// could win a majority. This fails as soon as an entry of an earlier term is committed by counting
+/// replicas (figure 8), long before the entry is lost.
 fn nobody_wins_without(known: Known, scene: &impl Scene) -> Verdict {
     let halves = scene.halves();
     let voters: Vec<MemberId> = halves.concat();
@@ -228,7 +229,7 @@ fn nobody_wins_without(known: Known, scene: &impl Scene) -> Verdict {
 }
 
 impl Annals {
-    /// Invariant 4: an id names one entry, and the same one before it.
+    /// Invariant 4: an id determines both an entry and its predecessor.
     pub(super) fn on_entry(&mut self, known: Known, previous: EntryId) -> Verdict {
         let origin = Origin { hash: known.hash, previous };
         let first = *self.entries.entry(known.id).or_insert(origin);
@@ -237,8 +238,8 @@ impl Annals {
         })
     }
 
-    /// Invariants 3, 5 and 8: what a node holds for committed is what was committed first, and
-    /// that was by a leader, durably on a quorum, with one of its own.
+    /// Invariants 3, 5 and 8: a node's committed entries match those committed first. The first
+    /// commit is by a leader, durable on a quorum, and includes an entry of that leader's term.
     pub(super) fn on_commit(
         &mut self,
         old: Index,
@@ -286,8 +287,8 @@ impl Annals {
         ensure(3, view.is_leader() || led, || {
             format!("{} holds {:?} for committed, before any leader", view.member.id, known.id)
         })?;
-        // A leader may go on to its next configuration as soon as one is committed: then it is the
-        // configuration before that counted.
+        // A leader may append its next configuration as soon as one commits. In that case the
+        // previous configuration decided the quorum.
         let is_durable = |member: &&MemberId| {
             let seen = scene.seen(**member);
             scene.is_durable(**member, known) || seen.is_some_and(|it| self.covers(it, known.id))

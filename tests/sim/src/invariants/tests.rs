@@ -1,4 +1,4 @@
-//! Each check rejects what it is there for: otherwise it would prove nothing.
+//! Tests that each check rejects its violation; otherwise it would prove nothing.
 
 use coracle::message::{AppendOutcome, AppendReply, BootReply, Message, VoteReply, VoteRequest};
 use coracle::{EntryId, Epoch, HardState, Incarnation, Index, MemberId, NodeId, RoleName, Term};
@@ -9,16 +9,16 @@ use crate::machine::Taken;
 
 const EPOCH: Epoch = Epoch(7);
 
-/// A world of three members, in which a test says what is where.
+/// A fake scene of three members, which each test fills in.
 #[derive(Clone, Default)]
 struct Stub {
     log: Vec<(u64, u64)>,
     durable_on: Vec<u32>,
     durable_lasts: Vec<EntryId>,
     digest: u64,
-    /// What node 3 has stored as a witness.
+    /// The entry that node 3 has stored as a witness.
     seen: Option<EntryId>,
-    /// The voters, where they are not the three.
+    /// The voters, if not the default three.
     voters: Option<[u32; 3]>,
 }
 
@@ -82,7 +82,7 @@ fn invariant(verdict: &Verdict) -> u8 {
     verdict.as_ref().err().map_or(0, |violation| violation.invariant)
 }
 
-/// What the last of these looks breaks; all before it must be fine.
+/// Returns the invariant that the last observation breaks. All earlier ones must pass.
 fn look(looks: &[(usize, (View, Stub))]) -> u8 {
     look_in(&mut Chronicle::new(3), looks)
 }
@@ -348,7 +348,7 @@ fn an_answer_that_no_machine_gave_breaks_11() {
     assert_eq!(invariant(&chronicle.told(taken.operation, entry, 8)), 11);
 }
 
-/// Sends one message from node 1 to node 2, with this on the disk of node 1.
+/// Sends one message from node 1 to node 2, with `durable` on node 1's disk.
 fn send(of: &(View, Stub), durable: &Durable, message: &Message<'_>) -> u8 {
     let mut chronicle = Chronicle::new(3);
     assert_eq!(look_in(&mut chronicle, &[(0, of.clone())]), 0);
@@ -419,7 +419,8 @@ fn a_node_that_knows_more_or_less_than_its_disk_breaks_14() {
     assert_eq!(start(&follower(1, 2, &[1]), &Durable::default()), 14);
 }
 
-/// Which invariant the lemmas break at the last of these looks; all before it must be fine.
+/// Returns the invariant that the lemma checks report for the last observation. All earlier ones
+/// must pass.
 fn lemmas(looks: &[(usize, (View, Stub))]) -> u8 {
     let mut chronicle = Chronicle::new(3);
     let ((place, (view, stub)), before) = looks.split_last().expect("at least one look");
@@ -427,7 +428,7 @@ fn lemmas(looks: &[(usize, (View, Stub))]) -> u8 {
     invariant(&chronicle.check_lemmas(*place, view, stub))
 }
 
-/// A candidate of term 2 among these voters, among members that all hold the first entry.
+/// A candidate of term 2 with these voters. All members hold the first entry.
 fn candidate(id: u32, voters: [u32; 3]) -> (View, Stub) {
     let (view, stub) = node(id, 2, RoleName::Candidate, &[1]);
     let durable_lasts = vec![view.last; 7];

@@ -1,4 +1,4 @@
-//! What holds of witnesses, which vote and keep no log: parts of invariants 1, 2, 5, 6 and 7.
+//! Checks for witnesses, which vote but keep no log: parts of invariants 1, 2, 5, 6 and 7.
 
 use coracle::message::{AppendReply, Message};
 use coracle::{EntryId, Epoch, Index, RoleName};
@@ -7,8 +7,8 @@ use super::{Annals, Chronicle, Scene, Sent, Verdict, View, annals, ensure};
 use crate::entries::Known;
 
 impl Chronicle {
-    /// A witness follows and applies nothing. What it has stored never falls, whatever ends it, and it
-    /// never knows less than that.
+    /// Checks that a witness only follows and applies nothing. Its stored entry id never decreases
+    /// across restarts, and its in-memory one is never lower.
     pub(super) fn look_at_witness(
         &mut self,
         node: usize,
@@ -34,7 +34,7 @@ impl Chronicle {
         Ok(())
     }
 
-    /// An entry that any node has had, by its id.
+    /// Looks up an entry that any node has held.
     #[must_use]
     pub fn entry(&self, epoch: Epoch, id: EntryId) -> Option<Known> {
         let (_, annals) = self.epochs.iter().find(|(of, _)| *of == epoch)?;
@@ -55,7 +55,7 @@ impl Annals {
 }
 
 impl Sent<'_> {
-    /// What a witness says: it asks for nothing.
+    /// Checks that a witness sends no requests.
     pub(super) fn is_of_witness(&self) -> Verdict {
         let is_leading = match self.message {
             Message::PreVote(_) | Message::Vote(_) | Message::Boot(_) | Message::Append(_) => true,
@@ -70,7 +70,7 @@ impl Sent<'_> {
         })
     }
 
-    /// It acknowledges what it has stored as a part of its leader's own log, and nothing of earlier terms.
+    /// Checks that a witness acknowledges only entries that it has stored in its leader's term.
     pub(super) fn has_seen(&self, reply: &AppendReply, index: Index) -> Verdict {
         let seen = self.durable.seen.unwrap_or_default();
         ensure(6, seen.term == reply.term && seen.index >= index, || {

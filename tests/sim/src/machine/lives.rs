@@ -1,4 +1,4 @@
-//! Numbers that end by themselves: after a span, or when their client keeps them alive no longer.
+//! Values that expire after a fixed time, or when their client stops renewing them.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -7,53 +7,53 @@ use coracle::{BadSnapshot, Era, Full, Index, Moment, Sink, Source, Time};
 
 use super::KEYS;
 
-/// What all this takes in a snapshot.
+/// The size of the expiry state in a snapshot.
 pub const ENDS_BYTES: u64 = 3 * 8 * KEYS as u64;
 
-/// Something that a machine did beside applying commands.
+/// A machine event other than applying a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// It was told that time has come this far.
+    /// Cluster time advanced to this moment.
     Time(Moment),
-    /// A number that the entry `written` had set has ended.
+    /// The value that entry `written` set has expired.
     Ended {
-        /// Which number.
+        /// Its key.
         key: u8,
         /// The entry.
         written: Index,
     },
-    /// As the machine of a leader it has asked for an entry.
+    /// The leader's machine requested an entry.
     Errand,
 }
 
-/// Where a machine notes that, for the simulator to read.
+/// A machine's record of such events, which the simulator reads.
 pub type Diary = Rc<RefCell<Vec<Note>>>;
 
-/// When a number ends.
+/// When a value expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum End {
     #[default]
     Never,
     At(Time),
-    /// When it was not renewed for this span.
+    /// After this long without a renewal.
     AfterSilence(u64),
 }
 
-/// The entry that has set a number, and when the number ends.
+/// The entry that set a value, and when the value expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Life {
     written: Index,
     end: End,
 }
 
-/// When all numbers end, and what a leader remembers of that.
+/// The expiry of every value, and the leader's renewal state.
 #[derive(Clone, Debug)]
 pub(super) struct Lives {
     pub(super) era: Era,
     lives: [Life; KEYS],
-    /// When each was renewed last, as far as this node has led.
+    /// When each value was last renewed while this node led.
     heard: [Time; KEYS],
-    /// Whose end is proposed.
+    /// The entry whose expiry has been proposed.
     ending: Option<Index>,
     diary: Diary,
 }
@@ -69,31 +69,31 @@ impl Lives {
         }
     }
 
-    /// The same, without any number.
+    /// Returns a copy without any values.
     pub(super) fn emptied(&self) -> Self {
         Self::new(self.era.clone(), &self.diary)
     }
 
-    /// A number was written that never ends.
+    /// Records a value that never expires.
     pub(super) fn last_for_ever(&mut self, key: usize) {
         self.lives[key] = Life::default();
     }
 
-    /// A number was written that ends after `span`. The clock counts whole units, so it is one more.
+    /// Records a value that expires after `span`, plus one because the clock counts whole units.
     pub(super) fn last_for(&mut self, key: usize, span: u64) {
         let Moment { index, time, .. } = self.era.moment();
         self.lives[key] = Life { written: index, end: End::At(time.plus(span + 1)) };
     }
 
-    /// A number was written that ends when it is silent for `span`.
+    /// Records a value that expires after `span` without a renewal.
     pub(super) fn last_while_kept(&mut self, key: usize, span: u64) {
         let Moment { index, time, .. } = self.era.moment();
         self.lives[key] = Life { written: index, end: End::AfterSilence(span + 1) };
-        // It may have been renewed while it was on its way through the log.
+        // It may have been renewed while its entry was being replicated.
         self.heard[key] = self.heard[key].max(time);
     }
 
-    /// Time has come this far: which numbers have ended.
+    /// Advances time and returns the keys that expired.
     pub(super) fn advance(&mut self, moment: Moment) -> Vec<usize> {
         self.diary.borrow_mut().push(Note::Time(moment));
         let is_over =
@@ -103,7 +103,7 @@ impl Lives {
         over
     }
 
-    /// What a leader has proposed to end ends, if it is still there.
+    /// Expires the value that a leader proposed to expire, if it still exists.
     pub(super) fn end_silent(&mut self, written: Index) -> Option<usize> {
         self.ending = None;
         let is_it = |key: &usize| {
@@ -120,13 +120,13 @@ impl Lives {
         self.diary.borrow_mut().push(Note::Ended { key: key as u8, written });
     }
 
-    /// This node leads: everything counts as renewed now.
+    /// Treats every value as just renewed, because this node became leader.
     pub(super) fn lead(&mut self, now: Time) {
         self.heard = [now; KEYS];
         self.ending = None;
     }
 
-    /// Whether a number was renewed, or there is nothing to renew. False if its end is proposed.
+    /// Renews a value, if there is one. Returns false if its expiry has already been proposed.
     pub(super) fn renew(&mut self, key: usize, now: Time) -> bool {
         if self.ending.is_some_and(|ending| ending == self.lives[key].written) {
             return false;
@@ -135,21 +135,21 @@ impl Lives {
         true
     }
 
-    /// The entry that has written a number which is kept alive; zero if it is not.
+    /// The entry that wrote the key's renewable value, or zero if there is none.
     pub(super) fn kept(&self, key: usize) -> Index {
         let Life { written, end } = self.lives[key];
         let is_kept = matches!(end, End::AfterSilence(_)) && self.ending != Some(written);
         if is_kept { written } else { Index::ZERO }
     }
 
-    /// The entries that have written numbers which will end.
+    /// The entries that wrote values which will expire.
     pub(super) fn finite(&self) -> impl Iterator<Item = Index> {
         let finite = self.lives.iter().filter(|life| life.end != End::Never);
         finite.map(|life| life.written)
     }
 
-    /// When the next number ends, and which entry has written it if it has to be told that it is over. What is
-    /// proposed already is to be asked for again: there may have been no room for it.
+    /// The next expiry and, if it needs an explicit `End`, the entry that wrote the value. An
+    /// expiry that was already proposed is due again, since the log may have been full.
     pub(super) fn next_end(&self) -> Option<(Time, Index)> {
         if let Some(written) = self.ending {
             return Some((Time(0), written));
@@ -162,7 +162,7 @@ impl Lives {
         ends.min()
     }
 
-    /// What has to be proposed now.
+    /// Returns the entry whose expiry must be proposed now, or zero.
     pub(super) fn errand(&mut self, now: Time) -> Index {
         self.diary.borrow_mut().push(Note::Errand);
         let silent = self.next_end().filter(|(at, written)| *at <= now && *written > Index::ZERO);

@@ -8,14 +8,14 @@ use crate::queue::Micros;
 pub struct Sieve {
     /// One bit for each kind, by its number in `core/WIRE.md`.
     kinds: u32,
-    /// Whether it catches what the node sends, or what is sent to it.
+    /// Whether it catches outgoing or incoming messages.
     is_outgoing: bool,
-    /// Whether they arrive when the filter ends, or never.
+    /// Whether they are delivered when the filter ends, instead of dropped.
     holds: bool,
 }
 
 impl Sieve {
-    /// Those that drop everything, one for each direction.
+    /// Sieves that drop everything, one for each direction.
     pub const CUT: [Self; 2] = [
         Self { kinds: u32::MAX, is_outgoing: true, holds: false },
         Self { kinds: u32::MAX, is_outgoing: false, holds: false },
@@ -24,7 +24,7 @@ impl Sieve {
     /// Drops the appends of a node.
     pub const NO_APPENDS: Self = Self { kinds: APPEND, is_outgoing: true, holds: false };
 
-    /// Any, but most often one that concerns elections.
+    /// Draws a random sieve, usually one that affects elections.
     pub fn draw(chance: &mut Chance) -> Self {
         let kinds = match chance.below(10) {
             0..3 => APPEND,
@@ -50,24 +50,24 @@ struct Filter {
     held: u32,
 }
 
-/// What becomes of a datagram.
+/// A filter's decision on a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passage {
     /// No filter catches it.
     Free,
-    /// It goes on after this span.
+    /// It is delivered after this delay.
     Held(Micros),
     /// It is lost.
     Dropped,
 }
 
 impl Filters {
-    /// Filters the links between a node and the peers of these bits.
+    /// Filters the links between a node and the peers in a bit set.
     pub fn add(&mut self, node: usize, peers: u8, sieve: Sieve, until: Micros) {
         self.0.push(Filter { node, peers, sieve, until, held: 0 });
     }
 
-    /// Decides on a datagram between two nodes, by its plain text.
+    /// Decides on a datagram between two nodes, from its plaintext.
     pub fn pass(&mut self, now: Micros, (from, to): (usize, usize), text: &[u8]) -> Passage {
         self.0.retain(|filter| filter.until > now);
         let kind = text.get(1).and_then(|code| 1_u32.checked_shl(u32::from(code & KIND_BITS)));
@@ -93,7 +93,7 @@ const VOTE_REPLY: u32 = 1 << 8;
 const APPEND: u32 = 1 << 9;
 const LAST_KIND: u64 = 22;
 
-/// A filter drops what it has no room to hold.
+/// A filter holds at most this many datagrams and drops the rest.
 const MOST_HELD: u32 = 100;
 
 #[cfg(test)]

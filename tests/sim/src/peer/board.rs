@@ -1,5 +1,5 @@
-//! A witness on a board: the small one of core, in place of a node. Its driver writes one record at a time in the
-//! background, and goes on taking datagrams meanwhile.
+//! The core's small witness, in place of a node. Its driver writes one record at a time in the
+//! background, and keeps handling datagrams meanwhile.
 
 use coracle::{
     Buffers, Change, ChangeError, Checksum, Dropped, EntryId, Event, Index, NodeError, NodeId,
@@ -13,23 +13,23 @@ use crate::disk::{DiskError, News, Record, Shared};
 use crate::machine::{Command, Machine};
 use crate::network::Address;
 
-/// The witness, and what it stands on. It has room for `N` members.
+/// A witness and its platform, with capacity for `N` members.
 struct Board<const N: usize> {
     witness: Witness<Address, Draws, Checksum, N>,
     disk: Shared,
-    /// The number of the record that is on its way to the disk.
+    /// The number of the record being written.
     written: Option<u64>,
-    /// Its disk has refused a write, or the power went.
+    /// Whether a write failed or power was lost.
     has_failed: bool,
-    /// What can be seen of it, in the form in which a whole node shows it.
+    /// A full `Raft` that mirrors its state for the checks.
     shown: SimRaft,
-    /// Makes that anew when it has changed.
+    /// The inputs for rebuilding `shown` after a change.
     setting: (Options, Vec<NodeId>, Draws),
     /// It never applies anything.
     machine: Machine,
 }
 
-/// Makes a witness of what its disk holds, with room for as many members as the cluster has, and one more.
+/// Boots a witness from its disk, with capacity for the cluster's members plus one.
 pub(super) fn boot(
     (options, others): (Options, Vec<NodeId>),
     random: Draws,
@@ -66,7 +66,7 @@ fn boot_with<const N: usize>(
     Ok(Box::new(Board { witness, disk, written, has_failed, shown, setting, machine }))
 }
 
-/// A whole node that was told to be a witness, with the same state.
+/// Builds a full `Raft` in witness mode with the same state.
 fn show<const N: usize>(
     witness: &Witness<Address, Draws, Checksum, N>,
     (options, others, random): &(Options, Vec<NodeId>, Draws),
@@ -88,7 +88,7 @@ fn show<const N: usize>(
     Ok(shown)
 }
 
-/// Enough for the members, which is all that such a log is asked to have room for.
+/// Enough for the configuration, which is all that this log must fit.
 const LOG_BYTES: usize = 2048;
 const LOG_SLOTS: usize = 16;
 
@@ -124,7 +124,7 @@ impl<const N: usize> Peer for Board<N> {
     }
 
     fn sender(&self, datagram: &[u8]) -> Option<NodeId> {
-        // Only one that takes a datagram says from whom it is.
+        // The witness reveals the sender only by handling the datagram, so use a clone.
         self.witness.clone().step(Address::Client(0), datagram).ok().flatten()
     }
 
@@ -183,7 +183,7 @@ impl<const N: usize> Peer for Board<N> {
         if self.has_failed {
             return Err(NodeError::Dead);
         }
-        // What must be stored is offered before any datagram, and needs no buffer.
+        // Records to store come before any datagram, and need no buffer.
         while self.written.is_none()
             && let Ok(Some(WitnessEvent::Store(record))) = self.witness.poll(&mut [])
         {

@@ -1,4 +1,4 @@
-//! Stands in for a host that gathers long commands: every other command grows as it arrives.
+//! Emulates a host that reassembles long commands: every other command grows as it arrives.
 
 use coracle::message::{Message, Want};
 use coracle::wire::{self, Header, Route};

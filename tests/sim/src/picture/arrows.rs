@@ -1,5 +1,5 @@
-//! Datagrams as arrows: from sending to receipt, to a cross if they are lost, and to a ring if they are
-//! still on their way.
+//! Datagrams as arrows: from sending to receipt, to a cross if they are lost, and to a ring if they
+//! are still in flight.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,15 @@ use crate::script::film::{Fate, Letter};
 
 /// A datagram as it is drawn.
 pub struct Arrow<'a> {
-    /// What it says.
+    /// The datagram.
     pub letter: &'a Letter,
     /// The class of its colour.
     pub class: String,
-    /// The lanes behind which nothing passed when it was sent.
+    /// The lanes that had a partition wall to their right when it was sent.
     pub walls: &'a [usize],
 }
 
-/// Which words stand where: the moment of sending, where the arrow ends, and the words.
+/// The labels drawn so far: the moment of sending, the arrow's end, and the text.
 pub type Labels<'a> = BTreeSet<(usize, i32, &'a str)>;
 
 impl<'a> Arrow<'a> {
@@ -29,7 +29,7 @@ impl<'a> Arrow<'a> {
         Self { letter, class: lanes::stroke(looks, letter.from, y), walls }
     }
 
-    /// The height at which it begins, and its marks. Where the same words stand already, it has none.
+    /// Returns its starting height and its markup. Omits a label that is already there.
     pub fn draw(&self, layout: &Layout, labels: &mut Labels<'a>) -> (i32, String) {
         let letter = self.letter;
         let from = layout.steps.get(&letter.sent);
@@ -62,7 +62,7 @@ impl<'a> Arrow<'a> {
         (y, svg::titled(&class, &words::about_letter(letter), &marks))
     }
 
-    /// How far a lost one comes: to the first wall on its way, or nearly to its receiver.
+    /// Where a lost datagram stops: at the first wall in its path, or just before its receiver.
     fn stop(&self, layout: &Layout, way: i32) -> i32 {
         let (from, to) = (layout.x(self.letter.from), layout.x(self.letter.to));
         let walls = self.walls.iter().map(|place| layout.x(Address::Node(*place)) + LANE / 2);
@@ -78,18 +78,18 @@ struct Line {
 }
 
 impl Line {
-    /// The part of it up to there.
+    /// The part of the line up to `x`.
     fn up_to(self, x: i32) -> Self {
         Self { to: (x, self.y(x)), ..self }
     }
 
-    /// Its height at a place.
+    /// Its height at `x`.
     fn y(self, x: i32) -> i32 {
         let ((x1, y1), (x2, y2)) = (self.from, self.to);
         if x1 == x2 { y2 } else { y1 + (y2 - y1) * (x - x1) / (x2 - x1) }
     }
 
-    /// Its direction, of length 1.
+    /// Its direction as a unit vector.
     fn direction(self) -> (f64, f64) {
         let (x, y) = (self.to.0 - self.from.0, self.to.1 - self.from.1);
         let (x, y) = (f64::from(x), f64::from(y));
@@ -97,7 +97,7 @@ impl Line {
         (x / length, y / length)
     }
 
-    /// The two strokes at its end.
+    /// The two strokes of the arrowhead.
     fn head(self) -> String {
         let (x, y) = self.direction();
         let stroke = |side: f64| (-8.0 * x - side * y, -8.0 * y + side * x);
@@ -106,8 +106,8 @@ impl Line {
         format!("M{x} {y}l{x1:.1} {y1:.1}M{x} {y}l{x2:.1} {y2:.1}")
     }
 
-    /// Words below it, in the last gap between two lanes that it crosses: there no arrow to a farther
-    /// lane passes.
+    /// Places a label below the line, in the last gap that it crosses, which keeps it clear of
+    /// arrows to farther lanes.
     fn label(self, words: &str, way: i32) -> String {
         let room = (self.to.0 - self.from.0).abs() % LANE;
         let room = if room == 0 { LANE } else { room };

@@ -10,10 +10,10 @@ use super::{svg, words};
 use crate::network::Address;
 use crate::script::film::{Change, Film, Moment, Step};
 
-/// What a node looks like for a while.
+/// The appearance of a stretch of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// It does nothing: it is down, paused, or was never started.
+    /// Down, paused or never started.
     Off,
     /// It has no term, or is a client.
     Plain,
@@ -37,7 +37,7 @@ impl Look {
     }
 }
 
-/// How each lane looks, and from which height on.
+/// Each lane's looks, with the height at which each begins.
 pub type Looks = BTreeMap<Address, Vec<(i32, Look)>>;
 
 /// Follows every node through the film up to this moment.
@@ -75,12 +75,12 @@ pub fn looks(film: &Film, layout: &Layout, end: usize) -> Looks {
     looks
 }
 
-/// The class of a term's colour, in a fill.
+/// The CSS class of a term's fill colour.
 pub fn fill(term: Term) -> String {
     format!("t{}", term.0.saturating_sub(1) % COLOURS)
 }
 
-/// The class of the colour of what a node sends at this height.
+/// The CSS class for datagrams that a node sends at height `y`.
 pub fn stroke(looks: &Looks, end: Address, y: i32) -> String {
     let looks = looks.get(&end).into_iter().flatten();
     match looks.take_while(|(from, _)| *from <= y).last() {
@@ -91,7 +91,7 @@ pub fn stroke(looks: &Looks, end: Address, y: i32) -> String {
     }
 }
 
-/// All bands.
+/// Draws all bands.
 pub fn bands(looks: &Looks, layout: &Layout) -> String {
     let mut marks = String::new();
     for (lane, looks) in looks {
@@ -106,7 +106,7 @@ pub fn bands(looks: &Looks, layout: &Layout) -> String {
     marks
 }
 
-/// One band, which has the look.
+/// Draws one band.
 pub fn band(x: i32, Span { top, bottom }: Span, look: Look) -> String {
     let (role, term) = match look {
         Look::Off => return format!("<path class=\"off\" d=\"M{x} {top}V{bottom}\"/>\n"),
@@ -140,7 +140,7 @@ pub fn band(x: i32, Span { top, bottom }: Span, look: Look) -> String {
     marks + "\n"
 }
 
-/// What hatches a term's colour, beside the first one, which is not hatched.
+/// Hatch patterns for all term colours but the first.
 pub const PATTERNS: &str = "<defs>\
     <pattern id=\"h1\" width=\"8\" height=\"8\" patternUnits=\"userSpaceOnUse\">\
     <path class=\"hatch\" d=\"M0 4H8\"/></pattern>\
@@ -151,7 +151,7 @@ pub const PATTERNS: &str = "<defs>\
     <pattern id=\"h4\" width=\"8\" height=\"8\" patternUnits=\"userSpaceOnUse\">\
     <path class=\"hatch\" d=\"M-2 -2L10 10M-2 6L2 10M6 -2L10 2\"/></pattern></defs>\n";
 
-/// A step's box, with what has changed in it.
+/// Draws a box that lists a step's changes.
 pub fn step_box(step: &Step, span: Span, layout: &Layout) -> Option<String> {
     let lines = words::lines(step);
     if lines.is_empty() {
@@ -173,5 +173,5 @@ pub fn step_box(step: &Step, span: Span, layout: &Layout) -> Option<String> {
 
 const COLOURS: u64 = 6;
 const HATCHES: u64 = 5;
-/// No line of a box is longer.
+/// The maximum length of a line in a box.
 const MOST_LETTERS: usize = 23;

@@ -1,4 +1,4 @@
-//! Where everything stands: a lane for each node and each client, and time flows downwards.
+//! The layout: one lane per node and client, with time flowing downwards.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use super::{svg, words};
 use crate::network::Address;
 use crate::script::film::{Film, Moment, Step};
 
-/// The place of each part of a picture.
+/// The position of each part of a picture.
 pub struct Layout {
-    /// What stands in each lane.
+    /// The node or client in each lane.
     pub lanes: Vec<Address>,
     /// The height of each step that is shown, by its moment.
     pub steps: BTreeMap<usize, Span>,
     /// Where each remark, each command and each change of walls begins, by its moment.
     pub strips: BTreeMap<usize, i32>,
-    /// Where the names of the lanes stand.
+    /// The heights at which lane names are printed.
     pub heads: Vec<i32>,
     /// How wide the picture is.
     pub width: i32,
@@ -23,7 +23,7 @@ pub struct Layout {
     pub lanes_span: Span,
 }
 
-/// From the top of something to its bottom.
+/// A vertical extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// Where it begins.
@@ -33,7 +33,7 @@ pub struct Span {
 }
 
 impl Layout {
-    /// Puts these moments, which are all shown, below `top`.
+    /// Lays out these moments, all of which are shown, below `top`.
     #[must_use]
     pub fn of(film: &Film, shown: &Shown, moments: &[usize], top: i32) -> Self {
         let lanes = lanes(film, moments);
@@ -102,7 +102,7 @@ impl Layout {
         Span { top, bottom: top + if lines > 0 { LINE * lines + 7 } else { 0 } }
     }
 
-    /// How far an arrow falls at least.
+    /// The minimum vertical drop of an arrow.
     pub fn fall(&self, from: Address, to: Address) -> i32 {
         26 + 8 * (self.lane(from) - self.lane(to)).abs()
     }
@@ -123,7 +123,7 @@ impl Layout {
     }
 }
 
-/// The nodes, and the clients that do something here.
+/// All nodes, and the clients that are active in these moments.
 fn lanes(film: &Film, moments: &[usize]) -> Vec<Address> {
     let mut clients: Vec<Address> = (moments.iter())
         .filter_map(|moment| match &film.moments[*moment] {
@@ -138,11 +138,11 @@ fn lanes(film: &Film, moments: &[usize]) -> Vec<Address> {
 
 /// How far down the picture is filled.
 struct Pen {
-    /// Nothing may stand above this any more.
+    /// Nothing more may be placed above this.
     floor: i32,
-    /// Nothing stands below this yet.
+    /// Nothing has been placed below this.
     deepest: i32,
-    /// The latest time, and how far down its steps begin.
+    /// The latest time, and the height at which its steps begin.
     latest: (u64, i32),
     /// Where the last step of each lane ends.
     ends: BTreeMap<Address, i32>,
@@ -155,7 +155,7 @@ impl Pen {
     }
 }
 
-/// From one lane to the next.
+/// The distance between lanes.
 pub const LANE: i32 = 172;
 /// The height of a line of text.
 pub const LINE: i32 = 15;
@@ -165,5 +165,5 @@ const LEFT: i32 = 128;
 const RIGHT: i32 = 90;
 const LEAST_WIDTH: i32 = 560;
 const STEP: i32 = 18;
-/// After so much the names of the lanes are repeated.
+/// The height after which lane names are repeated.
 const PAGE: i32 = 700;

@@ -1,4 +1,4 @@
-//! What stands above the lanes: the title, and what the marks mean.
+//! The header above the lanes: the title and the key to the symbols.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,9 @@ use super::lanes::{Look, Looks, band};
 use super::layout::Span;
 use super::svg;
 
-/// What is said about a picture as a whole.
+/// A picture's title, notes and key.
 pub struct Legend<'a> {
-    /// What the scenario shows.
+    /// The title.
     pub title: &'a str,
     /// Notes below it.
     pub notes: Vec<String>,
@@ -20,11 +20,11 @@ pub struct Legend<'a> {
     pub has_walls: bool,
 }
 
-/// Marks, and how far down they come.
+/// The rendered header.
 pub struct Head {
-    /// The marks.
+    /// Its SVG markup.
     pub marks: String,
-    /// Where they end.
+    /// Its bottom edge.
     pub bottom: i32,
 }
 
@@ -39,7 +39,7 @@ pub fn terms(looks: &Looks) -> BTreeSet<Term> {
 }
 
 impl Legend<'_> {
-    /// Draws it in so much width.
+    /// Draws the legend within `width`.
     pub fn draw(&self, width: i32) -> Head {
         let mut marks = String::new();
         let mut y = 12;

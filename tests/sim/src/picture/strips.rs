@@ -1,4 +1,4 @@
-//! What crosses the whole picture: comments, commands, the names of lanes, the clock and partitions.
+//! Elements that span the picture: comments, commands, lane names, the clock and partitions.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{svg, walls_at, words};
 use crate::network::Address;
 use crate::script::film::{Film, Moment};
 
-/// All of these but partitions.
+/// Draws everything but the partitions.
 pub fn draw(film: &Film, shown: &Shown, layout: &Layout, moments: &[usize]) -> String {
     let left_out = left_out(film, shown);
     let mut marks = String::new();
@@ -19,7 +19,7 @@ pub fn draw(film: &Film, shown: &Shown, layout: &Layout, moments: &[usize]) -> S
             marks.push_str(&svg::text("lane", layout.x(*lane), *y, &words::end(*lane)));
         }
     }
-    // The last time that was written, and where.
+    // The last time printed, and its height.
     let mut clock = (None, 0);
     for moment in moments {
         match &film.moments[*moment] {

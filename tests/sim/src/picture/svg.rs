@@ -1,8 +1,8 @@
-//! Marks of a drawing as text, with all words escaped.
+//! Helpers that produce SVG markup, with all text escaped.
 
 use std::fmt;
 
-/// A text as it may stand between tags and in attributes.
+/// Text escaped for use between tags and in attributes.
 pub struct Escaped<'a>(pub &'a str);
 
 impl fmt::Display for Escaped<'_> {
@@ -25,7 +25,7 @@ impl fmt::Display for Escaped<'_> {
     }
 }
 
-/// Words in lines of at most so many characters. A longer word stands in a line of its own.
+/// Wraps text at `most` characters. A longer word gets its own line.
 pub fn wrap(text: &str, most: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
@@ -40,7 +40,7 @@ pub fn wrap(text: &str, most: usize) -> Vec<String> {
     lines
 }
 
-/// The beginning of a text that is too long for its place.
+/// Truncates text to `most` characters, with an ellipsis.
 pub fn shorten(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();
@@ -48,7 +48,7 @@ pub fn shorten(text: &str, most: usize) -> String {
     text.chars().take(most.saturating_sub(1)).chain(['…']).collect()
 }
 
-/// A count as a part of a length.
+/// Converts a count for use in coordinates.
 pub fn length(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX / 64)
 }
@@ -58,17 +58,17 @@ pub fn room(width: i32, letter: i32) -> usize {
     usize::try_from(width / letter).unwrap_or(0)
 }
 
-/// Empty paper behind a line of text.
+/// A blank background for a line of text.
 pub fn paper(x: i32, y: i32, width: i32) -> String {
     format!("<rect class=\"paper\" x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"17\"/>\n")
 }
 
-/// Text at a place.
+/// Draws text at a position.
 pub fn text(class: &str, x: i32, y: i32, words: &str) -> String {
     format!("<text class=\"{class}\" x=\"{x}\" y=\"{y}\">{}</text>\n", Escaped(words))
 }
 
-/// Marks that belong together, with the words that a mouse or a screen reader finds there.
+/// Groups elements under a title for tooltips and screen readers.
 pub fn titled(class: &str, title: &str, marks: &str) -> String {
     let title = Escaped(title);
     format!("<g class=\"{class}\" role=\"img\"><title>{title}</title>{marks}</g>\n")

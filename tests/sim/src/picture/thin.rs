@@ -1,4 +1,4 @@
-//! What a picture leaves out: heartbeats and answers that change nothing, and what repeats without effect.
+//! Thins a picture: omits heartbeats, answers that change nothing, and repeats without effect.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,16 @@ use crate::network::Address;
 use crate::script::Loudness;
 use crate::script::film::{Fate, Film, Letter, Moment, Step, loudness};
 
-/// What of a film is shown.
+/// The parts of a film that are drawn.
 pub struct Shown {
-    /// Of its moments, by place.
+    /// Whether each moment is drawn.
     pub moments: Vec<bool>,
-    /// Of its datagrams, by place.
+    /// Whether each datagram is drawn.
     pub letters: Vec<bool>,
 }
 
 impl Shown {
-    /// Chooses what says something new. Of commands that act on single datagrams everything does.
+    /// Selects what is informative. Commands that act on single datagrams are shown in full.
     #[must_use]
     pub fn of(film: &Film) -> Self {
         let loudness = loudness(&film.moments);
@@ -25,7 +25,7 @@ impl Shown {
             sent.entry(letter.sent).or_default().push(number);
         }
         let repeated = repeated(film);
-        // What follows from a datagram was sent after it.
+        // Go backwards, since a datagram's consequences are sent after it.
         for (number, letter) in film.letters.iter().enumerate().rev() {
             let is_routine = is_small_talk(film, letter) || repeated[number];
             let is_news = match &letter.fate {
@@ -65,7 +65,7 @@ fn step(film: &Film, moment: usize) -> Option<&Step> {
     }
 }
 
-/// Whether nodes say this all the time: heartbeats, answers to them, and questions of blank nodes.
+/// Whether this is routine traffic: heartbeats, their replies, and blank nodes' inquiries.
 fn is_small_talk(film: &Film, letter: &Letter) -> bool {
     match letter.kind {
         "heartbeat" | "hello" | "hello-reply" | "level" | "ask" => true,
@@ -77,8 +77,8 @@ fn is_small_talk(film: &Film, letter: &Letter) -> bool {
     }
 }
 
-/// Of each datagram whether the same was said before on the same way, with the same end, and
-/// no node that knows of it has changed since.
+/// Flags each datagram that repeats an earlier one on the same link with the same fate, while no
+/// node involved has changed.
 fn repeated(film: &Film) -> Vec<bool> {
     let mut changed: BTreeMap<Address, Vec<usize>> = BTreeMap::new();
     for (place, moment) in film.moments.iter().enumerate() {
@@ -105,7 +105,7 @@ fn repeated(film: &Film) -> Vec<bool> {
     repeated.collect()
 }
 
-/// Whether a command only asks: nothing of it can be drawn.
+/// Whether a command only inspects state, so there is nothing to draw.
 fn is_question(command: &str) -> bool {
     let name = command.split(' ').find(|word| !matches!(*word, "quiet" | "loud"));
     matches!(name, Some("expect" | "status" | "log" | "members" | "progress" | "counters" | "wire"))

@@ -1,16 +1,16 @@
-//! What happened, in the words of a picture.
+//! The text of a picture's boxes and tooltips.
 
 use coracle::RoleName;
 
 use crate::network::Address;
 use crate::script::film::{Change, Fate, Letter, Step};
 
-/// The lines of a step's box, of which there are none if nothing has changed.
+/// The lines of a step's box; empty if nothing changed.
 pub fn lines(step: &Step) -> Vec<String> {
     let mut lines = Vec::new();
     for (place, change) in step.changes.iter().enumerate() {
         let is_commit = |change: &Change| matches!(change, Change::Commits(_));
-        // Of several steps forward the last one says it all.
+        // Show only the last of several commits.
         if !is_commit(change) || !step.changes[place + 1..].iter().any(is_commit) {
             lines.push(line(change));
         }
@@ -36,7 +36,7 @@ fn line(change: &Change) -> String {
     }
 }
 
-/// A node or a client.
+/// The name of a node or client.
 pub fn end(end: Address) -> String {
     match end {
         Address::Node(place) => format!("node {}", place + 1),
@@ -44,12 +44,12 @@ pub fn end(end: Address) -> String {
     }
 }
 
-/// All about a step.
+/// A step's tooltip.
 pub fn about_step(step: &Step) -> String {
     format!("{}, tick {}: {}", end(step.end), step.at.0, lines(step).join("; "))
 }
 
-/// All about a datagram.
+/// A datagram's tooltip.
 pub fn about_letter(letter: &Letter) -> String {
     let says = if letter.text.is_empty() { "" } else { ": " };
     let fate = match &letter.fate {

@@ -1,5 +1,5 @@
-//! Faults that random loss and random times hardly ever produce: one kind of message that fails for long, one clock
-//! that nearly stops, and faults that strike at a certain step of an election.
+//! Targeted faults that random loss and timing rarely produce: one kind of message that fails for a
+//! long time, one clock that nearly stops, and faults that strike at a given step of an election.
 
 use super::Plan;
 use crate::chance::Chance;
@@ -11,17 +11,18 @@ use crate::queue::Micros;
 /// A fault that waits for a step of the protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct Ambush {
-    /// The step.
+    /// The step that triggers it.
     pub cue: Cue,
     /// Which node it strikes.
     pub target: Target,
-    /// What happens.
+    /// The fault to inject.
     pub tactic: Tactic,
-    /// At how many cues in a thousand.
+    /// How many cues in a thousand trigger it.
     pub often: u64,
-    /// How long after the cue, at most.
+    /// The maximum delay after the cue.
     pub delay: Micros,
-    /// How many more times it may strike. Ambushes cause the elections that they wait for.
+    /// Strikes remaining. The limit is needed because ambushes cause the elections that they wait
+    /// for.
     pub strikes: u32,
 }
 
@@ -30,7 +31,7 @@ pub struct Ambush {
 pub enum Cue {
     /// It enters an epoch.
     Joins,
-    /// It follows, and gets its first entries.
+    /// It receives its first entries as a follower.
     Learns,
     /// It begins to ask for pre-votes.
     Surveys,
@@ -40,33 +41,34 @@ pub enum Cue {
     Votes,
     /// It becomes the leader.
     Leads,
-    /// It leads, and appends a configuration.
+    /// It appends a configuration as leader.
     Reconfigures,
 }
 
 /// Which node an ambush strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The one that gave the cue.
+    /// The node that gave the cue.
     Actor,
     /// The leader.
     Leader,
-    /// Another one that does not lead.
+    /// Another node that does not lead.
     Follower,
-    /// Any.
+    /// Any node.
     Any,
 }
 
-/// What an ambush does.
+/// The fault that an ambush injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tactic {
     /// Some of its messages are dropped or held.
     Filter(Sieve),
     /// Its clock nearly stops.
     SlowClock,
-    /// It is cut off with a clock that nearly stops, and comes back as it was. Often the leader crashes meanwhile.
+    /// It is isolated with a nearly stopped clock, and returns unchanged. Often the leader crashes
+    /// meanwhile.
     Straggle,
-    /// It crashes within a few steps, and is back at once.
+    /// It crashes within a few steps and restarts at once.
     Restart,
     /// It crashes, and stays down for some elections.
     Crash,
@@ -79,7 +81,7 @@ pub enum Tactic {
 }
 
 impl Plan {
-    /// Each phase may begin some filters, which outlast it.
+    /// Adds filters to each phase, which may outlast it.
     pub(super) fn with_filters(mut self, choice: &Choice) -> Self {
         let Some(mut chance) = choice.draws(Dimension::Filters, self.seed) else { return self };
         let chance = &mut chance;
@@ -114,7 +116,7 @@ impl Plan {
         self
     }
 
-    /// A few ambushes, each of which strikes again and again, so that they meet in one election.
+    /// Adds a few ambushes that each strike repeatedly, so that several coincide in one election.
     pub(super) fn with_ambushes(mut self, choice: &Choice) -> Self {
         let Some(mut chance) = choice.draws(Dimension::Ambushes, self.seed) else { return self };
         let chance = &mut chance;
@@ -156,8 +158,9 @@ impl Plan {
         }
     }
 
-    /// Adds a phase in which the leader loses one follower after the other. Each campaigns while the lease rests on
-    /// the others, and these restart. Commands are rare, so that its log is often up to date.
+    /// Adds a phase in which the leader loses one follower after another. Each campaigns while the
+    /// lease depends on the others, which restart. Commands are rare, so the campaigning node's log
+    /// is often up to date.
     pub(super) fn besiege_leases(&mut self, chance: &mut Chance) {
         let (nodes, election) = (self.nodes(), self.longest_election());
         let mut phase = quiet(election.times(12), self.calm);

@@ -6,10 +6,12 @@ use crate::faults::{Trouble, Victim};
 use crate::queue::Micros;
 
 impl Plan {
-    /// One node, once, in a run that loses nothing else; and processes end when their nodes say so.
+    /// Gives one node a wrong directory once, in a run that loses no other data. Processes exit
+    /// when their nodes report removal.
     pub(super) fn with_wrong_directories(mut self, choice: &Choice) -> Self {
         let is_sound = self.founders > 2 && !self.disk.habits.is_memory && !self.is_forgetful;
-        // What a witness was shown may be in the wrong one alone, and is waited for then.
+        // An entry shown to a witness might exist only in the wrong directory, and the cluster
+        // would wait for it.
         let is_sound = is_sound && self.witnesses.is_empty();
         let drawn = choice.draws(Dimension::Directories, self.seed);
         let Some(mut chance) = drawn.filter(|_| is_sound && !self.is_operated) else { return self };

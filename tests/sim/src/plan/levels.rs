@@ -1,4 +1,4 @@
-//! Runs whose machines know time, and have commands that not every program knows at first.
+//! Runs with cluster time, and with commands that not every program supports at first.
 
 use coracle::{Era, Ticks};
 
@@ -9,23 +9,23 @@ use crate::dimensions::{Choice, Dimension};
 use crate::machine::ENDS_BYTES;
 use crate::queue::Micros;
 
-/// What such a run has.
+/// The settings of such a run.
 #[derive(Clone, Debug)]
 pub struct Levels {
-    /// How many ticks a unit of the cluster's time has.
+    /// Ticks per unit of cluster time.
     ticks: Ticks,
-    /// Which nodes have a program of the earlier level at first, and when they get the later one.
+    /// The nodes that start with the old program, and when each is upgraded.
     pub old: Vec<(usize, Micros)>,
-    /// Whether the earlier program does not even understand the question for its level.
+    /// Whether the old program does not even understand level inquiries.
     pub is_mute: bool,
     /// How fast the clock of each node runs, in 6400ths.
     pub rates: Vec<u64>,
 }
 
-/// How long numbers live that end by themselves, in units of the cluster's time.
+/// The lifetimes of expiring values, in units of cluster time.
 #[derive(Clone, Copy, Debug)]
 pub struct Spans {
-    /// Such a unit.
+    /// The length of one unit.
     pub unit: Micros,
     /// The shortest.
     pub least: u64,
@@ -34,7 +34,7 @@ pub struct Spans {
 }
 
 impl Levels {
-    /// The era of a program whose latest level is `known`.
+    /// The era of a program that supports levels up to `known`.
     #[must_use]
     pub const fn era(&self, known: u8) -> Era {
         Era::new(known, self.ticks)
@@ -42,21 +42,21 @@ impl Levels {
 }
 
 impl Plan {
-    /// Some members know the new commands later than others, and clocks are a little wrong. Where everything
-    /// may be lost time begins anew, so that is left out.
+    /// Makes some members support the new commands later than others, and lets clocks drift
+    /// slightly. Skips runs that may lose everything, since cluster time restarts there.
     pub(super) fn with_levels(mut self, choice: &Choice) -> Self {
         let chance = &mut Chance::new(self.seed, LEVELS);
         let is_drawn = chance.permille(LEVELED);
         if !choice.has(Dimension::Levels, is_drawn) || self.storm == Some(Storm::Beyond) {
             return self;
         }
-        // Where a tick is longer than a millisecond it stands for one.
+        // A tick longer than a millisecond serves as the unit.
         let (ticks, unit) =
             if self.tick == Micros(1) { (1000, Micros(1000)) } else { (1, self.tick) };
         let election = (self.election().0 / unit.0).max(4);
         self.clients.spans = Some(Spans { unit, least: election, most: 5 * election });
         let length = self.phases.iter().map(|phase| phase.length.0).sum::<u64>();
-        // A founder that was absent when the cluster was formed is asked nothing before it has come.
+        // A founder that was absent at formation is not asked for its level until it arrives.
         let is_upgraded = chance.permille(600) && self.storm.is_none() && !self.is_first_start;
         let mut old = Vec::new();
         for node in 0..self.founders {
@@ -64,7 +64,7 @@ impl Plan {
                 old.push((node, Micros(chance.below(length * 2 / 3))));
             }
         }
-        // Snapshots say when numbers end, too.
+        // Snapshots also hold expiry times.
         let room = &mut self.disk.habits.snapshot_room;
         *room = room.saturating_add(ENDS_BYTES);
         let right = TRUE_RATE * FINE;
@@ -75,7 +75,7 @@ impl Plan {
         self
     }
 
-    /// The latest level of commands that the program of a node knows at first.
+    /// The highest command level that a node's initial program supports.
     #[must_use]
     pub fn first_level(&self, node: usize) -> u8 {
         let is_old = |levels: &Levels| levels.old.iter().any(|(old, _)| *old == node);
@@ -86,5 +86,5 @@ impl Plan {
 /// Chosen so that no seed which tests/sim/planted/README.md names for another bug has them.
 const LEVELS: u64 = 30;
 
-/// How many runs in a thousand have them.
+/// How many runs in a thousand have levels.
 const LEVELED: u64 = 80;

@@ -9,27 +9,27 @@ use crate::queue::Micros;
 /// How slow the links of a run are.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Slowness {
-    /// The longest round trip of any phase; zero where links are as fast as they should be.
+    /// The longest round trip of any phase; zero if links are not slow.
     pub longest: Micros,
-    /// How the network is in the second half of the calm, if that has two.
+    /// Network conditions in the second half of the calm, if they change.
     pub later: Option<Weather>,
 }
 
 impl Plan {
-    /// Gives each phase a round trip of its own, and the calm one or two.
+    /// Gives each phase its own round trip, and the calm one or two.
     pub(super) fn with_slow_links(mut self, choice: &Choice) -> Self {
-        // Members who are taken in need round trips that the end of a run does not wait for, so that is
-        // searched only when it is asked for.
+        // Adding members takes round trips that the end of a run does not wait for, so combine the
+        // two only on request.
         let may_be_slow = choice.has(Dimension::SlowLinks, !self.is_operated);
         let drawn = choice.draws(Dimension::SlowLinks, self.seed).filter(|_| may_be_slow);
         let Some(mut chance) = drawn else { return self };
         let chance = &mut chance;
-        // What comes in a round trip must fit the window, or followers never catch up.
+        // The window must fit a round trip's worth of commands, or followers never catch up.
         self.window_bytes = self.window_bytes.max(4096);
         for phase in 0..self.phases.len() {
             let round_trip = self.round_trip(choice, chance);
             let phase = &mut self.phases[phase];
-            // Something must be able to happen while it lasts.
+            // Lengthen the phase so that it still allows progress.
             phase.length = phase.length.plus(round_trip.times(chance.below(6)));
             phase.weather = slow(phase.weather, round_trip, chance);
         }
@@ -45,7 +45,7 @@ impl Plan {
         self
     }
 
-    /// Short ones are as frequent as long ones: what goes wrong may do so at one length only.
+    /// Draws a round trip, short as often as long: a bug may appear at only one length.
     fn round_trip(&self, choice: &Choice, chance: &mut Chance) -> Micros {
         let heartbeat = self.timing.heartbeat.0 * self.tick.0;
         let (least, most) = (*choice.round_trip.start(), *choice.round_trip.end());
@@ -53,8 +53,8 @@ impl Plan {
         Micros(heartbeat * chance.between(least, most) / 1000)
     }
 
-    /// What things take when all is well: the longest election time-out, or the longest round trip of
-    /// the calm if that is longer.
+    /// The time scale of a fault-free cluster: the longest election timeout or the calm's longest
+    /// round trip, whichever is longer.
     #[must_use]
     pub fn pace(&self) -> Micros {
         let later = self.slowness.later.map_or(Micros(0), Weather::round_trip);
@@ -62,7 +62,7 @@ impl Plan {
     }
 }
 
-/// The same weather, with this as its longest round trip, unless its delays differ more than that.
+/// Returns `weather` with this maximum round trip, unless its jitter is already larger.
 fn slow(weather: Weather, round_trip: Micros, chance: &mut Chance) -> Weather {
     let half = round_trip.0 / 2;
     let jitter = half * chance.pick(&[0, 5, 30]) / 100;

@@ -1,4 +1,4 @@
-//! Disks that hang for minutes: nothing is durable meanwhile, nothing fails, and then they go on.
+//! Disks that hang for minutes: writes neither complete nor fail until the disk resumes.
 
 use super::Plan;
 use crate::dimensions::{Choice, Dimension};
@@ -6,7 +6,7 @@ use crate::faults::{Trouble, victim};
 use crate::queue::Micros;
 
 impl Plan {
-    /// Some hang during the phases, and in some runs that of a leader through the whole calm.
+    /// Hangs some disks during the phases and, in some runs, a leader's throughout the calm.
     pub(super) fn with_hanging_disks(mut self, choice: &Choice) -> Self {
         let drawn = choice.draws(Dimension::Hangs, self.seed);
         let Some(mut chance) = drawn.filter(|_| !self.disk.habits.is_memory) else { return self };
@@ -24,7 +24,7 @@ impl Plan {
         self
     }
 
-    /// Some are full for a while, and in some runs that of a leader through the whole calm.
+    /// Fills some disks for a while and, in some runs, a leader's throughout the calm.
     pub(super) fn with_full_disks(mut self, choice: &Choice) -> Self {
         let drawn = choice.draws(Dimension::FullDisks, self.seed);
         let Some(mut chance) = drawn.filter(|_| !self.disk.habits.is_memory) else { return self };

@@ -6,7 +6,7 @@ use crate::faults::{Trouble, Victim};
 use crate::queue::Micros;
 
 impl Plan {
-    /// In each phase some nodes get another address.
+    /// Moves some nodes to a new address in each phase.
     pub(super) fn with_moves(mut self, choice: &Choice) -> Self {
         let Some(mut chance) = choice.draws(Dimension::Moves, self.seed) else { return self };
         let chance = &mut chance;

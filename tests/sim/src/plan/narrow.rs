@@ -1,16 +1,16 @@
-//! Links that take so many datagrams in a while and drop the rest, and snapshots that are long.
+//! Rate-limited links that drop excess datagrams, combined with large snapshots.
 
 use super::Plan;
 use crate::dimensions::{Choice, Dimension};
 use crate::network::Narrowness;
 
 impl Plan {
-    /// What is on its way at once is more than a link takes.
+    /// Makes the window larger than a link can carry.
     pub(super) fn with_narrow_links(mut self, choice: &Choice) -> Self {
         let drawn = choice.draws(Dimension::NarrowLinks, self.seed);
         let Some(mut chance) = drawn.filter(|_| !self.disk.habits.is_memory) else { return self };
         let span = self.calm.round_trip();
-        // Where not even heartbeats and what answers them get through, no cluster can work.
+        // Leave capacity for heartbeats and their replies, or no cluster could work.
         let heartbeats = span.0 / (self.timing.heartbeat.0 * self.tick.0);
         self.narrowness =
             Some(Narrowness { datagrams: chance.between(8, 16) + 2 * heartbeats, span });

@@ -11,17 +11,17 @@ use crate::dimensions::{Choice, Dimension};
 pub struct Own {
     /// Whether it reads under a lease.
     pub lease: Option<Lease>,
-    /// How many bytes may be on their way to one follower.
+    /// The maximum bytes in flight to one follower.
     pub window_bytes: usize,
     /// How many chunks it sends between two heartbeats.
     pub snapshot_chunks: u16,
-    /// How much it is preferred as the leader.
+    /// Its leadership priority.
     pub priority: u8,
-    /// Its shortest retransmission timeout; the heartbeat where that is shorter.
+    /// Its minimum retransmission timeout, capped by the heartbeat.
     pub retransmit_min: Ticks,
     /// How much of its tables it uses.
     pub limits: TableLimits,
-    /// Whether it leaves leading to others.
+    /// Whether it never leads.
     pub never_leads: bool,
 }
 
@@ -41,11 +41,11 @@ impl Plan {
     }
 
     fn own(&self, node: usize, chance: &mut Chance) -> Own {
-        // What comes in a round trip must fit the window, or followers never catch up.
+        // The window must fit a round trip's worth of commands, or followers never catch up.
         let is_busy = self.has_load || self.slowness.longest.0 > 0;
         let windows: &[usize] = if is_busy { &[4096, 65536] } else { &[1, 64, 512, 4096, 65536] };
         let chunks: &[u16] = if self.ballast > 0 { &[64, 256] } else { &[1, 4, 256] };
-        // Only with roomy tables must all clients be served in the end.
+        // Only runs with large tables must serve all clients in the end.
         let least = if self.tables == Tables::Roomy { 8 } else { 1 };
         let mut limit = || chance.between(least, 2 * least + 2) as usize;
         Own {
@@ -59,12 +59,13 @@ impl Plan {
             retransmit_min: Ticks(
                 (self.timing.heartbeat.0 / chance.pick(&[1, 10, u64::MAX])).max(1),
             ),
-            // It takes a restart to end that, which a node without a disk does not survive.
+            // Clearing this takes a restart, which a node without a disk does not survive.
             never_leads: chance.permille(100) && !self.disk.habits.is_memory,
         }
     }
 
-    /// Servers require up to as many copies as there are servers: all the same number, or each its own.
+    /// Makes servers require several copies, at most one per server. The number is common to all or
+    /// drawn for each.
     pub(super) fn with_copies(mut self, choice: &Choice) -> Self {
         let drawn = choice.draws(Dimension::Copies, self.seed);
         let Some(mut chance) = drawn.filter(|_| !self.witnesses.is_empty()) else { return self };

@@ -1,7 +1,7 @@
-//! What can be left out of a run: a failure that needs little is understood soon.
+//! The removable parts of a run: a small failing run is easier to understand.
 //!
-//! The parts of a plan are numbered in an order that follows from the plan alone, so a seed and a few numbers name a
-//! smaller run. Whatever is left out, what must hold of a run holds of the rest.
+//! The parts of a plan are numbered deterministically, so a seed and a few numbers identify a
+//! smaller run. The invariants must hold whichever parts are removed.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,10 +12,10 @@ use crate::faults::{Trouble, Victim, quiet};
 use crate::network::Partition;
 use crate::queue::Micros;
 
-/// Something that a run can do without.
+/// A removable part of a run.
 #[derive(Clone, Copy, Debug)]
 pub enum Part {
-    /// Something that a whole run has.
+    /// A property of the whole run.
     Trait(&'static Trait),
     /// One of the clients.
     Client,
@@ -23,19 +23,19 @@ pub enum Part {
     Member(usize),
     /// An ambush.
     Ambush(usize),
-    /// All of a phase.
+    /// A whole phase.
     Phase(usize),
-    /// What the network does to datagrams in a phase.
+    /// The network faults of a phase.
     Weather(usize),
     /// A partition.
     Partition(usize),
-    /// Time-outs that are the same everywhere.
+    /// The aligned timeouts of a phase.
     Alignment(usize),
-    /// What happens to a node: the phase, and the place there.
+    /// A node fault: its phase, and its index in that phase.
     Trouble(usize, usize),
 }
 
-/// Something that a whole run has.
+/// A property of a whole run.
 #[derive(Debug)]
 pub struct Trait {
     name: &'static str,
@@ -193,13 +193,13 @@ const TRAITS: &[Trait] = &[
 const ROOMY: LogSize = LogSize { bytes: 64 * 1024, slots: 1024 };
 
 impl Plan {
-    /// What can be left out of it. The place of each is its number.
+    /// The removable parts, each numbered by its index.
     #[must_use]
     pub fn parts(&self) -> Vec<Part> {
         let mut parts: Vec<Part> =
             TRAITS.iter().filter(|it| (it.is_there)(self)).map(Part::Trait).collect();
         parts.extend((1..self.clients.count).map(|_| Part::Client));
-        // Some of what goes wrong needs three founders.
+        // Some faults need three founders.
         let spared = self.founders.min(3);
         parts.extend((spared..self.nodes()).map(Part::Member));
         parts.extend((0..self.ambushes.len()).map(Part::Ambush));
@@ -224,8 +224,8 @@ impl Plan {
         parts
     }
 
-    /// The same plan without the parts of these numbers, and, if `redraw` is not zero, with other luck in all that
-    /// is drawn while it runs.
+    /// Returns the plan without the `omitted` parts. A nonzero `redraw` reseeds everything that is
+    /// drawn at run time.
     #[must_use]
     pub fn without(mut self, omitted: &BTreeSet<usize>, redraw: u64) -> Self {
         let length = self.length();
@@ -248,11 +248,11 @@ impl Plan {
                 Part::Trouble(phase, place) => drop(troubles.insert((phase, place))),
             }
         }
-        // From the last to the first, so that the places of the others stay as they are.
+        // Remove from last to first, so that the other indices stay valid.
         for (phase, place) in troubles.into_iter().rev() {
             let troubles = &mut self.phases[phase].troubles;
             troubles.remove(place);
-            // What ends something has nothing to end.
+            // Drop faults that only ended a removed one.
             if troubles.iter().all(|(_, trouble)| !trouble.has_end()) {
                 troubles.retain(|(_, trouble)| !trouble.is_end());
             }
@@ -267,7 +267,8 @@ impl Plan {
         self
     }
 
-    /// What belongs to a time that has become shorter happens earlier, and a cluster is formed before the calm.
+    /// Moves scheduled events earlier if the run became shorter, and leaves time for the cluster to
+    /// form before the calm.
     fn stay_in_time(&mut self, before: Micros) {
         if self.length() == before {
             return;
@@ -285,12 +286,12 @@ impl Plan {
         old.for_each(|(_, at)| earlier(at));
     }
 
-    /// How long things go wrong.
+    /// The total duration of the fault phases.
     pub(crate) fn length(&self) -> Micros {
         Micros(self.phases.iter().map(|phase| phase.length.0).sum())
     }
 
-    /// A node never was: those behind it move up.
+    /// Removes a node and renumbers the later ones.
     fn leave_out_node(&mut self, node: usize) {
         let moved = |place: usize| (place != node).then_some(place - usize::from(place > node));
         let keep = |places: &mut Vec<usize>| {
@@ -320,7 +321,7 @@ impl Plan {
             keep_timed(&mut levels.old);
             levels.rates.remove(node);
         }
-        // No more disks may be lost than the rest can do without.
+        // At most a minority of disks may be lost.
         let mut wipes = (self.nodes() - 1) / 2;
         for phase in &mut self.phases {
             phase.partition = phase.partition.without(node);
@@ -340,7 +341,7 @@ impl Plan {
         }
     }
 
-    /// In words, what a part is.
+    /// Describes a part.
     #[must_use]
     pub fn name_of(&self, part: Part) -> String {
         let spans = |at: Micros| at.0 as f64 / self.election().0 as f64;
@@ -369,7 +370,7 @@ impl fmt::Display for Trait {
     }
 }
 
-/// As many election time-outs pass before the faults stop as in the shortest runs.
+/// The minimum duration of the fault phases, in election timeouts.
 const FORMING: u64 = 4;
 
 #[cfg(test)]

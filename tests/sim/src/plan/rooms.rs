@@ -1,5 +1,5 @@
-//! Followers with less room for snapshots than their leader, media that damage what they gather, and
-//! machines that sleep, whose clocks stand still meanwhile.
+//! Followers with less snapshot space than their leader, media that corrupt received chunks, and
+//! machines that sleep with their clocks stopped.
 
 use super::Plan;
 use crate::dimensions::{Choice, Dimension};
@@ -7,7 +7,7 @@ use crate::faults::{Trouble, victim};
 use crate::queue::Micros;
 
 impl Plan {
-    /// Half of the nodes, or fewer, have little room until the calm.
+    /// Gives up to two nodes little snapshot space until the calm.
     pub(super) fn with_small_rooms(mut self, choice: &Choice) -> Self {
         let drawn = choice.draws(Dimension::Rooms, self.seed);
         let Some(mut chance) = drawn else { return self };
@@ -17,7 +17,7 @@ impl Plan {
         self
     }
 
-    /// A lease hangs on clocks that go on, so such runs have none that stand still.
+    /// Leases depend on running clocks, so runs with leases have no sleep.
     pub(super) fn with_sleep(mut self, choice: &Choice) -> Self {
         let drawn = choice.draws(Dimension::Sleep, self.seed).filter(|_| self.lease.is_none());
         let Some(mut chance) = drawn else { return self };

@@ -1,4 +1,4 @@
-//! Processes that are stopped between any two steps of their loops, and go on where they were.
+//! Processes that are suspended between any two steps of their loops, and resume there.
 
 use clap::ValueEnum;
 
@@ -7,20 +7,20 @@ use crate::dimensions::{Choice, Dimension};
 use crate::faults::{Trouble, victim};
 use crate::queue::Micros;
 
-/// When a host tells its node the time, beside at the head of its loop.
+/// When a host ticks its node, besides at the top of its loop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Telling {
-    /// Never. That is enough where nothing stops it in between.
+    /// At no other time, which suffices if the process is never suspended.
     #[default]
     Once,
-    /// After it has taken a datagram, before it hands that over.
+    /// After reading each datagram, before handing it to the node.
     Datagrams,
-    /// The same, and before it takes up what was asked of the node itself.
+    /// As for datagrams, and also before local requests.
     Always,
 }
 
 impl Plan {
-    /// In each phase some are stopped, more often leaders.
+    /// Suspends some processes in each phase, favouring leaders.
     pub(super) fn with_stops(mut self, choice: &Choice) -> Self {
         let Some(mut chance) = choice.draws(Dimension::Stops, self.seed) else { return self };
         let chance = &mut chance;

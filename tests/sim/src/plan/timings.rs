@@ -1,4 +1,4 @@
-//! Nodes whose heartbeats and election time-outs differ, and some that come back with others.
+//! Nodes with different heartbeats and election timeouts, which may change on restart.
 
 use coracle::{Ticks, Timing};
 
@@ -8,11 +8,11 @@ use crate::dimensions::{Choice, Dimension};
 use crate::queue::Micros;
 
 impl Plan {
-    /// Gives each node spans of its own, and some nodes others after a restart.
+    /// Gives each node its own timing, and some a new one after a restart.
     pub(super) fn with_own_timings(mut self, choice: &Choice) -> Self {
         let Some(mut chance) = choice.draws(Dimension::Timings, self.seed) else { return self };
         let chance = &mut chance;
-        // A read that is asked for between two long heartbeats must not be answered at an old time.
+        // A read requested between two long heartbeats must not be answered with a stale clock.
         self.telling = choice.telling;
         let is_rolling = chance.coin();
         for node in 0..self.nodes() {
@@ -24,7 +24,7 @@ impl Plan {
             }
             self.timings.push(own);
         }
-        // Nobody can be heard between two heartbeats of the slowest leader.
+        // Election timeouts must span two heartbeats of the slowest leader.
         let all = self.timings.iter().flatten().chain([&self.timing]);
         let slowest = all.map(|timing| timing.heartbeat).max().unwrap_or_default();
         for timing in self.timings.iter_mut().flatten() {
@@ -32,7 +32,7 @@ impl Plan {
             timing.election_min = timing.election_min.plus(missing);
             timing.election_max = timing.election_max.plus(missing);
         }
-        // The shortest time-outs must still be well above a round trip, or that is another matter.
+        // Keep the shortest timeouts well above a round trip; slow links are a separate dimension.
         let shortest = self.timings.iter().flatten().map(|timing| timing.election_min).min();
         let shrinks = |span: &mut Micros| {
             let shortest =
@@ -45,14 +45,14 @@ impl Plan {
         self
     }
 
-    /// Anything from a quarter to eight times the usual spans.
+    /// Draws a timing between a quarter of and eight times the default.
     fn own_timing(&self, chance: &mut Chance) -> Timing {
         let mut scaled = |span: Ticks| {
             let quarters = chance.pick(&[1, 2, 4, 4, 8, 16, 32]);
             Ticks((span.0 * quarters / 4).max(1))
         };
         let usual = self.timing;
-        // Leases are made of heartbeats, which must be the same on nodes that cannot compare them.
+        // Leases are counted in heartbeats, which must be equal on nodes that cannot compare them.
         let heartbeat = scaled(usual.heartbeat);
         let heartbeat = if self.lease.is_some() && !self.states_millisecond {
             usual.heartbeat
@@ -61,7 +61,7 @@ impl Plan {
         };
         let election_min = scaled(usual.election_min);
         let longer = usual.election_max.0 - usual.election_min.0;
-        // What drift leaves of a lease is to be longer than a heartbeat.
+        // After allowing for drift, a lease must still outlast a heartbeat.
         let least = match self.lease {
             Some(_) => (heartbeat.0 + 2) * 1063 / 937 + 2,
             None => heartbeat.0 + 1,
@@ -71,7 +71,7 @@ impl Plan {
         Timing { heartbeat, election_min, election_max: Ticks(election_min.0 + spread), ..usual }
     }
 
-    /// The spans of a node in one of its lives, which are counted from 1.
+    /// A node's timing in one of its lives, counted from 1.
     #[must_use]
     pub fn timing_of(&self, node: usize, life: u32) -> Timing {
         let own = self.timings.get(node);
@@ -79,7 +79,7 @@ impl Plan {
         own.and_then(|own| own.get(place).or(own.last())).copied().unwrap_or(self.timing)
     }
 
-    /// The longest election time-out of any node, when clocks are right.
+    /// The longest election timeout of any node, on accurate clocks.
     pub(super) fn longest_election(&self) -> Micros {
         let longest = self.timings.iter().flatten().map(|timing| timing.election_max).max();
         Micros(longest.unwrap_or(self.timing.election_max).0 * self.tick.0)

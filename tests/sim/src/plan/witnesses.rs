@@ -23,13 +23,13 @@ impl Shape {
         // Such a run is long, and leaves out most of what a mix adds.
         let fails_singly =
             chance.permille(if choice.has(Dimension::Mixes, false) { 60 } else { 300 });
-        // From a generator of its own: runs without them stay as they are.
+        // Use a separate generator, so that runs without boards do not change.
         let has_boards = choice.has(Dimension::Boards, Chance::new(seed, BOARDS).coin());
         let founders = servers + witnesses;
         Some(Self { founders, witnesses, fails_singly, has_boards, chance })
     }
 
-    /// Which of the nodes they are: the last founders, and some of those that are added later.
+    /// Picks the witnesses: the last founders, and some of the nodes added later.
     pub(super) fn witnesses(&mut self, nodes: usize) -> Vec<usize> {
         let first = self.founders - self.witnesses;
         let is_one = |node: &usize| *node < self.founders || self.chance.permille(300);
@@ -38,12 +38,13 @@ impl Shape {
 }
 
 impl Plan {
-    /// Where one thing fails at a time nothing else goes wrong: no clock, no datagram, no disk.
+    /// In runs with one failure at a time, removes all other clock, network and disk faults.
     pub(super) fn with_single_failures(mut self) -> Self {
         if !self.fails_singly {
             return self;
         }
-        // Where one node's timeouts are many of another's heartbeats, the run would have too many events.
+        // If one node's timeouts span many of another's heartbeats, the run would have too many
+        // events.
         let heartbeats =
             self.timings.iter().flatten().map(|timing| timing.heartbeat.0 * self.tick.0);
         let most = heartbeats.min().map_or(u64::MAX, |shortest| shortest * MOST_HEARTBEATS);
@@ -78,7 +79,7 @@ impl Plan {
     }
 }
 
-/// How long they fail one by one, in election time-outs.
+/// The duration of the single failures, in election timeouts.
 const SINGLY: u64 = 200;
 const MOST_HEARTBEATS: u64 = 20_000;
 

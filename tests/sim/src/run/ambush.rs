@@ -1,4 +1,4 @@
-//! Watches nodes for the cues of ambushes, and lets these strike.
+//! Watches nodes for the cues of ambushes, and triggers them.
 
 use coracle::{Epoch, Index, MemberId, RoleName, Term};
 
@@ -10,11 +10,11 @@ use crate::network::Sieve;
 use crate::plan::{Ambush, Cue, Plan, Tactic, Target};
 use crate::queue::Micros;
 
-/// What was seen last of each node.
+/// The last observed state of each node.
 #[derive(Debug)]
 pub(super) struct Lookout {
     seen: Vec<Option<Glimpse>>,
-    /// A generator of its own: what draws from it leaves the rest of a run as it is.
+    /// A separate generator, so that drawing from it does not change the rest of the run.
     pub(super) chance: Chance,
 }
 
@@ -58,7 +58,7 @@ impl Glimpse {
 }
 
 impl Run {
-    /// Springs the ambushes that wait for what a node has just done.
+    /// Triggers the ambushes that wait for a node's latest step.
     pub(super) fn watch_for_cues(&mut self, node: usize, view: &View) {
         if self.plan.ambushes.is_empty() || self.calm.is_some() {
             return;
@@ -106,7 +106,7 @@ impl Run {
             Tactic::Restart if chance.permille(200) => {
                 Trouble::CrashInWrite { victim, down: brief }
             }
-            // It is back before the datagrams of the cue reach it.
+            // The node restarts before the cue's datagrams reach it.
             Tactic::Restart if chance.permille(700) => {
                 return self.queue.put_in(delay, Event::Reboot(victim));
             }
@@ -117,7 +117,7 @@ impl Run {
             Tactic::Wipe => Trouble::Wipe { victim, down: brief },
             Tactic::Operate => return self.queue.put_in(delay, Event::OperateOnce),
         };
-        // The node is in the middle of its turn, and has not sent what belongs to the cue yet.
+        // The node is in mid-turn and has not yet sent the cue's datagrams.
         if delay == Micros(0)
             && matches!(ambush.tactic, Tactic::Filter(_) | Tactic::Restart | Tactic::Hang)
         {
@@ -148,7 +148,7 @@ impl Run {
         }
     }
 
-    /// A leader has committed something. Any other node that still leads must not answer from a lease now.
+    /// After a leader commits, checks that no deposed leader answers reads from its lease.
     pub(super) fn probe_deposed(&mut self, leader: usize) {
         if self.plan.lease.is_none()
             || self.plan.ambushes.is_empty() && self.plan.options.is_empty()

@@ -1,4 +1,5 @@
-//! The faults stop, and all must be well soon (invariant 12); and what a run leaves to count.
+//! The calm: the faults stop and the cluster must recover (invariant 12). Also collects a run's
+//! final counts.
 
 use std::collections::BTreeSet;
 
@@ -12,23 +13,22 @@ use crate::peer::Peer;
 use crate::plan::Tables;
 use crate::queue::Micros;
 
-/// How it was when the faults stopped.
+/// State tracked since the faults stopped.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Calm {
     term: Term,
-    /// How far those had come together that lacked something when they were last looked at, and how often
-    /// they were.
+    /// The lagging nodes' total progress at the last check, and the number of checks.
     seen: u64,
     looks: u32,
     /// How often clients were given more time.
     tours: u32,
-    /// When a node last knew of a leader, and how often the next one was given more time.
+    /// When a node last knew of a leader, and how often the wait for a new one was extended.
     followed_at: Micros,
     waits: u32,
 }
 
 impl Run {
-    /// From here on the network is whole, clocks are right and nobody falls.
+    /// Starts the calm: no more partitions, clock errors or crashes.
     pub(super) fn on_calm(&mut self) -> Verdict {
         self.note(|| "the faults stop".to_owned());
         let term = self.highest_term();
@@ -87,7 +87,7 @@ impl Run {
         Ok(())
     }
 
-    /// Lets the last things happen that a calm may have, and then expects a leader.
+    /// Schedules the calm's remaining disruptions, and then expects a leader.
     pub(super) fn await_recovery(&mut self) {
         if self.plan.slowness.later.is_some() {
             self.queue.put_in(self.election_time(), Event::Turn);
@@ -99,7 +99,7 @@ impl Run {
         }
     }
 
-    /// Links become slower or faster, and that is the last thing that happens.
+    /// Changes the links' round trip, which is the last disruption.
     pub(super) fn on_turn(&mut self) -> Verdict {
         let may_fail = self.has_gone_beyond || self.is_divided();
         ensure(12, may_fail || self.leader().is_some(), || {
@@ -114,13 +114,13 @@ impl Run {
         Ok(())
     }
 
-    /// From now on nothing happens but what must.
+    /// Schedules the check for a leader; no more disruptions follow.
     pub(super) fn expect(&mut self) {
         self.queue.put_in(self.election_time(), Event::LeaderDue);
     }
 
-    /// How long it may take until there is a leader. Sealed processes must meet first, which takes round trips
-    /// that count where links are slow.
+    /// The time allowed for electing a leader. Sealed processes must first complete a handshake,
+    /// which matters on slow links.
     fn election_time(&self) -> Micros {
         let must_meet = self.plan.is_sealed && self.plan.slowness.longest > Micros(0);
         self.plan.pace().times(if must_meet { 2 * LEADER_WITHIN } else { LEADER_WITHIN })
@@ -135,8 +135,9 @@ impl Run {
         }
     }
 
-    /// Whether a leader was lost just now, so that the next one is given its time. A datagram from the time of the
-    /// faults may still arrive and depose one, or pass for one. So may delays that differ by an election time-out.
+    /// Whether a leader was just lost, so that the next election gets extra time. A datagram from
+    /// the fault phases may still arrive and depose a leader, or seem to come from one. Delays that
+    /// vary by an election timeout can do the same.
     fn waits_for_next_leader(&mut self) -> bool {
         let (span, is_led) = (self.plan.pace().times(NEXT_LEADER_WITHIN), self.leader().is_some());
         let Some(calm) = self.calm.as_mut().filter(|_| !is_led) else { return false };
@@ -149,10 +150,10 @@ impl Run {
         waits
     }
 
-    /// There is a leader, and what is left to do takes its time from now on.
+    /// Schedules the end of the workload, now that there is a leader.
     fn expect_silence(&mut self) {
         let pace = self.plan.pace();
-        // In a small log steady commands take each place that becomes free, so clients wait until they end.
+        // In a small log the steady load takes every free slot, so clients must wait until it ends.
         let rest = if self.is_loaded { REST } else { 0 };
         if self.is_loaded {
             self.queue.put_in(pace.times(SILENCE_AFTER), Event::LoadEnds);
@@ -160,9 +161,9 @@ impl Run {
         self.queue.put_in(pace.times(SILENCE_AFTER + rest), Event::Silence);
     }
 
-    /// Clients fall silent, unless one may still be served. On slow links it goes from server to server, and its
-    /// command takes round trips. Where datagrams are sealed it has to meet each server, and its question may
-    /// overtake its proof.
+    /// Silences the clients, unless one may still be served. On slow links a client tries one
+    /// server after another, and its command takes several round trips. With seals it needs a
+    /// handshake with each server, and its request may overtake its proof.
     pub(super) fn on_silence(&mut self) -> Verdict {
         let is_slow = self.plan.is_sealed || self.plan.slowness.longest > Micros(0);
         let is_waiting = self.clients.iter().any(crate::clients::Client::is_waiting);
@@ -194,14 +195,14 @@ impl Run {
             self.counts.add("first starts that were divided", 1);
             return Ok(());
         }
-        // A leader that was removed hands over, which takes round trips of its own: the end tells.
+        // A removed leader's handover takes further round trips; the final check covers it.
         let may_change = self.plan.is_operated && self.plan.slowness.longest > Micros(0);
         ensure(12, leader.is_some() || may_change, || {
             format!("{LEADER_WITHIN} election time-outs after the faults nobody leads")
         })
     }
 
-    /// Who still waits for an answer when clients fall silent waits for ever.
+    /// Checks that no client is still waiting, since it would now wait forever.
     fn clients_are_served(&mut self) -> Verdict {
         self.note_states();
         let waiting = self.clients.iter().filter(|client| client.is_waiting()).count();
@@ -214,9 +215,10 @@ impl Run {
         })
     }
 
-    /// Whether somebody lacks entries of its leader, but some were taken since the last look, or pieces of a
-    /// snapshot. A link that changes the order of all that leaves at once lets through a datagram or two of each
-    /// burst; and in the silence state machines still ask for entries, one of which may have been committed just now.
+    /// Whether some node lags behind its leader but has received entries or snapshot chunks since
+    /// the last check. A link that reorders every burst lets only a datagram or two of each take
+    /// effect. Also, state machines still request entries after clients stop, and one may have just
+    /// committed.
     pub(super) fn is_coming_on(&mut self) -> bool {
         let Some(peer) = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref()) else {
             return false;
@@ -252,7 +254,7 @@ impl Run {
         }
     }
 
-    /// Every member has applied every entry that its leader has.
+    /// Checks that every member has applied all of its leader's entries.
     pub(super) fn on_agreement_due(&mut self) -> Verdict {
         self.note_states();
         let (lost, carried) =
@@ -311,8 +313,8 @@ impl Run {
         if !self.plan.late.is_empty() {
             self.counts.add("first starts without some", 1);
         }
-        // A member whose disk is lost has another life now, which is no member; and one that was
-        // named in two first starts is in one of them.
+        // A member that lost its disk is now another incarnation, which is not a member. One named
+        // in two first starts belongs to only one of them.
         let is_here = |member: &&coracle::Member| {
             let hosts = self.hosts.iter().enumerate().filter(|(node, _)| self.hung != Some(*node));
             let peers = hosts.filter_map(|(_, host)| host.peer.as_ref());
@@ -326,20 +328,20 @@ impl Run {
                 (epoch, term, last)
             )
         })?;
-        // Terms begin anew in another epoch.
+        // Terms restart in a new epoch.
         let before = self.calm.map_or(Term(0), |calm| calm.term);
         let grown = self.highest_term().0.saturating_sub(before.0);
         self.counts.add("terms after the faults", grown);
         ensure(12, grown <= MOST_TERMS, || format!("{grown} terms passed after the faults"))
     }
 
-    /// Whether a node ever came back with nothing.
+    /// Whether any node has restarted without its data.
     pub(super) fn has_lost(&self) -> bool {
         self.counts.times("disks lost") + self.counts.times("restarts with nothing stored") > 0
     }
 
-    /// Too many were restarted with nothing: somebody says so, and keeps what it holds, until its
-    /// operator gives that up. Then a new epoch begins.
+    /// Handles a cluster that lost too many nodes' data. Some node must report that and keep its
+    /// data until the operator discards it. Then a new epoch begins.
     fn begin_anew(&mut self) -> Verdict {
         let mut halted = 0;
         let mut hopeless = 0;
@@ -357,15 +359,16 @@ impl Run {
             }
         }
         self.counts.add("nodes halted in the end", halted);
-        // Where all have left the dead epoch by themselves they are about to begin another one: the end tells.
+        // If all nodes have left the dead epoch on their own, they are about to form a new one; the
+        // final check covers it.
         self.counts.add("clusters given up by their operator", u64::from(given_up > 0));
         ensure(12, halted + hopeless > 0 || given_up == 0, || {
             "nobody leads, and nobody says why".to_owned()
         })
     }
 
-    /// Whether a first start was begun twice, and so many nodes are bound to each that neither has a
-    /// majority: then nothing was ever done, and operators start anew with empty disks.
+    /// Whether two first starts split the nodes so that neither has a majority. Nothing was ever
+    /// committed then, and operators start over with empty disks.
     fn is_divided(&self) -> bool {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let epochs = peers.map(|peer| peer.raft().hard_state().epoch);
@@ -374,7 +377,7 @@ impl Run {
         self.plan.is_first_start && bound.len() > 1 && bound.iter().all(is_unborn)
     }
 
-    /// Whether a node is bound to another of two first starts.
+    /// Whether a node is bound to the other of two first starts.
     fn is_elsewhere(&self, peer: &dyn Peer, epoch: Epoch) -> bool {
         let other = peer.raft().hard_state().epoch;
         self.plan.is_first_start && other != epoch && other != Epoch(0)
@@ -388,7 +391,7 @@ impl Run {
         running.chain(stored).max().unwrap_or_default()
     }
 
-    /// Adds what a node has counted in this life.
+    /// Adds a node's counters for this life to the run's.
     pub(super) fn count_node(&mut self, node: usize) {
         let Some(peer) = &self.hosts[node].peer else { return };
         for (name, times) in peer.raft().counters().iter() {
@@ -498,24 +501,24 @@ impl Run {
     }
 }
 
-/// In election time-outs, or in round trips where those are longer.
+/// In election timeouts, or in round trips if those are longer.
 const LEADER_WITHIN: u64 = 10;
 const NEXT_LEADER_WITHIN: u64 = 4;
 const MOST_WAITS: u32 = 3;
-/// From when there is a leader.
+/// Counted from when there is a leader.
 const SILENCE_AFTER: u64 = 8;
-/// How much later that is where commands kept coming until then.
+/// The extra time after a steady load.
 const REST: u64 = 3;
-/// The last command may have waited for room in a full log, be lost on its way, and come again two
-/// heartbeats later; and its commit is told with the heartbeat behind that.
+/// The last command may wait for space in a full log, be lost, and be resent two heartbeats later.
+/// Followers then learn of its commit from the next heartbeat.
 const AGREEMENT_AFTER: u64 = 3;
-/// How often clients may ask all servers in turn, and how long that takes.
+/// How often clients may try all servers in turn, and how long one round takes.
 const MOST_TOURS: u32 = 10;
 const TOUR: u64 = 10;
-/// How often all may be looked at again while who lacks something gets it. Between two looks there is time for a
-/// datagram to be lost and to come again.
+/// How often the check may be repeated while lagging nodes make progress. The interval allows for a
+/// datagram to be lost and resent.
 const MOST_LOOKS: u32 = 100;
 pub(super) const BETWEEN_LOOKS: u64 = 6;
-/// Chunks that may be dropped until a leader knows how much its links take.
+/// Chunks that may be dropped before a leader learns its links' capacity.
 const SQUEEZED: u64 = 256;
 const MOST_TERMS: u64 = 10;

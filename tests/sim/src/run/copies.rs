@@ -1,4 +1,4 @@
-//! Invariant 22: no client is told of success before as many servers hold its command as were required.
+//! Invariant 22: no client sees success before the required number of servers hold its command.
 
 use coracle::{EntryId, Member, RoleName};
 
@@ -7,13 +7,13 @@ use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
 impl Run {
-    /// A node tells a client that the command of this entry took effect.
+    /// Checks the copies of an entry whose success a node reports to a client.
     pub(super) fn has_copies(&mut self, node: usize, entry: EntryId) -> Verdict {
         let (Some(own), Some(peer)) = (self.plan.copies.get(node), &self.hosts[node].peer) else {
             return Ok(());
         };
         let raft = peer.raft();
-        // The option counts only beside a witness that votes, so the members must be those of the entry.
+        // The option applies only with a voting witness, so the configuration must be the entry's.
         let configuration = raft.configuration();
         let is_witness = |it: &Member| it.is_witness() && it.part.is_in_new_half();
         if configuration.index > entry.index || !configuration.members.iter().any(is_witness) {
@@ -38,7 +38,7 @@ impl Run {
         })
     }
 
-    /// In the calm the operator gives up the options under which the cluster may rightly stand still.
+    /// In the calm, the operator drops the options that could legitimately block the cluster.
     pub(super) fn relax_options(&mut self) {
         let servers = self.hosts.len() - self.plan.witnesses.len();
         let is_too_many = self.plan.copies.iter().any(|copies| usize::from(*copies) > servers);
@@ -59,8 +59,9 @@ impl Run {
         self.plan.options.iter_mut().flatten().for_each(|own| own.never_leads = false);
     }
 
-    /// Whether some server with a working disk is sure to stay a voter, and may lead in all its lives.
-    /// It must hold all that is committed, since the others cannot lend what they have compacted.
+    /// Whether some server with a working disk is sure to stay a voter, and may lead in all its
+    /// lives. It must hold all committed entries, since the others cannot lend what they have
+    /// compacted.
     fn has_willing_leader(&self) -> bool {
         let plan = &self.plan;
         let is_willing = |node: usize| {

@@ -15,14 +15,14 @@ use crate::peer::{NodeEvent, Peer};
 use crate::plan::Plan;
 use crate::queue::Micros;
 
-/// Where it is. No member sends there, and no partition cuts it off from clients.
+/// The leftover's address. No member sends to it, and no partition cuts it off from clients.
 pub const LEFTOVER: Address = Address::Client(usize::MAX);
 
 /// The real node, outside of the chronicle.
 pub(super) struct Leftover(Box<dyn Peer>);
 
 impl Leftover {
-    /// Lets a cluster of two with the run's name form and commit, and keeps one of them.
+    /// Forms a two-node cluster with the run's name, lets it commit, and keeps one node.
     pub(super) fn new(of: &Plan) -> Result<Self, Violation> {
         let mut plan = Plan::of(0, &Choice::nothing());
         (plan.seed, plan.cluster, plan.founders) = (mix(of.seed, 1), of.cluster, 2);
@@ -55,7 +55,7 @@ impl Leftover {
 }
 
 impl Run {
-    /// A client's request has reached it.
+    /// Delivers a client's request to the leftover.
     pub(super) fn ask_leftover(&mut self, arrived: &Arrived) -> Verdict {
         let Some(Leftover(peer)) = &mut self.leftover else { return Ok(()) };
         let _dropped = peer.receive(arrived.from, &arrived.datagram);

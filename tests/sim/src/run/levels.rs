@@ -1,5 +1,5 @@
-//! Runs whose machines know time: what they note is held against the simulator's own clock, and programs are
-//! upgraded one by one.
+//! Runs with cluster time: checks the machines' events against the simulator's clock, and upgrades
+//! programs one by one.
 
 use coracle::message::{Message, Request, Want};
 use coracle::wire::decode;
@@ -11,12 +11,12 @@ use crate::invariants::{Verdict, ensure};
 use crate::machine::{Note, RENEWAL};
 use crate::queue::Micros;
 
-/// The kind of datagram with which members tell each other their levels, and those with which they lend
-/// entries, promise and remind. These are none of the messages that `decode` gives, and earlier programs drop them.
+/// The datagram kinds for announcing levels, and for lending entries, promises and reminders.
+/// `decode` does not return these, and older programs drop them.
 const LEVEL: u8 = 18;
 const LENDING: [u8; 4] = [19, 20, 21, 22];
 
-/// Whether that is one.
+/// Whether a datagram announces a level.
 pub(super) fn is_level_message(datagram: &[u8]) -> bool {
     datagram.get(1) == Some(&LEVEL)
 }
@@ -26,11 +26,11 @@ pub(super) fn is_lending(datagram: &[u8]) -> bool {
     datagram.get(1).is_some_and(|kind| LENDING.contains(kind))
 }
 
-/// The quickest clock that is borne, in 6400ths.
+/// The fastest tolerated clock rate, in 6400ths.
 const QUICKEST: u64 = 6464;
 
 impl Run {
-    /// Takes up what a machine has noted since. Returns how many entries it has asked for.
+    /// Processes a machine's new events. Returns how many entries it requested.
     pub(super) fn take_notes(
         &mut self,
         node: usize,
@@ -60,7 +60,7 @@ impl Run {
         Ok(errands)
     }
 
-    /// Holds the time of a node, and what it has proposed as a leader, against what may be.
+    /// Checks a node's cluster time, and its proposals as leader.
     pub(super) fn look_at_levels(&mut self, node: usize) -> Verdict {
         if self.plan.levels.is_none() {
             return Ok(());
@@ -97,10 +97,10 @@ impl Run {
             index = index.next();
         }
         let members = &raft.configuration().members;
-        // A witness applies nothing, so it need not know any.
+        // A witness applies nothing, so its level does not matter.
         let servers = members.iter().filter(|member| !member.is_witness() && has_new);
         for member in servers.map(|member| member.member) {
-            // Where the cluster has come so far already, nobody is asked any more.
+            // Once the cluster has reached the level, members are no longer asked.
             let has_said = moment.is_some() || self.records.endings.knows(member);
             let known = self.place_of(member.id).map_or(0, |place| self.hosts[place].known);
             let is_it = member == raft.member() || !member.has_incarnation();
@@ -115,7 +115,7 @@ impl Run {
         Ok(())
     }
 
-    /// A node says which level it knows.
+    /// Records that a node announced its level.
     pub(super) fn say_level(&mut self, node: usize) {
         let host = &self.hosts[node];
         if let Some(peer) = host.peer.as_ref().filter(|_| host.known > 1) {
@@ -123,19 +123,20 @@ impl Run {
         }
     }
 
-    /// Whether the program of a node is so old that it drops this.
+    /// Whether a node's program is too old to understand this datagram.
     pub(super) fn is_beyond(&self, node: usize, datagram: &[u8]) -> bool {
         let is_mute = self.plan.levels.as_ref().is_some_and(|levels| levels.is_mute);
         let is_later = is_level_message(datagram) || is_lending(datagram);
         is_mute && self.hosts[node].known == 1 && is_later
     }
 
-    /// Whether it is too old to be taken in, since the others have gone on.
+    /// Whether a node's program is too old to join the cluster at its current level.
     pub(super) fn is_outdated(&self, node: usize) -> bool {
         self.records.endings.has_begun && self.hosts[node].known == 1
     }
 
-    /// Whether its program is old and it is no member any more. It may get one entry too many then.
+    /// Whether a node has the old program and was removed. It may then receive an entry that it
+    /// cannot apply.
     pub(super) fn is_removed_and_old(&self, node: usize) -> bool {
         let leader = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref());
         let id = self.plan.ids[node];
@@ -145,7 +146,7 @@ impl Run {
         self.hosts[node].known == 1 && !is_named
     }
 
-    /// How long the log of a node is, if this keeps a number alive there.
+    /// A node's last index, if this datagram is a renewal.
     pub(super) fn last_before_renewal(&mut self, node: usize, datagram: &[u8]) -> Option<Index> {
         self.plan.levels.as_ref()?;
         let (_, message) = decode(datagram, &Checksum).ok()?;
@@ -159,7 +160,8 @@ impl Run {
         Some(self.hosts[node].peer.as_ref()?.raft().last().index)
     }
 
-    /// A renewal writes nothing. But a leader that looks at the time may find that something else has ended.
+    /// Checks that a renewal wrote no entry. The leader may still append entries for other values
+    /// that it finds expired.
     pub(super) fn wrote_nothing(&mut self, node: usize, before: Index) -> Verdict {
         let errands = self.take_notes(node)?;
         let Some(peer) = &self.hosts[node].peer else { return Ok(()) };
@@ -169,7 +171,7 @@ impl Run {
         })
     }
 
-    /// A node gets the later program.
+    /// Upgrades a node's program.
     pub(super) fn on_upgrade(&mut self, node: usize) -> Verdict {
         self.note(|| format!("n{node} is upgraded"));
         self.counts.add("levels: programs upgraded", 1);
@@ -178,19 +180,20 @@ impl Run {
         Ok(())
     }
 
-    /// Sets how fast a clock runs, in 64ths. Where machines know time none is more than one percent too fast.
+    /// Sets a clock's rate, in 64ths. In runs with cluster time, no clock is more than one percent
+    /// fast.
     pub(super) fn set_rate(&mut self, node: usize, rate: u64) {
         let most = if self.plan.levels.is_some() { QUICKEST } else { u64::MAX };
         let now = self.queue.now();
         self.hosts[node].clock.set_fine_rate(now, (rate * FINE).min(most));
     }
 
-    /// What was due some time after the faults had stopped has ended.
+    /// Checks that values due to expire after the faults stopped have expired.
     pub(super) fn nothing_is_overdue(&mut self) -> Verdict {
         let Some(peer) = self.leader().and_then(|leader| self.hosts[leader].peer.as_ref()) else {
             return Ok(());
         };
-        // While commands keep coming, a full log may put an end off for ever.
+        // Under steady load, a full log may postpone an expiry indefinitely.
         if self.hung.is_some() || self.plan.has_load {
             return Ok(());
         }

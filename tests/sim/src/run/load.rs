@@ -1,5 +1,5 @@
-//! What must go on in the calm: commands are taken though the disk of one leader hangs, and a recruit
-//! gets its vote though they keep coming.
+//! Liveness in the calm: commands commit although a leader's disk hangs, and a recruit is promoted
+//! under steady load.
 
 use coracle::{Address, Change, Index, Member, Part};
 
@@ -9,10 +9,10 @@ use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
 impl Run {
-    /// The disk of whoever leads hangs, or is full, until the run ends.
+    /// Hangs or fills the leader's disk until the run ends.
     pub(super) fn hang_in_calm(&mut self) {
-        // Before there is a cluster everybody is needed; and with a disk that was lost two of three may be
-        // gone until its new life has its vote.
+        // Forming a cluster needs every node. After a disk loss, two of three may be unavailable
+        // until the new incarnation is promoted.
         let has_formed = self.committed() > Index::ZERO && self.counts.times("disks lost") == 0;
         let leader = self.leader().unwrap_or(0);
         if !has_formed || !self.can_be_followed(leader) || !self.are_members_there() {
@@ -32,8 +32,8 @@ impl Run {
         }
     }
 
-    /// Whether each member is there, in the life that the others know. One that had a wrong directory for a while may
-    /// have been replaced by the life that it had then.
+    /// Whether every member's listed incarnation still exists. A node that ran from a wrong
+    /// directory may have been replaced by the incarnation that it had there.
     fn are_members_there(&self) -> bool {
         let peers = self.hosts.iter().filter_map(|host| host.peer.as_ref());
         let Some(newest) = peers.max_by_key(|peer| peer.raft().commit()) else { return true };
@@ -44,28 +44,29 @@ impl Run {
         members.iter().all(|it| lives.contains(&it.member.incarnation))
     }
 
-    /// There is no room for commands there, or there is again.
+    /// Marks a node's disk as full or not.
     pub(super) fn fill(&mut self, node: usize, is_full: bool) {
         self.counts.add("disks that are full", u64::from(is_full));
         self.disks[node].0.borrow_mut().habits.is_full = is_full;
     }
 
-    /// Nothing becomes durable there until then.
+    /// Hangs a node's disk until `until`.
     pub(super) fn hang(&mut self, node: usize, until: Micros) {
         self.hosts[node].hangs_until = until;
         self.disks[node].0.borrow_mut().habits.hangs = until > self.queue.now();
     }
 
-    /// Somebody keeps asking the leader for commands, and takes a node in meanwhile.
+    /// Keeps sending commands to the leader, and adds a node meanwhile.
     pub(super) fn on_load(&mut self) -> Verdict {
         if !self.is_loaded {
             return Ok(());
         }
-        // Some are always on their way to the followers.
+        // Keep some commands in flight to the followers at all times.
         let pause = self.plan.calm.latency.min(Micros(self.plan.election().0 / 20));
         let pause = pause.max(Micros(self.plan.pace().0 / 200));
-        // A log must hold what comes in the round trips of a snapshot, or a recruit never catches up.
-        // And where long snapshots leave a backlog, a link that reorders takes about one append each round trip.
+        // The log must hold the commands that arrive during a snapshot transfer, or a recruit never
+        // catches up. With the backlog of a large snapshot, a reordering link accepts about one
+        // append per round trip.
         let is_far =
             self.plan.has_load && (self.plan.slowness.longest > Micros(0) || self.plan.ballast > 0);
         let pause = if is_far { pause.max(self.network.weather.round_trip()) } else { pause };
@@ -94,7 +95,7 @@ impl Run {
         }
     }
 
-    /// The leader commits what it is asked for, and no recruit has waited for so long.
+    /// Checks that the leader commits under load, and that no recruit has waited too long.
     pub(super) fn load_is_borne(&mut self) -> Verdict {
         self.note_states();
         let committed = self.committed();

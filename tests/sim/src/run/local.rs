@@ -1,4 +1,4 @@
-//! What an embedder asks of its own node: reads of its state, and commands without a session.
+//! Local requests from an embedder to its own node: reads, and commands without a session.
 
 use coracle::{EntryId, Index, ReadId, Reads};
 
@@ -10,7 +10,7 @@ use crate::machine::{Change, Command, OperationId};
 use crate::plan::Telling;
 use crate::queue::Micros;
 
-/// What is under way at the nodes themselves.
+/// Pending local requests.
 #[derive(Debug, Default)]
 pub(super) struct Locals {
     reads: Vec<LocalRead>,
@@ -18,8 +18,8 @@ pub(super) struct Locals {
     probes: Vec<Probe>,
 }
 
-/// A read of which only one thing is asked: that what was committed anywhere when it began has been
-/// applied when it is answered. It is no part of the history, so there can be many.
+/// A read that checks only that everything committed when it began is applied when it is answered.
+/// Probes are not in the history, so there can be many.
 #[derive(Debug)]
 struct Probe {
     node: usize,
@@ -43,7 +43,7 @@ struct LocalCommand {
 }
 
 impl Locals {
-    /// A node has crashed: whoever asked it will never know.
+    /// Drops the requests of a crashed node; their outcomes stay unknown.
     pub(super) fn forget(&mut self, node: usize) {
         self.reads.retain(|read| read.node != node);
         self.commands.retain(|command| command.node != node);
@@ -52,7 +52,7 @@ impl Locals {
 }
 
 impl Run {
-    /// Somebody asks a node, and comes back.
+    /// Sends a local request and schedules the next.
     pub(super) fn on_local(&mut self) -> Verdict {
         if !self.may_begin {
             return Ok(());
@@ -71,8 +71,8 @@ impl Run {
         Ok(())
     }
 
-    /// A node gets several commands at once. All are increments: their answers tell in which order
-    /// they took effect, so that the judge need not guess.
+    /// Gives a node several commands at once. All are increments, whose answers reveal their order,
+    /// so the checker need not search.
     pub(super) fn burst(&mut self, node: usize) -> Verdict {
         for _ in 0..self.chance.between(1, self.plan.clients.burst) {
             let key = self.chance.below(self.plan.clients.keys) as u8;
@@ -91,7 +91,7 @@ impl Run {
         {
             return Ok(());
         }
-        // What is proposed gets the time that the node was told last.
+        // A proposal is stamped with the time of the node's last tick.
         if self.plan.telling != Telling::Once || self.plan.levels.is_some() {
             self.tell_time(node);
         }
@@ -123,7 +123,7 @@ impl Run {
         Ok(())
     }
 
-    /// A command was applied: perhaps one that was proposed there.
+    /// Completes the local command, if any, that was proposed at an applied entry's index.
     pub(super) fn on_local_applied(&mut self, node: usize, entry: EntryId, value: u64) -> Verdict {
         let commands = &mut self.locals.commands;
         let place = commands
@@ -136,13 +136,13 @@ impl Run {
             self.counts.add("own commands applied", 1);
             return self.chronicle.told(command.operation, entry, value);
         }
-        // Another entry stands where it stood, so it never takes effect.
+        // Another entry replaced it, so it never takes effect.
         self.records.deny(command.operation);
         self.counts.add("own commands overwritten", 1);
         Ok(())
     }
 
-    /// Some node is asked how far it is, and another one soon.
+    /// Probes a random node and schedules the next probe.
     pub(super) fn on_probe(&mut self) -> Verdict {
         if !self.may_begin {
             return Ok(());
@@ -159,7 +159,7 @@ impl Run {
         let Some(peer) = &host.peer else { return Ok(()) };
         let committed = self.chronicle.committed(peer.raft().hard_state().epoch);
         if host.paused_until > now {
-            // It waits at a process that was stopped in the midst of a turn.
+            // Queue the probe if the process was suspended in mid-turn.
             if !matches!(host.next, Next::Begin) {
                 host.probes.push(committed);
             }
@@ -174,7 +174,7 @@ impl Run {
         Ok(())
     }
 
-    /// Begins a read for which so much was committed when it was asked for.
+    /// Starts a probe, given the commit index when it was requested.
     pub(super) fn probe(&mut self, node: usize, committed: Index) {
         let Some(peer) = &mut self.hosts[node].peer else { return };
         if let Ok(id) = peer.read() {
@@ -182,8 +182,8 @@ impl Run {
         }
     }
 
-    /// Invariant 11, as far as it needs no history: a read that is answered sees everything that
-    /// was committed when it was asked.
+    /// The part of invariant 11 that needs no history: an answered read sees everything that was
+    /// committed when it was requested.
     fn check_probes(&mut self, node: usize, reads: Reads, applied: Index) -> Verdict {
         let is_told = |probe: &Probe| probe.node == node && probe.id <= reads.upto;
         let stale = self

@@ -11,7 +11,7 @@ use crate::invariants::{Verdict, ensure};
 use crate::network::Address;
 
 impl Run {
-    /// A node has accepted a datagram. It decides on a pre-vote now, and answers later.
+    /// Records whether a node must refuse a pre-vote. It decides on receipt, but answers later.
     pub(super) fn note_loyalty(&mut self, node: usize, from: Address, datagram: &[u8]) {
         let (Some(_), Address::Node(from)) = (self.plan.lease, from) else { return };
         if let Ok((_, Message::PreVote(_))) = decode(datagram, &Checksum) {
@@ -20,7 +20,8 @@ impl Run {
         }
     }
 
-    /// A node sends a message. Pre-votes stand for votes, which may rightly follow a transfer.
+    /// Checks a pre-vote reply. Votes are not checked, since they may legitimately follow a
+    /// transfer.
     pub(super) fn check_loyalty(&self, node: usize, to: Address, message: &Message<'_>) -> Verdict {
         let (Address::Node(to), Message::PreVoteReply(reply)) = (to, message) else {
             return Ok(());
@@ -30,7 +31,8 @@ impl Run {
         })
     }
 
-    /// Whether a node has a lease, and no quorum without this voter and those that campaign themselves.
+    /// Whether a leader holds a lease, and would lack a quorum without this voter and those that
+    /// campaign.
     fn lease_needs(&self, leader: usize, voter: usize) -> bool {
         let host = &self.hosts[leader];
         let raft = host.peer.as_ref().map(|peer| peer.raft());
@@ -48,7 +50,7 @@ impl Run {
         if halves(raft.configuration()).iter().all(holds) {
             return false;
         }
-        // A copy is asked, so that the run stays as it is.
+        // Ask a clone, so that the run does not change.
         let mut copy = raft.clone();
         copy.tick(host.clock.clone().elapsed(self.queue.now()));
         let before = copy.counters().lease_reads;

@@ -1,4 +1,4 @@
-//! What hosts do about members that move.
+//! How hosts handle members that change address.
 
 use coracle::{Checksum, RoleName, wire};
 
@@ -9,7 +9,7 @@ use crate::places::Way;
 use crate::queue::Micros;
 
 impl Run {
-    /// A node gets another address, at once or while it is down.
+    /// Changes a node's address, with or without a restart.
     pub(super) fn go_elsewhere(&mut self, node: usize, restarts: bool) {
         let Some(places) = &mut self.places else { return };
         places.go(node);
@@ -19,21 +19,21 @@ impl Run {
         }
     }
 
-    /// Whether a datagram finds the node where its sender took it to be. Then the sender is heard.
+    /// Whether a datagram's destination address reaches the node. If so, records the sender's.
     pub(super) fn finds(&mut self, from: usize, node: usize, way: Way, datagram: &[u8]) -> bool {
         let Some(places) = &mut self.places else { return true };
         if !places.reaches(node, way) {
             self.counts.add("datagrams to where a member was", 1);
             return false;
         }
-        // What is sealed tells nothing before it is opened.
+        // A sealed datagram reveals nothing until it is opened.
         if self.sealed.is_none() {
             self.hear(from, node, way, datagram);
         }
         true
     }
 
-    /// A node notes where another one is.
+    /// Records a peer's address.
     pub(super) fn hear(&mut self, from: usize, node: usize, way: Way, datagram: &[u8]) {
         let Some(places) = &mut self.places else { return };
         let Some(peer) = &self.hosts[node].peer else { return };
@@ -43,7 +43,7 @@ impl Run {
         }
     }
 
-    /// Hosts look for silent members from time to time. A follower needs its leader only.
+    /// Periodically resolves silent members again. A follower needs only its leader.
     pub(super) fn on_search(&mut self) -> Verdict {
         let now = self.queue.now();
         let Some(places) = &mut self.places else { return Ok(()) };

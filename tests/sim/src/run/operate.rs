@@ -1,6 +1,6 @@
-//! An operator who keeps changing the members, and now and then who leads. It is careful: it looks
-//! whether those who are left could agree on anything. What it asks for may still be refused, cut
-//! off by a crash, or undone by a new leader.
+//! An operator who keeps changing the membership, and sometimes the leader. It checks that the
+//! remaining members would have a quorum. Its requests may still be refused, interrupted by a
+//! crash, or undone by a new leader.
 
 use coracle::{
     Address as MemberAddress, Change, ChangeError, Epoch, Incarnation, Index, MemberId, NodeId,
@@ -13,7 +13,7 @@ use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
 impl Run {
-    /// The operator asks for something, and comes back.
+    /// Makes one operator request and schedules the next.
     pub(super) fn on_operate(&mut self) -> Verdict {
         if self.calm.is_some() || !self.may_begin {
             return Ok(());
@@ -24,7 +24,7 @@ impl Run {
         Ok(())
     }
 
-    /// The operator asks the leader for one thing.
+    /// Sends the leader one operator request.
     pub(super) fn operate(&mut self) -> Verdict {
         let Some(leader) = self.leader().filter(|_| self.calm.is_none()) else { return Ok(()) };
         if self.chance.permille(250) {
@@ -38,8 +38,9 @@ impl Run {
         Ok(())
     }
 
-    /// Invariant 10 for several changes in one call, mostly of the same ids: whatever they are, the old half is the
-    /// present voters. Only `Raft` takes several at once, and a node does not lend it out, so a copy gets them.
+    /// Invariant 10 for a batch of changes, mostly to the same ids: the old half always equals the
+    /// current voters. Only `Raft` accepts batches, and `Node` gives no mutable access to it, so
+    /// this uses a clone.
     fn try_batch(&mut self, leader: usize) -> Verdict {
         let Some(peer) = &self.hosts[leader].peer else { return Ok(()) };
         let (mut raft, chance) = (peer.raft().clone(), &mut self.lookout.chance);
@@ -98,7 +99,7 @@ impl Run {
         Ok(())
     }
 
-    /// A change that leaves a majority of lives in the new half.
+    /// Draws a change that leaves a majority of the new half alive.
     fn draw_change(&mut self, leader: usize) -> Option<Change> {
         let peer = self.hosts[leader].peer.as_ref()?;
         let members = peer.raft().configuration().members.clone();
@@ -123,12 +124,12 @@ impl Run {
             && named.iter().all(|member| member.member != life)
             && named.iter().any(|member| member.part == Part::Voter)
         {
-            // Its disk was lost: another life of it takes its place.
+            // Its disk was lost, so its new incarnation replaces it.
             let address = MemberAddress::EMPTY;
             return Some(Change::Add { member: life, sizes, address, is_voter: true });
         }
         let is_learner = named.iter().all(|member| member.part == Part::Learner);
-        // One that has lost its disk would have a vote that nobody gives.
+        // A member that lost its disk would become a voter that never votes.
         let is_there = named.iter().all(|member| self.is_alive(member.member, epoch));
         let rest: Vec<MemberId> = members
             .iter()
@@ -143,7 +144,7 @@ impl Run {
         }
     }
 
-    /// Whether most of these lives are there, or will come back, without this node.
+    /// Whether a majority of these voters is alive or will restart, not counting `without`.
     fn has_quorum(&self, voters: &[MemberId], epoch: Epoch, without: Option<usize>) -> bool {
         let without = without.map(|node| self.plan.ids[node]);
         let lives =
@@ -151,8 +152,8 @@ impl Run {
         2 * voters.iter().filter(lives).count() > voters.len()
     }
 
-    /// Whether a life has not been lost with its disk, was not absent from the first start, and is in
-    /// no other one.
+    /// Whether an incarnation still has its disk, took part in the first start, and joined no
+    /// other.
     pub(super) fn is_alive(&self, member: MemberId, epoch: Epoch) -> bool {
         let Some(node) = self.place_of(member.id) else { return false };
         if !member.has_incarnation() {
@@ -165,9 +166,9 @@ impl Run {
         hard.incarnation == member.incarnation && [epoch, Epoch(0)].contains(&hard.epoch)
     }
 
-    /// Whether a disk may be lost: whatever configuration anybody knows, most of its voters stay.
+    /// Whether a disk may be lost: every configuration that any node knows keeps a majority.
     ///
-    /// Nor may all founders be blank at once: they would take that for their first start.
+    /// The founders must also not all be blank at once, or they would form a new cluster.
     pub(super) fn may_lose(&self, node: usize) -> bool {
         let holds = |place: usize| {
             let hard = self.disks[place].0.borrow().durable().hard;
@@ -182,7 +183,7 @@ impl Run {
             let epoch = peer.raft().hard_state().epoch;
             let configuration = peer.raft().configuration();
             let id = self.plan.ids[node];
-            // One that is about to be promoted may get its vote when it is gone already.
+            // A recruit may be promoted after it has already lost its disk.
             let is_recruit = |it: &coracle::Member| it.member.id == id && it.part == Part::Recruit;
             let halves = halves(configuration);
             !configuration.members.iter().any(is_recruit)
@@ -192,7 +193,7 @@ impl Run {
         })
     }
 
-    /// Counts configurations that a node took back with the entries that named them.
+    /// Counts configurations that a node rolled back by truncating its log.
     pub(super) fn follow_configuration(&mut self, node: usize) {
         let host = &mut self.hosts[node];
         let Some(peer) = &host.peer else { return };
@@ -209,8 +210,8 @@ impl Run {
         }
     }
 
-    /// Invariant 10: of a leader's configurations at most one is not committed, and it shares a
-    /// majority with the one before it.
+    /// Invariant 10: at most one of a leader's configurations is uncommitted, and its majorities
+    /// overlap those of the previous one.
     pub(super) fn check_configurations(&self, node: usize) -> Verdict {
         let Some(peer) = &self.hosts[node].peer else { return Ok(()) };
         let raft = peer.raft();
@@ -218,7 +219,7 @@ impl Run {
         if latest.index <= raft.commit() || raft.role() != coracle::RoleName::Leader {
             return Ok(());
         }
-        // What a leader finds in its log may be more than it knows to be committed.
+        // A new leader may inherit configurations that it does not yet know to be committed.
         if raft.term_at(latest.index) != Some(raft.term()) {
             return Ok(());
         }

@@ -1,5 +1,6 @@
-//! A cluster grows until its later members are a majority. Then all founders lose their disks, and are started as
-//! on their first day while a leader reaches them. They must join it, not form a second cluster (invariant 2).
+//! A cluster grows until its later members are a majority. Then all founders lose their disks, and
+//! are started with their original options while a leader reaches them. They must join it, not form
+//! a second cluster (invariant 2).
 
 use coracle::{Address, Change, Part};
 
@@ -7,14 +8,14 @@ use super::{Event, Run};
 use crate::invariants::{Verdict, ensure};
 use crate::queue::Micros;
 
-/// How far that has come, and how many more times the operator looks.
+/// The current step, and the operator's remaining attempts.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Every node is made a voter.
     Growing(u32),
     /// The founders are down, and the others need a leader.
     Waiting(u32),
-    /// They run again, and are added as their hosts would ask for.
+    /// The founders run again, and are added as their hosts would request.
     Rejoining(u32),
 }
 

@@ -1,5 +1,5 @@
-//! The way of a datagram from a core to the network, and from a socket to a core. In some runs an
-//! envelope stands on both.
+//! A datagram's path from a core to the network, and from a socket to a core. In sealed runs, both
+//! pass through an envelope.
 
 use coracle::{Refused, Ticks};
 
@@ -14,11 +14,11 @@ use crate::places::Way;
 use crate::queue::Micros;
 use crate::sealed::{Leaving, Thrown};
 
-/// What a core receives, and from whom.
+/// A received datagram and its sender.
 pub(super) type Received = (Address, Box<[u8]>);
 
 impl Run {
-    /// Takes a datagram of a core.
+    /// Sends a core's datagram.
     pub(super) fn send(&mut self, from: Address, to: Address, datagram: &[u8]) {
         let now = self.time_at(from);
         let Some(sealed) = self.sealed.as_mut().filter(|_| from != LEFTOVER && to != LEFTOVER)
@@ -30,9 +30,9 @@ impl Run {
         }
     }
 
-    /// A sealed datagram leaves, if nobody keeps it.
+    /// Sends a sealed datagram, unless the adversary withholds it.
     fn leave(&mut self, from: Address, way: Way, leaving: &Leaving) {
-        // What the adversary carried over a cut would make a link that comes and goes: more than one failure.
+        // The adversary could carry it across the cut, making the link flap: more than one failure.
         if self.plan.fails_singly && self.network.is_cut(from, leaving.to) {
             return;
         }
@@ -46,7 +46,7 @@ impl Run {
         }
     }
 
-    /// Hands a datagram to the network, which knows what is in it.
+    /// Hands a datagram to the network, along with its plaintext.
     fn transmit(&mut self, (from, to, way): (Address, Address, Way), bytes: &[u8], text: &[u8]) {
         self.mix(mix_bytes(self.queue.now().0, bytes));
         self.note(|| match text {
@@ -76,7 +76,7 @@ impl Run {
         });
     }
 
-    /// The adversary sends something. It finds everybody.
+    /// Sends the adversary's datagrams, which always reach a node's current address.
     pub(super) fn throw(&mut self, thrown: Vec<Thrown>) {
         self.counts.add("adversary: datagrams", thrown.len() as u64);
         for Thrown { from, to, delay, datagram } in thrown {
@@ -97,7 +97,7 @@ impl Run {
         }
     }
 
-    /// What a process reads from its clock.
+    /// A process's clock reading.
     fn time_at(&self, address: Address) -> Ticks {
         let now = self.queue.now();
         match address {
@@ -117,7 +117,7 @@ impl Run {
         Ok(None)
     }
 
-    /// Gives what is in a datagram, if that is for the core.
+    /// Opens a datagram and returns its plaintext, if it is meant for the core.
     pub(super) fn open(
         &mut self,
         at: Address,

@@ -1,6 +1,7 @@
-//! A follower is restored to an earlier image of its disk, as with a virtual machine's snapshot. That is done where
-//! another member can tell: its leader has since counted on an entry that the image lacks. The follower must stop
-//! (invariant 12), and its host then starts it blank. No other node ever stops for that reason (invariant 13).
+//! A follower is restored to an earlier image of its disk, as with a virtual machine's snapshot.
+//! This is done only where it is detectable: the leader has since relied on an entry that the image
+//! lacks. The follower must stop (invariant 12), and its host then starts it blank. No other node
+//! ever stops for that reason (invariant 13).
 
 use coracle::{Index, Term};
 
@@ -11,12 +12,12 @@ use crate::invariants::{Verdict, Violation, ensure};
 use crate::machine::Change;
 use crate::queue::Micros;
 
-/// How far that has come.
+/// The current step of a rollback.
 #[derive(Debug)]
 pub(super) enum Step {
     /// The cluster settles.
     Waiting,
-    /// The image is taken, and the follower goes on.
+    /// The image has been taken, and the follower keeps running.
     Imaged(usize, Box<Durable>),
     /// It runs from the image, in this term, and had acknowledged this entry.
     Restored(Term, Index),
@@ -48,14 +49,14 @@ impl Run {
         Ok(())
     }
 
-    /// Whether the leader of this term can still tell. A snapshot that was on its way may have given the node
-    /// back all that it had acknowledged.
+    /// Whether the leader of this term can still detect the rollback. A snapshot in flight may have
+    /// restored everything that the node had acknowledged.
     fn is_exposed(&self, term: Term, acknowledged: Index) -> bool {
         let lacks = |node: usize| self.disks[node].0.borrow().durable().end() < acknowledged;
         self.restored.is_some_and(lacks) && self.leading_term() == Some(term)
     }
 
-    /// The restored node has stopped.
+    /// Handles the stop of the restored node.
     pub(super) fn on_rolled_back(&mut self, node: usize) {
         self.counts.add("rollbacks detected", 1);
         self.restored = None;
@@ -71,14 +72,15 @@ impl Run {
         is_fit.then(|| Step::Imaged(node, Box::new(image)))
     }
 
-    /// Restores the image once the leader counts on more, and the others could do without the node.
+    /// Restores the image once the leader relies on later entries and the others can spare the
+    /// node.
     fn restore(
         &mut self,
         node: usize,
         image: Box<Durable>,
         left: u32,
     ) -> Result<(Step, u32), Violation> {
-        // A vote of a later term would be forgotten, and nobody could tell.
+        // A vote of a later term would be forgotten undetectably.
         let term = self.leading_term().filter(|term| image.hard.is_some_and(|it| it.term == *term));
         let (Some(term), Some(leader)) = (term, self.leader()) else {
             return Ok((Step::Waiting, 0));

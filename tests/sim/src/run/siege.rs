@@ -1,4 +1,4 @@
-//! What the adversary of a sealed run does when a node is gone: it repeats the last words of the dead.
+//! In sealed runs, the adversary replays the last datagrams of a node that is down.
 
 use super::{Event, Run};
 use crate::invariants::{Verdict, ensure};
@@ -6,7 +6,7 @@ use crate::network::Address;
 use crate::queue::Micros;
 
 impl Run {
-    /// An operator asks for something, once, and comes back.
+    /// Sends one admin request and schedules the next.
     pub(super) fn on_wish(&mut self) -> Verdict {
         let target = self.leader().unwrap_or(0);
         let epoch = self.hosts[target].peer.as_ref().map(|peer| peer.raft().hard_state().epoch);
@@ -20,7 +20,7 @@ impl Run {
         Ok(())
     }
 
-    /// A node is down. Somebody may speak in its name from now on.
+    /// Lets the adversary impersonate a node that is down.
     pub(super) fn haunt(&mut self, node: usize) {
         let life = self.hosts[node].life;
         if self.sealed.as_ref().is_some_and(|sealed| sealed.adversary.is_active) {
@@ -41,7 +41,7 @@ impl Run {
         Ok(())
     }
 
-    /// Whether a leader may be taken away when all is well: nothing else may be missing then.
+    /// Whether the leader may be stopped in the calm, which requires that nothing else is missing.
     pub(super) fn may_be_besieged(&self) -> bool {
         let plan = &self.plan;
         let loses = plan.is_operated || plan.is_forgetful || plan.storm.is_some();
@@ -51,13 +51,13 @@ impl Run {
         comes && plan.founders > 2 && !loses && is_whole && is_simple
     }
 
-    /// A leader dies, and its heartbeats go on.
+    /// Stops the leader while the adversary replays its heartbeats.
     pub(super) fn on_siege(&mut self) -> Verdict {
         let leader = self.leader();
         ensure(12, leader.is_some(), || "there is no leader to take away".to_owned())?;
         let Some(leader) = leader else { return Ok(()) };
         self.counts.add("dead leaders whose heartbeats go on", 1);
-        // Nobody starts it again for now.
+        // Keep it down for now.
         self.hosts[leader].has_ended = true;
         self.fall(leader, Micros(0));
         self.besieged = Some(leader);
@@ -66,7 +66,7 @@ impl Run {
         Ok(())
     }
 
-    /// By now the others have another leader, whatever they were told in the name of the old one.
+    /// Checks that the others have elected a new leader despite the replayed heartbeats.
     pub(super) fn on_relief(&mut self) -> Verdict {
         ensure(12, self.leader().is_some(), || {
             "nobody leads, as a dead leader's heartbeats are repeated".to_owned()

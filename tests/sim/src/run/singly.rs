@@ -1,5 +1,5 @@
-//! One thing fails, and nothing else before all have caught up. That never stops a cluster, with or without
-//! witnesses (invariant 12), and there is no excuse.
+//! One failure at a time, with all nodes catching up in between. That must never stop a cluster,
+//! with or without witnesses (invariant 12, without exceptions).
 
 use coracle::Index;
 
@@ -10,14 +10,14 @@ use crate::machine::Change;
 use crate::network::Partition;
 use crate::queue::Micros;
 
-/// What fails now.
+/// The current failure.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failure {
     node: usize,
     kind: Kind,
     began: Micros,
     ends: Micros,
-    /// What was committed by the time at which there has to be a leader.
+    /// The commit index at the deadline for a new leader.
     committed: Option<Index>,
 }
 
@@ -25,9 +25,9 @@ pub(super) struct Failure {
 enum Kind {
     Down,
     CutOff,
-    /// It is heard, and hears nobody.
+    /// It can send but not receive.
     Deaf,
-    /// It hears the others, and nobody hears it.
+    /// It can receive but not send.
     Mute,
     Paused,
     /// Nothing becomes durable on its disk.
@@ -38,7 +38,7 @@ const KINDS: [Kind; 6] =
     [Kind::Down, Kind::CutOff, Kind::Deaf, Kind::Mute, Kind::Paused, Kind::Hangs];
 
 impl Run {
-    /// The next thing fails if all have caught up; or what fails now must be borne, and ends.
+    /// Starts the next failure once all have caught up, or checks or ends the current one.
     pub(super) fn on_singly(&mut self) -> Verdict {
         if self.calm.is_some() {
             return Ok(());
@@ -53,7 +53,7 @@ impl Run {
         Ok(())
     }
 
-    /// Whether all servers have stored the same, and nobody is silent.
+    /// Whether all servers have stored the same log, and no member is silent.
     fn have_all_caught_up(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
         let Some(peer) = &self.hosts[leader].peer else { return false };
@@ -101,16 +101,17 @@ impl Run {
         length.min(pace)
     }
 
-    /// After a while there is a leader again, and commands are committed.
+    /// Checks that a leader emerges and commands commit despite the failure.
     fn bear(&mut self, mut failure: Failure) -> Result<Micros, crate::invariants::Violation> {
         let (now, pace) = (self.queue.now(), self.patience());
         let left = failure.ends.since(now);
         let since = now.since(failure.began);
         if failure.kind == Kind::Paused {
-            // What a socket has no room for is lost.
+            // A full socket buffer drops datagrams.
             self.hosts[failure.node].inbox.truncate(MOST_WAITING);
         }
-        // Commands keep coming: a leader whose disk hangs leads on while there is nothing to be written.
+        // Keep sending commands: a leader whose disk hangs stays leader while it has nothing to
+        // write.
         if let Some(leader) = self.leader() {
             self.plan.clients.operations += 1;
             let padding = std::mem::take(&mut self.plan.clients.padding);
@@ -144,7 +145,7 @@ impl Run {
     }
 }
 
-/// In election time-outs, or in round trips where those are longer.
+/// In election timeouts, or in round trips if those are longer.
 const LEADER_WITHIN: u64 = 10;
 const BORNE_WITHIN: u64 = 18;
 

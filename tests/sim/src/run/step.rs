@@ -1,5 +1,4 @@
-//! A node's step: time, datagrams, and then everything that it wants done. After each of them every
-//! invariant is checked.
+//! A node's steps: ticks, datagrams and polls. Every invariant is checked after each.
 
 use coracle::message::{Answer, Message, Reply};
 use coracle::wire::{Introduction, Route, decode, encode};
@@ -20,11 +19,11 @@ use crate::network::Address;
 use crate::peer::{MEMBERS, NodeEvent, Peer, known, view};
 use crate::queue::Micros;
 
-/// What a check may ask for, of a node that runs.
+/// The `Scene` of a running node.
 pub(crate) struct Stage<'a> {
     pub(crate) peer: &'a dyn Peer,
     pub(crate) disks: &'a [Shared],
-    /// Whose they are.
+    /// The node id for each disk.
     pub(crate) ids: &'a [NodeId],
 }
 
@@ -99,7 +98,7 @@ impl Scene for Stage<'_> {
     }
 }
 
-/// The voters of a configuration: two lists while they change.
+/// The voters of a configuration: two lists if it is joint.
 pub(super) fn halves(configuration: &coracle::Configuration<MEMBERS>) -> Vec<Vec<MemberId>> {
     let half = |is_in: fn(Part) -> bool| {
         let voters = configuration.members.iter().filter(|member| is_in(member.part));
@@ -109,11 +108,11 @@ pub(super) fn halves(configuration: &coracle::Configuration<MEMBERS>) -> Vec<Vec
     if configuration.is_joint() { vec![new, old] } else { vec![new] }
 }
 
-/// Whether a node goes on after something was done to it.
+/// A node's state after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Going {
     On,
-    /// It wants nothing more done.
+    /// It has nothing more to do.
     Idle,
     /// It has crashed.
     Down,
@@ -137,9 +136,9 @@ impl Seal for Unsealed {
 }
 
 impl Run {
-    /// Invariant 17: a leader that no quorum answers steps down within two of the shortest election
-    /// time-outs, and so sets free those who still hear it. Where links are slow, or answers have come
-    /// late, it may wait for those that are on their way.
+    /// Invariant 17: a leader that no quorum answers steps down within twice the minimum election
+    /// timeout, which frees the nodes that still hear it. On slow links, or after late answers, it
+    /// may wait for answers in flight.
     pub(super) fn is_heard(&mut self, node: usize) -> Verdict {
         let Some(peer) = &self.hosts[node].peer else { return Ok(()) };
         let (host, raft) = (&self.hosts[node], peer.raft());
@@ -149,7 +148,7 @@ impl Run {
         let round_trips = 3 * self.plan.slowness.longest.0 / self.plan.tick.0;
         let shown = host.broadcast.min(host.timing.election_max.times(8));
         let longest = 2 * (host.timing.election_min.0 + shown.0) + round_trips;
-        // Voters that are new to it have as long to answer.
+        // New voters get the same time to answer.
         let is_new = host.ticks - host.counts_since.1 <= longest;
         let (term, configuration) = (raft.term(), raft.configuration());
         // A silence grows by no more than the time that passes.
@@ -179,7 +178,7 @@ impl Run {
         Ok(())
     }
 
-    /// Counts one step down, to the crash that may be due.
+    /// Counts one step towards a scheduled crash.
     pub(super) fn take_step(&mut self, node: usize) -> Going {
         match self.hosts[node].is_last_step() {
             Some(down) => {
@@ -197,7 +196,7 @@ impl Run {
             return Ok(());
         }
         let before = self.last_before_renewal(node, datagram);
-        // What is dropped is counted by the node.
+        // The node counts dropped datagrams itself.
         if self.hosts[node].peer.as_mut().is_some_and(|peer| peer.receive(from, datagram).is_ok()) {
             self.note_loyalty(node, from, datagram);
         }
@@ -207,8 +206,8 @@ impl Run {
         self.observe(node)
     }
 
-    /// Polls a node until it wants nothing more, or until something has arrived and it is impatient.
-    /// It is `On` if the process was stopped in the midst of it.
+    /// Polls a node until it is idle, or until an impatient host turns to a new datagram. Returns
+    /// `On` if the process was suspended meanwhile.
     pub(super) fn poll_all(&mut self, node: usize) -> Result<Going, Violation> {
         let bound = self.most_polls(node);
         for _ in 0..bound {
@@ -234,8 +233,8 @@ impl Run {
         Ok(Going::Idle)
     }
 
-    /// More than any node can want at once: what its log can hold is sent to each and applied, and
-    /// what its tables hold is answered.
+    /// An upper bound on polls: enough to send a full log to each peer, apply it, and answer full
+    /// tables.
     fn most_polls(&self, node: usize) -> usize {
         let slots = self.plan.logs[node].slots;
         64 + (slots + 8) * (self.hosts.len() + 1)
@@ -251,7 +250,7 @@ impl Run {
     fn poll_into(&mut self, node: usize, buffer: &mut [u8]) -> Result<Going, Violation> {
         let Some(peer) = &mut self.hosts[node].peer else { return Ok(Going::Down) };
         let polled = peer.poll(buffer);
-        // What has ended has done so before the command that comes with it.
+        // Expiries precede the command that is applied with them.
         self.take_notes(node)?;
         if let Err(NodeError::Storage(error)) = &polled {
             let error = *error;
@@ -296,7 +295,7 @@ impl Run {
                 let to = match to {
                     Destination::Peer(id, _) => match self.place_of(*id) {
                         Some(place) => Address::Node(place),
-                        // A hostile datagram asked for a vote in its name: it gets the answer.
+                        // This answers a forged vote request from an unknown node.
                         None => {
                             self.counts.add("datagrams to nobody", 1);
                             return Ok(());
@@ -325,7 +324,7 @@ impl Run {
         }
     }
 
-    /// A machine has applied the command of one entry, and nothing else.
+    /// Checks that a machine applied exactly the command of this entry.
     fn on_applied(&mut self, node: usize, entry: EntryId, response: u64) -> Verdict {
         let mut tape = self.hosts[node].tape.borrow_mut();
         ensure(2, tape.len() == 1 && tape[0].value == response, || {
@@ -344,7 +343,7 @@ impl Run {
         self.chronicle.take(taken, entry.index)
     }
 
-    /// Invariant 15, and what the datagram says against what is durable.
+    /// Checks invariant 15, and the datagram's claims against the durable state.
     fn check_sent(&mut self, node: usize, to: Address, datagram: &[u8]) -> Verdict {
         if is_level_message(datagram) {
             self.say_level(node);
@@ -358,7 +357,7 @@ impl Run {
             invariant: 15,
             seen: format!("n{node} sends {} bytes that are {error:?}", datagram.len()),
         })?;
-        // The checksum was right, so it is left out here.
+        // The checksum was already verified, so omit it here.
         let length = encode(&header, &message, &Unsealed, &mut self.again);
         let again = length.and_then(|length| self.again.get(..length));
         let is_same = again == datagram.get(..datagram.len() - Checksum::BYTES);
@@ -372,7 +371,7 @@ impl Run {
         })?;
         let Some(peer) = &self.hosts[node].peer else { return Ok(()) };
         let (view, raft) = (view(&**peer), peer.raft());
-        // To which life of a node a datagram goes is a matter of votes, and of what witnesses are shown.
+        // The destination incarnation matters only for votes, and for entries shown to witnesses.
         let is_vote = matches!(&message, Message::VoteReply(reply) if reply.granted);
         let has_witnesses = !self.plan.witnesses.is_empty();
         let is_asked = is_vote || has_witnesses && matches!(message, Message::Append(_));
@@ -410,7 +409,7 @@ impl Run {
         Ok(())
     }
 
-    /// Holds a node against all invariants.
+    /// Checks a node against all invariants.
     pub(super) fn observe(&mut self, node: usize) -> Verdict {
         let Some(peer) = &self.hosts[node].peer else { return Ok(()) };
         let view = view(&**peer);
@@ -430,13 +429,13 @@ impl Run {
         self.follow_configuration(node);
         self.watch_for_cues(node, &view);
         self.look_at_levels(node)?;
-        // A machine is not touched but by a poll, which tells what it did.
+        // Only a poll may touch the machine, and it reports what it applied.
         ensure(2, self.hosts[node].tape.borrow().is_empty(), || {
             format!("n{node} applied something and does not say what")
         })
     }
 
-    /// Records that are on their way become durable some time later.
+    /// Schedules a sync of the pending records.
     fn schedule_sync(&mut self, node: usize) {
         let (is_pending, upto) = self.disks[node].0.borrow().pending();
         let host = &mut self.hosts[node];
@@ -445,7 +444,7 @@ impl Run {
         }
         host.syncing = upto;
         let life = host.life;
-        // A slow disk is a fault: time-outs must be well above what a round of votes takes.
+        // A slow disk is a fault: timeouts must be well above the duration of a round of votes.
         let calm = self.calm.map(|_| self.plan.election().0 / 40);
         let most = self.plan.disk.sync.0.min(calm.unwrap_or(u64::MAX));
         let span = Micros(self.chance.below(most + 1));
@@ -494,7 +493,7 @@ impl Run {
 
     fn on_disk_error(&mut self, node: usize, error: DiskError) -> Result<Going, Violation> {
         self.note(|| format!("n{node} meets {error:?}"));
-        // A node that met an error never goes on.
+        // A node must stay dead after a disk error.
         let mut again = [0; 2048];
         if let Some(peer) = &mut self.hosts[node].peer {
             let polled = peer.poll(&mut again);

@@ -1,4 +1,4 @@
-//! What goes wrong: phases, crashes, pauses, clocks and disks.
+//! Fault injection: phases, crashes, pauses, clocks and disks.
 
 use coracle::Part;
 
@@ -52,8 +52,8 @@ impl Run {
         Ok(())
     }
 
-    /// A new leader was seen. While leaders are hunted it is cut off at once, before anybody hears of
-    /// it, or when it has work.
+    /// Handles a new leader. During a hunt it is isolated, either before any node hears of it or
+    /// once it has work.
     pub(super) fn on_new_leader(&mut self, node: usize) {
         self.led_since = self.queue.now();
         let phase = self.plan.phases.get(self.phase);
@@ -69,7 +69,7 @@ impl Run {
         }
     }
 
-    /// A leader gets work, and is cut off.
+    /// Isolates a leader and gives it work.
     pub(super) fn on_hunt(&mut self, node: usize, phase: usize) -> Verdict {
         if self.phase != phase || self.calm.is_some() || self.leader() != Some(node) {
             return Ok(());
@@ -105,7 +105,7 @@ impl Run {
                 let node = self.victim(victim);
                 self.hosts[node].crash_in = Some((steps, down));
             }
-            // There is no medium in whose midst it could crash.
+            // There is no disk write to crash in.
             Trouble::CrashInWrite { victim, down }
                 if self.plan.is_warm || self.plan.storm.is_some() =>
             {
@@ -163,7 +163,7 @@ impl Run {
                 self.queue.put_in(length, Event::ClockMended { node });
             }
             Trouble::Filter { victim, peers, sieve, length } => {
-                // What it holds arrives when the faults stop, at the latest.
+                // Held datagrams arrive by the time that the faults stop.
                 let (node, until) = (self.victim(victim), now.plus(length).min(self.plan.length()));
                 self.network.filters.add(node, peers, sieve, until);
             }
@@ -175,12 +175,12 @@ impl Run {
         self.reset_alarm(node);
     }
 
-    /// A node loses its disk, unless the others could not do without it.
+    /// Wipes a node's disk, unless the others cannot spare it.
     fn wipe(&mut self, node: usize, down: Micros) {
         if self.plan.storm.is_some() {
             return self.crash(node, down);
         }
-        // Elsewhere the plan has no more wipes than the founders can bear.
+        // In other runs the plan already limits wipes to what the founders tolerate.
         let is_aimed = self.plan.ambushes.iter().any(|ambush| ambush.tactic == Tactic::Wipe);
         let is_careful = self.plan.is_operated || self.plan.is_first_start || is_aimed;
         // An epoch whose only log is lost is found dead only if answers come within eight election timeouts.
@@ -205,21 +205,21 @@ impl Run {
     }
 
     fn correct_directory(&mut self, node: usize) {
-        // What it has stored in the wrong one is left behind.
+        // The data in the wrong directory is abandoned.
         if !self.disks[node].0.borrow().is_mistaken() || !self.is_spared(node) {
             return;
         }
         self.fall(node, Micros(0));
         self.disks[node].0.borrow_mut().correct();
         self.counts.add("nodes with their own directory again", 1);
-        // Whoever sees that its process has ended starts it with the right one.
+        // If its process has exited, the operator restarts it with the right directory.
         let host = &mut self.hosts[node];
         host.has_ended = false;
         let life = host.life;
         self.queue.put_in(Micros(0), Event::Start { node, life });
     }
 
-    /// Something arrives that no correct node sent.
+    /// Delivers garbage or a forged datagram to a node.
     fn insult(&mut self, node: usize) {
         let Some(peer) = &self.hosts[node].peer else { return };
         let from = self.chance.place(self.hosts.len());
@@ -244,15 +244,15 @@ impl Run {
         }
     }
 
-    /// The clock of a node shows the time at which it is to be woken at another moment now.
+    /// Wakes a node so that it reschedules its timeout after a clock change.
     pub(super) fn reset_alarm(&mut self, node: usize) {
         let now = self.queue.now();
         self.hosts[node].run_at = None;
         self.wake(node, now);
     }
 
-    /// The power of a node goes, and comes back after a while: with nothing left where the run is
-    /// forgetful and the others can bear it.
+    /// Cuts a node's power for `down`. In forgetful runs it also loses its data, if the others can
+    /// spare it.
     pub(super) fn crash(&mut self, node: usize, down: Micros) {
         if self.plan.is_warm {
             return self.reset(node, down);
@@ -262,7 +262,7 @@ impl Run {
         }
         let may = self.may_forget(node);
         if self.plan.storm == Some(Storm::Borne) && !may {
-            // The others could not do without it.
+            // The others cannot spare it.
             self.hosts[node].crash_in = None;
             return;
         }
@@ -279,7 +279,7 @@ impl Run {
         }
     }
 
-    /// The same, with everything kept.
+    /// Like `crash`, but always keeps the disk.
     pub(super) fn fall(&mut self, node: usize, down: Micros) {
         if self.hosts[node].peer.is_none() {
             return;
@@ -298,12 +298,12 @@ impl Run {
 
     pub(super) fn lose_disk(&mut self, node: usize) {
         self.disks[node].0.borrow_mut().wipe();
-        // An image that nobody has taken up is lost with it.
+        // An image that was not resumed is lost too.
         self.hosts[node].image = None;
         self.counts.add("disks lost", 1);
     }
 
-    /// Whether at most as many are down or recovering, with this one, as the rest can do without.
+    /// Whether a quorum remains if this node is also down or recovering.
     pub(super) fn may_forget(&self, node: usize) -> bool {
         let is_ready = |host: &Host| {
             host.peer.as_ref().is_some_and(|peer| {

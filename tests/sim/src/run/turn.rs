@@ -1,5 +1,5 @@
-//! One turn of a host's loop: it tells the node the time, hands over each datagram that has arrived,
-//! and does all that the node wants. It may be stopped between any two of these, and goes on there.
+//! One turn of a host's loop: tick the node, hand it each datagram, and poll it until idle. The
+//! process may be suspended between any two steps, and resumes there.
 
 use coracle::{Index, RoleName};
 
@@ -12,28 +12,28 @@ use crate::network::Address;
 use crate::plan::Telling;
 use crate::queue::Micros;
 
-/// What a host's loop does next.
+/// The next step of a host's loop.
 #[derive(Debug, Default)]
 pub enum Next {
-    /// It looks at its clock.
+    /// Read the clock.
     #[default]
     Begin,
-    /// It takes a datagram from its socket, if there is one.
+    /// Read a datagram from the socket, if there is one.
     Take,
-    /// It has one.
+    /// A datagram has been read.
     Taken(Address, Box<[u8]>),
-    /// It has one, and the node knows of the time.
+    /// A datagram has been read, and the node has been ticked if necessary.
     Give(Address, Box<[u8]>),
-    /// It takes up what was asked of the node itself.
+    /// Handle local requests.
     Ask,
-    /// It polls the node until that wants nothing more.
+    /// Poll the node until it is idle.
     Poll,
-    /// It sleeps until something is due.
+    /// Sleep until something is due.
     Sleep,
 }
 
 impl Run {
-    /// A node looks at its clock and at what has arrived, and does everything that follows.
+    /// Runs a turn of a node's loop.
     pub(super) fn on_wake(&mut self, node: usize) -> Verdict {
         let now = self.queue.now();
         let host = &mut self.hosts[node];
@@ -53,7 +53,7 @@ impl Run {
         while !matches!(next, Next::Sleep) {
             let Some(then) = self.go_on(node, next)? else { return Ok(()) };
             next = then;
-            // Between two polls that was looked at already.
+            // Polling has already checked for a stop.
             let is_polling = matches!(next, Next::Poll) && self.hosts[node].paused_until > now;
             if is_polling || self.is_stopped(node) {
                 self.hosts[node].next = next;
@@ -66,7 +66,7 @@ impl Run {
         Ok(())
     }
 
-    /// Does one thing; what comes next, unless the node has crashed.
+    /// Performs one step. Returns the next, or `None` if the node crashed.
     fn go_on(
         &mut self,
         node: usize,
@@ -114,7 +114,7 @@ impl Run {
         Ok(Some(then))
     }
 
-    /// A host ends its process when the members have gone on without its node.
+    /// Ends the process of a node that was removed from the cluster.
     fn heed_removal(&mut self, node: usize) {
         let is_removed =
             |host: &Host| host.peer.as_ref().is_some_and(|peer| peer.raft().is_removed());
@@ -126,7 +126,7 @@ impl Run {
         }
     }
 
-    /// The node is told how much time has passed.
+    /// Ticks a node with the elapsed time.
     pub(super) fn tell_time(&mut self, node: usize) {
         let now = self.queue.now();
         let host = &mut self.hosts[node];
@@ -142,7 +142,7 @@ impl Run {
         }
     }
 
-    /// Whether the process is stopped here. Whatever it does next it does when it goes on.
+    /// Whether the process is suspended at this step. Its next action waits until it resumes.
     pub(super) fn is_stopped(&mut self, node: usize) -> bool {
         let now = self.queue.now();
         let host = &mut self.hosts[node];
@@ -159,7 +159,7 @@ impl Run {
         true
     }
 
-    /// Reads that were asked for while the process was stopped.
+    /// Starts the reads that were requested while the process was suspended.
     fn take_probes(&mut self, node: usize) -> Verdict {
         let probes: Vec<Index> = std::mem::take(&mut self.hosts[node].probes);
         for committed in &probes {

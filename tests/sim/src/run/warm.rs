@@ -1,5 +1,5 @@
-//! Runs in which nothing is stored and nodes are reset on purpose: they leave an image of themselves
-//! in memory, which may not be what it was when the next process looks at it.
+//! Runs without disks in which nodes are reset on purpose. Each leaves an image in memory, which
+//! may be corrupted before the next process reads it.
 
 use coracle::{Index, RetireError};
 
@@ -9,18 +9,18 @@ use crate::peer::{Peer, known, view};
 use crate::queue::Micros;
 use crate::run::step::Stage;
 
-/// What a node has left in its memory.
+/// The state that a node left in memory.
 #[derive(Clone, Debug)]
 pub struct Image {
-    /// The memory, with more than the image takes.
+    /// The memory, which is larger than the image.
     pub bytes: Vec<u8>,
-    /// Whether it must be believed.
+    /// Whether the image is valid and must be accepted.
     pub is_intact: bool,
 }
 
 impl Run {
-    /// A node ends: it leaves an image, or, where the others can bear it, nothing, or an image that is
-    /// damaged.
+    /// Resets a node. It leaves an image; if the others can spare it, that may be missing or
+    /// corrupt.
     pub(super) fn reset(&mut self, node: usize, down: Micros) {
         if self.hosts[node].peer.is_none() {
             return;
@@ -28,7 +28,7 @@ impl Run {
         let may_forget = self.calm.is_none() && self.may_forget(node);
         if may_forget && self.chance.permille(300) {
             self.counts.add("ends without an image", 1);
-            // What the life before left, and this one has taken up, is still there.
+            // The previous life's image, which this life consumed, is still in memory.
             let void = self.hosts[node].image.take();
             self.fall(node, down);
             self.lose_disk(node);
@@ -46,7 +46,7 @@ impl Run {
         self.hosts[node].image = Some(image);
     }
 
-    /// The last thing that a node does. What it has in memory counts as durable from here on.
+    /// Makes a node write its image. Its memory counts as durable from then on.
     fn retire(&mut self, node: usize) -> Option<Image> {
         let peer = self.hosts[node].peer.as_mut()?;
         let Err(RetireError::TooSmall { needed }) = peer.retire(&mut []) else { return None };
@@ -64,13 +64,13 @@ impl Run {
         Some(Image { bytes, is_intact: true })
     }
 
-    /// Memory was without power for too long, or something else wrote to it.
+    /// Corrupts an image, as a long power loss or a stray write would.
     fn damage(&mut self, image: &mut Image) {
         image.is_intact = false;
         let length = image.bytes.len();
         match self.chance.below(3) {
             0 => {
-                // What lies behind the image does not count: it has fewer than 64 bytes.
+                // Avoid the slack after the image, which is under 64 bytes.
                 let byte = self.chance.below(length as u64 - 64) as usize;
                 image.bytes[byte] ^= 1 << self.chance.below(8);
             }
@@ -84,7 +84,7 @@ impl Run {
         }
     }
 
-    /// A node was started with an image that had to be believed: it is as it was (invariant 14).
+    /// Checks that a node resumed from a valid image has its earlier state (invariant 14).
     pub(super) fn on_resumed(&mut self, node: usize, peer: &dyn Peer) -> Verdict {
         let view = view(peer);
         if self.trace == Trace::On {
@@ -96,7 +96,7 @@ impl Run {
     }
 }
 
-/// An image that was looked at is none any more.
+/// Checks that reading an image invalidated it.
 ///
 /// # Errors
 /// Invariant 14.

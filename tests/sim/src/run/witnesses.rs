@@ -6,15 +6,16 @@ use super::Run;
 use crate::invariants::{Verdict, ensure};
 
 impl Run {
-    /// What a witness is shown is durable on its leader and on every server that this leader counts as there.
-    /// So whichever of them fails, another one gets the witness's vote.
+    /// Checks that an entry shown to a witness is durable on the leader and on every server that
+    /// the leader considers present. Whichever of them fails, another can then get the witness's
+    /// vote.
     pub(super) fn shows_what_all_hold(
         &self,
         node: usize,
         to: Option<MemberId>,
         shown: EntryId,
     ) -> Verdict {
-        // One that was absent from a first start is taken for a server, and is sent to nobody.
+        // A member absent from a first start is assumed to be a server, and has no incarnation.
         let is_witness = |to: MemberId| {
             let place = self.place_of(to.id).filter(|_| to.has_incarnation());
             place.is_some_and(|place| self.plan.is_witness(place))
@@ -32,7 +33,7 @@ impl Run {
         let holds = |member: MemberId| {
             let disk = self.place_of(member.id).map(|place| self.disks[place].0.borrow());
             let Some((disk, entry)) = disk.zip(entry) else { return false };
-            // One that has gone on to a later term may have taken it back: nobody is elected without that.
+            // A server in a later term may have truncated it for its new leader.
             let term = disk.durable().hard.unwrap_or_default().term;
             disk.has_held(member, epoch, entry) || term > shown.term
         };
@@ -57,8 +58,9 @@ impl Run {
         })
     }
 
-    /// Whether a disk may be lost as far as witnesses are concerned: another server has stored all that this
-    /// node knows of, and all that any witness has seen, and may be elected. Elsewhere every majority has that.
+    /// Whether witnesses allow this disk to be lost: another electable server has stored everything
+    /// that this node holds and that any witness has seen. Without witnesses, every majority
+    /// ensures that.
     pub(super) fn is_spared(&self, node: usize) -> bool {
         if self.plan.witnesses.is_empty() || self.plan.is_witness(node) {
             return true;
@@ -80,8 +82,8 @@ impl Run {
         })
     }
 
-    /// Whether another server has stored all that witnesses have seen, so that it gets their votes. If none has,
-    /// everything waits for this one.
+    /// Whether another server has stored everything that witnesses have seen, and so can get their
+    /// votes. If none has, the cluster must wait for this node.
     pub(super) fn can_be_followed(&self, node: usize) -> bool {
         let last = |place: usize| self.disks[place].0.borrow().durable().last();
         let seen = self.plan.witnesses.iter().map(|witness| last(*witness)).max();
@@ -90,7 +92,7 @@ impl Run {
         seen.is_none_or(|seen| others.any(|other| last(other) >= seen))
     }
 
-    /// Which lives a node has had, by what its disks hold and held, and by what runs there now.
+    /// A node's incarnations, from its current and lost disks and from the running process.
     pub(super) fn lives_of(&self, node: usize) -> impl Iterator<Item = MemberId> {
         let running = self.hosts[node].peer.as_ref().map(|peer| peer.raft().member());
         let id = self.plan.ids[node];

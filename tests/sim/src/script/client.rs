@@ -1,4 +1,4 @@
-//! Clients of a script: the core's own, with sessions, which ask what the script tells them to.
+//! A script's clients: the core's real client, with sessions, driven by commands.
 
 use coracle::{
     Checksum, Client, ClientEvent, ClientOptions, Fate, Outcome, Server, StartError, Ticks,
@@ -23,7 +23,7 @@ pub struct Asker {
     core: Client<Address, Checksum, Xoshiro256PlusPlus, NODES, 2048>,
     told: Micros,
     doing: Option<OperationId>,
-    /// What it was told last.
+    /// Its last answer.
     pub heard: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl Asker {
 }
 
 impl World {
-    /// A client begins to ask for a change.
+    /// Starts a client command.
     pub fn client_change(
         &mut self,
         client: usize,
@@ -75,7 +75,7 @@ impl World {
         self.step_client(client)
     }
 
-    /// A client begins to ask for a number.
+    /// Starts a client query.
     pub fn client_query(&mut self, client: usize, key: u8) -> Done {
         let asker = self.asker(client)?;
         Asker::is_started(asker.core.query(&[key]))?;
@@ -84,7 +84,7 @@ impl World {
         self.step_client(client)
     }
 
-    /// A client gives up what it asked for.
+    /// Cancels a client's request.
     pub fn client_cancel(&mut self, client: usize) -> Done {
         let fate = self.asker(client)?.core.cancel();
         let fate = match fate {
@@ -95,14 +95,14 @@ impl World {
         Ok(())
     }
 
-    /// A client takes up again the command that it gave up.
+    /// Retries a client's cancelled command.
     pub fn client_retry(&mut self, client: usize) -> Done {
         let retried = self.asker(client)?.core.retry();
         retried.map_err(|error| Stop::Failed(format!("the client does not retry: {error:?}")))?;
         self.step_client(client)
     }
 
-    /// Everything that a client wants done.
+    /// Ticks a client and polls it until idle.
     pub fn step_client(&mut self, client: usize) -> Done {
         let now = self.now;
         let asker = self.asker(client)?;
@@ -132,9 +132,9 @@ impl World {
         ensure(13, false, || "a client is polled without end".to_owned()).map_err(Stop::from)
     }
 
-    /// A client gets a datagram.
+    /// Delivers a datagram to a client.
     pub fn answer(&mut self, client: usize, from: Address, datagram: &[u8]) -> Done {
-        // What it drops it counts itself.
+        // The client counts dropped datagrams itself.
         let _dropped = self.asker(client)?.core.step(from, datagram);
         self.step_client(client)
     }
@@ -161,7 +161,7 @@ impl World {
 
 type Told = Option<(coracle::EntryId, u64)>;
 
-/// What a client is told, in words, and what of it must agree with what machines did.
+/// Formats an outcome, and returns the part to check against the machines.
 fn heard(outcome: &Outcome<'_>) -> (String, Told) {
     let number = |bytes: &[u8]| postcard::from_bytes::<u64>(bytes).unwrap_or(u64::MAX);
     match outcome {
@@ -182,5 +182,5 @@ fn heard(outcome: &Outcome<'_>) -> (String, Told) {
     }
 }
 
-/// A client has at most one datagram and one outcome to tell at a time.
+/// A client yields at most one datagram and one outcome at a time.
 const MOST_POLLS: usize = 8;

@@ -17,11 +17,11 @@ use super::{Done, Loudness, Stop};
 pub struct Command {
     /// Its first word.
     pub name: &'static str,
-    /// How it is written.
+    /// Its syntax.
     pub usage: &'static str,
-    /// What it does.
+    /// Its description.
     pub about: &'static str,
-    /// How much is told of what it does.
+    /// Its default verbosity.
     loudness: Loudness,
     run: fn(&mut World, &mut Words<'_>) -> Done,
 }
@@ -43,7 +43,7 @@ pub fn command(name: &str) -> Option<&'static Command> {
     COMMANDS.iter().flat_map(|(_, commands)| *commands).find(|command| command.name == name)
 }
 
-/// Every command and every condition with what it means, as `tests/sim/README.md` has it.
+/// The reference of all commands and conditions, as in `tests/sim/README.md`.
 #[must_use]
 pub fn reference() -> String {
     let mut text = String::new();
@@ -68,7 +68,7 @@ fn section<'a>(text: &mut String, subject: &str, items: impl Iterator<Item = (&'
     }
 }
 
-/// Lines that are not longer than those of other pages.
+/// Wraps an item to the width of the other pages.
 fn wrap(text: &mut String, item: &str) {
     let mut length = 0;
     for word in item.split(' ') {
@@ -102,7 +102,7 @@ pub fn carry_out(world: &mut World, line: &str) -> Done {
     let command =
         command(name).ok_or_else(|| Stop::Misused(format!("no command is called '{name}'")))?;
     world.loudness = loudness.unwrap_or(command.loudness);
-    // A refusal is that of the command just before: no other may pass for it.
+    // Only the preceding command's refusal may satisfy an `expect`.
     world.refused = world.refused.take().filter(|_| name == "expect");
     let done = (command.run)(world, &mut words);
     done.map_err(|stop| match stop {

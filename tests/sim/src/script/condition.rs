@@ -1,4 +1,4 @@
-//! What a script may expect, and wait for.
+//! Conditions that a script can expect or wait for.
 
 use coracle::{EntryId, Epoch, RoleName};
 
@@ -7,22 +7,22 @@ use super::words::Words;
 use super::world::{ReadFate, World};
 use super::{Stop, text};
 
-/// Something that is so or is not.
+/// A predicate on the cluster.
 pub struct Condition {
     /// Its first word.
     pub name: &'static str,
-    /// How it is written.
+    /// Its syntax.
     pub usage: &'static str,
-    /// What it means.
+    /// Its description.
     pub about: &'static str,
     /// Whether it holds.
     check: fn(&World, &mut Words<'_>) -> Result<Held, Stop>,
 }
 
-/// Whether a condition holds, or what is so instead.
+/// `Ok` if a condition holds; otherwise a description of the actual state.
 type Held = Result<(), String>;
 
-/// Holds the words of a condition against the world.
+/// Parses and evaluates a condition.
 pub fn check(world: &World, words: &mut Words<'_>) -> Result<Held, Stop> {
     if words.has("not") {
         let written = words.clone().rest();
@@ -165,7 +165,7 @@ pub const CONDITIONS: &[Condition] = &[
     },
 ];
 
-/// The nodes that a word names: `all` that run, or a list.
+/// Reads a list of nodes, or `all` for the running ones.
 pub fn nodes(world: &World, words: &mut Words<'_>) -> Result<Vec<usize>, Stop> {
     if words.has("all") {
         return Ok((0..world.hosts.len()).filter(|place| world.is_up(*place)).collect());
@@ -302,7 +302,7 @@ fn logs_equal(world: &World, words: &mut Words<'_>) -> Result<Held, Stop> {
     let Some((first, longest)) = logs.iter().max_by_key(|(_, log)| log.len()) else {
         return Ok(Ok(()));
     };
-    // A log whose front was dropped has fewer entries, and must have the same at its end.
+    // A compacted log has fewer entries, so only its tail must match.
     let last = world.log_ends(**first).1;
     for (place, log) in &logs {
         if !longest.ends_with(log) || world.log_ends(**place).1 != last {
@@ -395,7 +395,7 @@ fn wire(world: &World, words: &mut Words<'_>) -> Result<Held, Stop> {
     Ok(number.has(is).then_some(()).ok_or_else(|| format!("there are {is}")))
 }
 
-/// `5`, or `5+` for five and more.
+/// `5`, or `5+` for five or more.
 struct Expected {
     least: u64,
     is_open: bool,

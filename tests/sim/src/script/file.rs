@@ -1,4 +1,4 @@
-//! A script as text: commands, and beneath each what came of it.
+//! The text of a script: commands, each followed by its output.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use super::commands::carry_out;
 use super::film::Film;
 use super::world::World;
 
-/// A script that was read.
+/// A parsed script.
 #[derive(Clone, Debug)]
 pub struct Script {
     name: String,
@@ -15,41 +15,41 @@ pub struct Script {
     items: Vec<Item>,
 }
 
-/// A line that is no output, and the output that stands beneath it.
+/// A command, comment or blank line, and the output beneath it.
 #[derive(Clone, Debug)]
 struct Item {
-    /// From 1 on.
+    /// The line number, from 1.
     line: usize,
     text: String,
     output: Vec<String>,
 }
 
-/// What came of a script.
+/// The result of running a script.
 #[derive(Clone, Debug)]
 pub struct Ran {
-    /// The script with the output that it has now, up to an error.
+    /// The script with its actual output, up to any error.
     pub text: String,
-    /// What stopped it.
+    /// The error that stopped it, if any.
     pub error: Option<ScriptError>,
 }
 
-/// What came of a script, with all that a picture of it needs.
+/// The result of a script, with the recording needed to draw it.
 #[derive(Clone, Debug)]
 pub struct Played {
-    /// What came of it.
+    /// The result.
     pub ran: Ran,
-    /// How that happened.
+    /// The recording.
     pub film: Film,
 }
 
-/// Something is wrong with a line of a script, or with what came of it.
+/// An error in a script's line or in its output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptError {
     /// The script.
     pub name: String,
-    /// The line, from 1 on.
+    /// The line number, from 1.
     pub line: usize,
-    /// What is wrong.
+    /// The message.
     pub what: String,
 }
 
@@ -64,7 +64,7 @@ impl Script {
     /// comment, and any other is a command, unless it is empty.
     ///
     /// # Errors
-    /// Output that stands beneath no command.
+    /// If output does not follow a command.
     pub fn parse(name: &str, text: &str) -> Result<Self, ScriptError> {
         let mut items: Vec<Item> = Vec::new();
         for (place, line) in text.lines().enumerate() {
@@ -95,7 +95,7 @@ impl Script {
         self.play().ran
     }
 
-    /// Plays the script, and keeps how everything happened.
+    /// Plays the script and records it.
     #[must_use]
     pub fn play(&self) -> Played {
         let mut world = World::default();
@@ -108,7 +108,7 @@ impl Script {
         Played { ran: Ran { text, error }, film: world.film }
     }
 
-    /// The text up to the command that stopped it.
+    /// Returns the text up to the command that stopped the script.
     fn play_in(&self, world: &mut World) -> (String, Option<(&Item, Stop)>) {
         let mut text = String::new();
         for item in &self.items {
@@ -133,7 +133,7 @@ impl Script {
         (text, None)
     }
 
-    /// Where the script first differs from what came of it, for a person to read.
+    /// Describes the first difference between the expected and the actual output.
     #[must_use]
     pub fn difference(&self, now: &str) -> ScriptError {
         let error = |line, what| ScriptError { name: self.name.clone(), line, what };

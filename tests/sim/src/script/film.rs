@@ -1,5 +1,5 @@
-//! What a scenario leaves behind for its picture: what each node and each client did, in order, and
-//! what became of each datagram.
+//! The recording from which a scenario is drawn: each node's and client's steps, in order, and the
+//! fate of each datagram.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,49 +11,49 @@ use super::{Loudness, text, wire};
 use crate::network::Address;
 use crate::queue::Micros;
 
-/// The course of a scenario.
+/// The recording of a scenario.
 #[derive(Clone, Debug, Default)]
 pub struct Film {
-    /// What happened, in order.
+    /// Everything that happened, in order.
     pub moments: Vec<Moment>,
     /// Every datagram, in the order of sending.
     pub letters: Vec<Letter>,
     /// How many nodes there are.
     pub nodes: usize,
-    /// The step in which each node and each client is.
+    /// The current step of each node and client.
     open: BTreeMap<Address, usize>,
 }
 
-/// One thing that happened, or that the scenario says.
+/// A step, or a line of the scenario.
 #[derive(Clone, Debug)]
 pub enum Moment {
-    /// Lines of a comment, as one text.
+    /// The joined lines of a comment.
     Remark(String),
     /// A command.
     Command(Order),
     /// A node or a client does something.
     Step(Step),
-    /// From now on nothing passes between these nodes and the next ones: places, from 0 on.
+    /// The partition changes: a wall now follows each of these node indices.
     Walls(Vec<usize>),
 }
 
 /// A command of a scenario.
 #[derive(Clone, Debug)]
 pub struct Order {
-    /// Its line, from 1 on.
+    /// Its line number, from 1.
     pub line: usize,
     /// As it is written.
     pub text: String,
-    /// How much it tells.
+    /// Its verbosity.
     pub loudness: Loudness,
 }
 
-/// What a node or a client does at once: it takes a datagram or hears its clock, changes, and sends.
+/// One step of a node or client: it handles a datagram or a tick, changes state, and sends.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// Which one.
+    /// The node or client.
     pub end: Address,
-    /// When.
+    /// The time of the step.
     pub at: Micros,
     /// The datagram that it takes; several if the step sums up a command.
     pub takes: Vec<usize>,
@@ -68,17 +68,17 @@ pub enum Change {
     Starts,
     /// Its power goes.
     Crashes,
-    /// It does nothing until it goes on.
+    /// It is paused.
     Pauses,
-    /// It goes on.
+    /// It resumes.
     GoesOn,
     /// It is in this role and this term, and follows this leader.
     Stands(RoleName, Term, Option<NodeId>),
-    /// It knows that this is committed.
+    /// Its commit index advances to this entry.
     Commits(Index),
     /// It has replaced these entries, which were not committed.
     TakesBack(String),
-    /// It goes on from a snapshot up to this entry.
+    /// It restores a snapshot up to this entry.
     Restores(String),
     /// A client has its answer.
     Hears(String),
@@ -91,33 +91,33 @@ pub struct Letter {
     pub from: Address,
     /// Its receiver.
     pub to: Address,
-    /// What it is, as patterns name it.
+    /// Its kind, as patterns name it.
     pub kind: &'static str,
-    /// The few words beside its arrow.
+    /// The label beside its arrow.
     pub label: String,
-    /// All that it says.
+    /// Its full description.
     pub text: String,
     /// The moment in which it was sent.
     pub sent: usize,
-    /// What became of it.
+    /// Its fate.
     pub fate: Fate,
-    /// Whether it was sent and has ended in commands that are `quiet`.
+    /// Whether it was both sent and received or lost during `quiet` commands.
     pub is_detail: bool,
 }
 
-/// What became of a datagram.
+/// The fate of a datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is still on its way.
+    /// It is still in flight.
     Flying,
-    /// It was taken in this moment.
+    /// It was received at this moment.
     Taken(usize),
     /// It was lost, for this reason.
     Lost(String),
 }
 
 impl Film {
-    /// A comment. One that goes on is one text.
+    /// Records a comment line, joining consecutive ones.
     pub fn remark(&mut self, line: &str) {
         let line = line.trim_start_matches('#').trim();
         match self.moments.last_mut() {
@@ -129,14 +129,14 @@ impl Film {
         }
     }
 
-    /// A command begins.
+    /// Records the start of a command.
     pub fn command(&mut self, line: usize, text: &str) {
         self.open.clear();
         let order = Order { line, text: text.to_owned(), loudness: Loudness::Loud };
         self.moments.push(Moment::Command(order));
     }
 
-    /// The last command has ended. `left` are the datagrams that are still on their way.
+    /// Records the end of the last command. `left` holds the datagrams still in flight.
     pub fn end_command(&mut self, loudness: Loudness, left: &BTreeSet<usize>, walls: Vec<usize>) {
         let order = self.moments.iter_mut().rev().find_map(|moment| match moment {
             Moment::Command(order) => Some(order),
@@ -163,12 +163,12 @@ impl Film {
         }
     }
 
-    /// What this one does next is another step.
+    /// Ends the current step of a node or client.
     pub fn end_step(&mut self, end: Address) {
         self.open.remove(&end);
     }
 
-    /// Something becomes of a node or a client.
+    /// Records a change of a node or client.
     pub fn change(&mut self, end: Address, at: Micros, change: Change) {
         let moment = self.step(end, at);
         if let Some(Moment::Step(step)) = self.moments.get_mut(moment) {
@@ -176,7 +176,7 @@ impl Film {
         }
     }
 
-    /// A datagram is sent, and this has become of it at once.
+    /// Records a sent datagram and its immediate fate.
     pub fn send(
         &mut self,
         at: Micros,
@@ -202,7 +202,7 @@ impl Film {
         });
     }
 
-    /// Another copy of a datagram is on its way. The number of the copy.
+    /// Records a duplicate of a datagram, and returns its number.
     pub fn double(&mut self, number: usize) -> usize {
         if let Some(letter) = self.letters.get(number).cloned() {
             self.letters.push(Letter { fate: Fate::Flying, ..letter });
@@ -210,7 +210,7 @@ impl Film {
         self.letters.len().saturating_sub(1)
     }
 
-    /// A datagram is taken by its receiver.
+    /// Records the receipt of a datagram.
     pub fn take(&mut self, number: usize, at: Micros) {
         let Some(letter) = self.letters.get_mut(number) else { return };
         let end = letter.to;
@@ -220,14 +220,14 @@ impl Film {
         self.moments.push(Moment::Step(step));
     }
 
-    /// A datagram is lost.
+    /// Records the loss of a datagram.
     pub fn lose(&mut self, number: usize, why: String) {
         if let Some(letter) = self.letters.get_mut(number) {
             letter.fate = Fate::Lost(why);
         }
     }
 
-    /// Of the last command only the outcome stays: one step for each node and each client.
+    /// Collapses the last command into one step per node and client.
     fn sum_up(&mut self) {
         let is_command = |moment: &Moment| matches!(moment, Moment::Command(_));
         let since = self.moments.iter().rposition(is_command).unwrap_or(0);
@@ -276,7 +276,7 @@ impl Film {
         }
     }
 
-    /// The step in which this one is, or a new one.
+    /// Returns the current step of a node or client, or starts one.
     fn step(&mut self, end: Address, at: Micros) -> usize {
         if let Some(open) = self.open.get(&end).copied()
             && let Some(Moment::Step(step)) = self.moments.get(open)
@@ -290,7 +290,7 @@ impl Film {
     }
 }
 
-/// How much is told of each moment.
+/// The verbosity of each moment.
 pub fn loudness(moments: &[Moment]) -> Vec<Loudness> {
     let mut loudness = Loudness::Loud;
     let of = |moment: &Moment| {
@@ -303,7 +303,7 @@ pub fn loudness(moments: &[Moment]) -> Vec<Loudness> {
 }
 
 impl World {
-    /// A command has ended: what it has taken off the wire is lost.
+    /// Ends a command. Datagrams that it removed from the wire count as lost.
     pub fn end_command(&mut self) {
         let unread = self.notes.iter().flat_map(|notes| &notes.unread);
         let left = self.wire.flying.iter().chain(unread).map(|it| it.number).collect();
@@ -312,7 +312,7 @@ impl World {
         self.film.end_command(self.loudness, &left, walls);
     }
 
-    /// Whether nothing passes between the nodes before this one and those from it on.
+    /// Whether all links are cut between the nodes before `place` and the rest.
     fn is_wall(&self, place: usize) -> bool {
         let is_cut = |one, other| self.wire.is_cut(Address::Node(one), Address::Node(other));
         let mut pairs =

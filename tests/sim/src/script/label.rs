@@ -1,4 +1,4 @@
-//! The few words that stand beside a datagram's arrow in a picture.
+//! The short labels of arrows in a picture.
 
 use coracle::message::{Answer, Append, AppendOutcome, Message, VoteReply};
 use coracle::wire::decode;
@@ -7,7 +7,7 @@ use coracle::{Checksum, Index};
 use super::text;
 use crate::entries::walk;
 
-/// What a datagram is, and what matters most of what it says.
+/// A datagram's kind and its most important fields.
 pub fn label(bytes: &[u8]) -> String {
     let (kind, _) = text::datagram(bytes);
     match decode(bytes, &Checksum) {

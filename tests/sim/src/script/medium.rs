@@ -1,19 +1,19 @@
-//! A disk in the hands of a script: it says how many writes are done, and how many survive.
+//! Script control of a disk: how many writes complete, and how many survive a crash.
 
 use crate::disk::{Disk, News};
 
 impl Disk {
-    /// How many writes are not done yet.
+    /// The number of pending writes.
     pub(crate) fn waiting(&self) -> u64 {
         self.journal.len() as u64
     }
 
-    /// So many more writes are done, in their order.
+    /// Completes the next `count` writes.
     pub(crate) fn sync_some(&mut self, count: u64) -> Vec<News> {
         self.sync(self.synced + count)
     }
 
-    /// So many more writes are done, of which nobody hears, and the others are lost.
+    /// Completes the next `count` writes without notifying the node, and loses the rest.
     pub(crate) fn keep_only(&mut self, count: u64) {
         let _nobody_hears = self.sync_some(count);
         self.lose();

@@ -1,15 +1,15 @@
-//! Which datagrams a command means: `1->2`, `*->3 append`, `2,3->* vote,vote-reply`.
+//! Patterns that select datagrams: `1->2`, `*->3 append`, `2,3->* vote,vote-reply`.
 
 use super::words::Words;
 use super::{Stop, text};
 use crate::network::Address;
 
-/// Datagrams between these ends, of these kinds.
+/// Matches datagrams by endpoints and kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern {
     from: Ends,
     to: Ends,
-    /// None means all.
+    /// Empty means all kinds.
     kinds: Vec<&'static str>,
     written: String,
 }
@@ -48,19 +48,19 @@ impl Pattern {
         Ok(Self { from, to, kinds: Vec::new(), written: written.to_owned() })
     }
 
-    /// Everything.
+    /// Matches every datagram.
     #[must_use]
     pub fn all() -> Self {
         Self { from: Ends::All, to: Ends::All, kinds: Vec::new(), written: "*->*".to_owned() }
     }
 
-    /// Whether it means the link between these.
+    /// Whether it matches this link.
     #[must_use]
     pub fn is_link(&self, from: Address, to: Address) -> bool {
         self.from.has(from) && self.to.has(to)
     }
 
-    /// Whether it means a datagram of this kind between these.
+    /// Whether it matches a datagram of this kind on this link.
     #[must_use]
     pub fn means(&self, from: Address, to: Address, kind: &str) -> bool {
         self.is_link(from, to) && (self.kinds.is_empty() || self.kinds.contains(&kind))

@@ -1,4 +1,5 @@
-//! Looks for a scenario that breaks an invariant: first by chance, then without the lines that it does not need.
+//! Searches for a scenario that breaks an invariant: generates random ones, then removes unneeded
+//! lines.
 
 use super::commands::carry_out;
 use super::world::World;
@@ -7,11 +8,11 @@ use crate::chance::Chance;
 use crate::invariants::Violation;
 use crate::plan::Plan;
 
-/// A scenario that breaks this invariant, with what comes of each command. It has what the failed run had: as many
-/// founders, a lease, changes of the members.
+/// Finds a scenario, with output, that breaks this invariant. It shares the failed run's number of
+/// founders, leases and membership changes.
 ///
 /// # Errors
-/// Why there is none.
+/// Why none was found.
 pub fn scenario(invariant: u8, plan: &Plan) -> Result<String, &'static str> {
     if !JUDGED.contains(&invariant) {
         return Err("no scenario breaks that: it is judged in whole runs only");
@@ -36,7 +37,7 @@ pub fn play_random(plan: &Plan, chance: Chance) -> Option<(Vec<String>, Violatio
     Draft::new(plan, chance).play()
 }
 
-/// Leaves out every line without which it breaks all the same.
+/// Removes every line that the failure does not need.
 fn shorten(mut lines: Vec<String>, invariant: u8) -> Vec<String> {
     let mut is_shorter = true;
     while is_shorter {
@@ -53,7 +54,7 @@ fn shorten(mut lines: Vec<String>, invariant: u8) -> Vec<String> {
     lines
 }
 
-/// Whether the last line breaks it, and each before it can be carried out.
+/// Whether the last line breaks the invariant and all earlier ones succeed.
 fn breaks(lines: &[String], invariant: u8) -> bool {
     let Some((last, before)) = lines.split_last() else { return false };
     let mut world = World::default();
@@ -62,7 +63,7 @@ fn breaks(lines: &[String], invariant: u8) -> bool {
         && matches!(play(last), Err(Stop::Broken(violation)) if violation.invariant == invariant)
 }
 
-/// A scenario that is being made up.
+/// A random scenario under construction.
 struct Draft {
     chance: Chance,
     nodes: u64,
@@ -91,7 +92,7 @@ impl Draft {
         Self { chance, nodes, head, has_changes: plan.is_operated }
     }
 
-    /// Makes up one line after the other and keeps those that can be carried out, until one breaks something.
+    /// Generates lines and keeps those that succeed, until one breaks an invariant.
     fn play(&mut self) -> Option<(Vec<String>, Violation)> {
         let mut world = World::default();
         let mut lines: Vec<String> = Vec::new();
@@ -150,12 +151,12 @@ impl Draft {
 
 const KINDS: [&str; 6] = ["append", "append-reply", "vote", "vote-reply", "heartbeat", "chunk"];
 
-/// The invariants that a scenario is held against.
+/// The invariants that scenarios check.
 const JUDGED: [u8; 13] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 14, 15, 21];
 
-/// Of as many that break it the shortest is shown.
+/// The search stops after this many failing scenarios, and shows the shortest.
 const ENOUGH: usize = 10;
 
-/// How many scenarios are made up, and how many lines they have at most.
+/// How many scenarios to generate, and their maximum number of lines.
 const TRIES: u64 = 30_000;
 const LINES: usize = 50;

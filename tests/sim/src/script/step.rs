@@ -1,5 +1,5 @@
-//! One step of one node: it is told the time or something that arrived, and does all that follows.
-//! After each, every invariant is checked.
+//! One step of one node: a tick or a datagram, and all resulting work. Every invariant is checked
+//! after each.
 
 use coracle::message::Message;
 use coracle::wire::{Introduction, Route, decode};
@@ -16,7 +16,7 @@ use crate::peer::{NodeEvent, view};
 use crate::run::step::Stage;
 
 impl World {
-    /// A datagram reaches its end.
+    /// Delivers a datagram.
     pub fn arrive(&mut self, datagram: &Flying) -> Done {
         match datagram.to {
             Address::Client(client) => {
@@ -55,7 +55,7 @@ impl World {
         self.poll_all(place)
     }
 
-    /// A node looks at its clock and does what is due.
+    /// Ticks a node from its clock and polls it.
     pub fn wake(&mut self, place: usize) -> Done {
         self.tell_time(place)?;
         self.poll_all(place)
@@ -66,7 +66,7 @@ impl World {
         self.pass(place, elapsed)
     }
 
-    /// So many ticks pass for a node, whatever its clock says.
+    /// Ticks a node by `elapsed`, regardless of its clock.
     pub fn pass(&mut self, place: usize, elapsed: Ticks) -> Done {
         if elapsed > Ticks(0) {
             self.film.end_step(Address::Node(place));
@@ -75,7 +75,7 @@ impl World {
         self.observe(place)
     }
 
-    /// A node does everything that it wants done.
+    /// Polls a node until it is idle.
     pub fn poll_all(&mut self, place: usize) -> Done {
         let mut buffer = [0; 2048];
         for _ in 0..MOST_POLLS {
@@ -105,7 +105,7 @@ impl World {
         ensure(14, complaint.is_none(), says).map_err(Stop::from)
     }
 
-    /// Holds a node against the invariants, and tells what has changed.
+    /// Checks a node against the invariants, and prints what changed.
     pub fn observe(&mut self, place: usize) -> Done {
         let Some(peer) = self.hosts[place].peer.as_deref() else { return Ok(()) };
         let stage = Stage { peer, disks: &self.disks, ids: &self.plan.ids };
@@ -173,7 +173,7 @@ impl World {
         Ok(())
     }
 
-    /// What the datagram says against what is durable.
+    /// Checks a datagram's claims against the durable state.
     fn check_sent(&mut self, place: usize, to: Address, datagram: &[u8]) -> Done {
         if text::other_kind(datagram).is_some() {
             return Ok(());
@@ -246,7 +246,7 @@ impl World {
         Ok(())
     }
 
-    /// The power of a node goes. Of what its disk was not done with, so many writes survive.
+    /// Cuts a node's power. The first `kept` pending writes survive.
     pub fn crash(&mut self, place: usize, kept: u64) {
         let disk = &self.disks[place];
         disk.0.borrow_mut().keep_only(kept);
@@ -260,5 +260,5 @@ impl World {
     }
 }
 
-/// More than any node of a script can want at once.
+/// An upper bound on the polls that a node needs to become idle.
 const MOST_POLLS: usize = 100_000;

@@ -1,4 +1,4 @@
-//! Nodes, logs and datagrams in the few words of a script.
+//! The notation of scripts for nodes, logs and datagrams.
 
 use std::fmt::Write as _;
 
@@ -53,7 +53,7 @@ pub fn end(written: &str) -> Option<Address> {
     Some(Address::Node(id.checked_sub(1)?))
 }
 
-/// The name of an end.
+/// The name of a node or client.
 pub fn end_name(end: Address) -> String {
     match end {
         Address::Node(place) => (place + 1).to_string(),
@@ -99,7 +99,7 @@ pub fn node(id: Option<NodeId>) -> String {
     id.map_or_else(|| "nobody".to_owned(), |id| id.to_string())
 }
 
-/// The kind of a datagram, and what it says.
+/// The kind of a datagram, and its description.
 pub fn datagram(bytes: &[u8]) -> (&'static str, String) {
     if let Some(kind) = other_kind(bytes) {
         return (kind, String::new());
@@ -110,7 +110,7 @@ pub fn datagram(bytes: &[u8]) -> (&'static str, String) {
     }
 }
 
-/// What members tell each other beside the messages that `decode` gives.
+/// The kinds of datagrams that `decode` does not return.
 pub fn other_kind(bytes: &[u8]) -> Option<&'static str> {
     match bytes.get(1)? {
         18 => Some("level"),
@@ -228,7 +228,7 @@ fn answer_text(answer: &Answer<'_>) -> String {
     }
 }
 
-/// What an operator is told.
+/// Formats the answer to an admin request.
 pub fn admin_answer_text(answer: &AdminAnswer<'_>) -> String {
     format!("{answer:?}")
 }
@@ -241,7 +241,7 @@ fn name(named: &Member) -> String {
     }
 }
 
-/// Who is a member, and what each counts for unless it is an ordinary voter.
+/// Lists the members, with the part of each that is not an ordinary voter.
 pub fn members<'m>(members: impl IntoIterator<Item = &'m Member>) -> String {
     let text = |named: &Member| match named.part {
         Part::Voter => name(named),

@@ -1,4 +1,4 @@
-//! Time passes as far as a script says.
+//! Advances time as a script directs.
 
 use coracle::{RoleName, Ticks};
 
@@ -6,11 +6,11 @@ use super::world::World;
 use super::{Done, Stop};
 use crate::queue::Micros;
 
-/// What a script waits for.
+/// A condition that a script waits for.
 pub type Awaited<'a> = &'a dyn Fn(&World) -> Result<bool, Stop>;
 
 impl World {
-    /// Delivers everything that is not held, and what follows from it, in no time.
+    /// Delivers all datagrams that are not held, and those that they cause, without advancing time.
     pub fn settle(&mut self) -> Done {
         for _ in 0..MOST_STEPS {
             let Some(datagram) = self.wire.take_oldest() else { return Ok(()) };
@@ -19,11 +19,11 @@ impl World {
         Err(Stop::Failed(format!("{MOST_STEPS} datagrams, and there are still more")))
     }
 
-    /// Lets so much time pass for everybody, while datagrams arrive. Whether what is awaited
-    /// came about; then no more time has passed than that took.
+    /// Advances time by `span` for all nodes, delivering datagrams. Stops early, and returns true,
+    /// once `awaited` holds.
     pub fn run(&mut self, span: Ticks, awaited: Option<Awaited<'_>>) -> Result<bool, Stop> {
         let came_about = self.run_on(span, awaited)?;
-        // Who was asleep until now knows the time too when it is asked for something next.
+        // Tick sleeping nodes too, so that their next request sees the current time.
         for place in 0..self.hosts.len() {
             if self.is_awake(place) {
                 self.wake(place)?;
@@ -54,7 +54,7 @@ impl World {
                         self.now = end;
                         return Ok(false);
                     }
-                    // Nobody waits for anything within the span.
+                    // Nothing more is due within the span.
                     if next == end && self.now == end {
                         return Ok(false);
                     }
@@ -65,7 +65,7 @@ impl World {
         Err(Stop::Failed(format!("{MOST_STEPS} steps did not end it")))
     }
 
-    /// Lets so many ticks pass for one node alone. It wakes whenever something is due.
+    /// Advances only this node by `span`, waking it whenever something is due.
     pub fn tick(&mut self, place: usize, span: Ticks) -> Done {
         let mut left = span;
         for _ in 0..MOST_STEPS {
@@ -81,7 +81,7 @@ impl World {
         Err(Stop::Failed(format!("{MOST_STEPS} steps did not end it")))
     }
 
-    /// Lets time pass for one node alone until it campaigns, and tells how much that was.
+    /// Advances only this node until it campaigns, and returns the time taken.
     pub fn campaign(&mut self, place: usize) -> Result<Ticks, Stop> {
         let before = self.pre_elections(place)?;
         let most = self.plan.timing.election_max.0.saturating_mul(2);
@@ -90,7 +90,7 @@ impl World {
             let due = self.peer(place)?.next_timeout().unwrap_or(Ticks(1)).max(Ticks(1));
             spent += due.0;
             self.pass(place, due)?;
-            // Told before its datagrams are, it may crash as it sends them.
+            // Check before polling, since the node may crash as it sends.
             let campaigns = self.pre_elections(place)? > before;
             self.poll_all(place)?;
             if campaigns {
@@ -104,7 +104,7 @@ impl World {
         Ok(self.peer(place)?.raft().counters().pre_elections)
     }
 
-    /// Lets time pass for those who follow until they may vote again, but not until they campaign.
+    /// Advances followers until they may vote again, but not until they campaign.
     pub fn forget_leaders(&mut self, except: usize) -> Done {
         let span = self.plan.timing.election_min;
         for place in (0..self.hosts.len()).filter(|place| *place != except) {
@@ -144,5 +144,5 @@ enum Who {
     Client(usize),
 }
 
-/// Nothing that a script asks for takes more.
+/// An upper bound on the steps of one command.
 const MOST_STEPS: usize = 200_000;

@@ -1,20 +1,20 @@
-//! Datagrams on their way: the script decides what becomes of each.
+//! Datagrams in flight, whose fate the script decides.
 
 use super::pattern::Pattern;
 use super::text;
 use crate::network::Address;
 use crate::queue::Micros;
 
-/// One datagram on its way.
+/// One datagram in flight.
 #[derive(Clone, Debug)]
 pub struct Flying {
-    /// Who sent it.
+    /// Its sender.
     pub from: Address,
-    /// Whom it is for.
+    /// Its receiver.
     pub to: Address,
-    /// What it is.
+    /// Its kind.
     pub kind: &'static str,
-    /// The line about it.
+    /// Its one-line description.
     pub text: String,
     /// The datagram.
     pub bytes: Box<[u8]>,
@@ -22,7 +22,7 @@ pub struct Flying {
     pub due: Micros,
     /// Whether it waits for the script to release or deliver it.
     pub is_held: bool,
-    /// Its place among all datagrams of the script's film.
+    /// Its index in the script's film.
     pub number: usize,
 }
 
@@ -32,32 +32,32 @@ impl Flying {
     }
 }
 
-/// What became of a datagram that was sent.
+/// The immediate fate of a sent datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It is on its way.
+    /// It is in flight.
     Flying,
-    /// It is on its way, and waits.
+    /// It is held.
     Held,
     /// The link is cut.
     Lost,
 }
 
-/// The network: every datagram on its way, oldest first.
+/// The network: every datagram in flight, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Wire {
-    /// On their way.
+    /// The datagrams in flight.
     pub flying: Vec<Flying>,
     /// Links on which everything is lost.
     cuts: Vec<(Address, Address)>,
-    /// What is held as it is sent.
+    /// Datagrams that match these patterns are held when sent.
     holds: Vec<Pattern>,
-    /// How long a datagram is on its way.
+    /// The delay of each datagram.
     pub latency: Micros,
 }
 
 impl Wire {
-    /// A datagram is sent.
+    /// Sends a datagram.
     pub fn send(
         &mut self,
         from: Address,
@@ -88,20 +88,20 @@ impl Wire {
         (if is_held { Fate::Held } else { Fate::Flying }, line)
     }
 
-    /// Whether everything is lost between these.
+    /// Whether this link is cut.
     #[must_use]
     pub fn is_cut(&self, from: Address, to: Address) -> bool {
         self.cuts.contains(&(from, to))
     }
 
-    /// The places of what a pattern means, oldest first.
+    /// The indices of matching datagrams, oldest first.
     #[must_use]
     pub fn meant(&self, pattern: &Pattern) -> Vec<usize> {
         let places = self.flying.iter().enumerate();
         places.filter(|(_, it)| it.is_meant(pattern)).map(|(place, _)| place).collect()
     }
 
-    /// Takes out what a pattern means: so many, the oldest.
+    /// Takes the oldest matching datagrams, at most `most`.
     pub fn take(&mut self, pattern: &Pattern, most: usize) -> Vec<Flying> {
         let mut taken = Vec::new();
         let mut left = Vec::new();
@@ -113,13 +113,13 @@ impl Wire {
         taken
     }
 
-    /// Takes the oldest datagram out that is not held, due or not.
+    /// Takes the oldest datagram that is not held, whether or not it is due.
     pub fn take_oldest(&mut self) -> Option<Flying> {
         let place = self.flying.iter().position(|it| !it.is_held)?;
         Some(self.flying.remove(place))
     }
 
-    /// Takes the datagram out that is due first, if it is due now.
+    /// Takes the earliest datagram, if it is due.
     pub fn take_due(&mut self, now: Micros) -> Option<Flying> {
         let (due, place) = self.next_due()?;
         (due <= now).then(|| self.flying.remove(place))
@@ -132,7 +132,7 @@ impl Wire {
         places.filter(|(_, it)| !it.is_held).map(|(place, it)| (it.due, place)).min()
     }
 
-    /// From now on what a pattern means is held, and what of it is on its way.
+    /// Holds matching datagrams, both current and future.
     pub fn hold(&mut self, pattern: Pattern) -> usize {
         let mut count = 0;
         for it in self.flying.iter_mut().filter(|it| it.is_meant(&pattern)) {
@@ -143,7 +143,7 @@ impl Wire {
         count
     }
 
-    /// Nothing is held any more that was to be by a pattern written so, or by any.
+    /// Releases the hold that was written as `pattern`, or all holds.
     pub fn release(&mut self, pattern: Option<&Pattern>, now: Micros) -> Option<usize> {
         let before = self.holds.len();
         self.holds.retain(|hold| pattern.is_some_and(|it| it.written() != hold.written()));
@@ -163,7 +163,7 @@ impl Wire {
         Some(count)
     }
 
-    /// Cuts a link: what is on its way there is lost, unless it is held.
+    /// Cuts a link. Its datagrams in flight are lost, unless they are held.
     pub fn cut(&mut self, from: Address, to: Address) -> usize {
         if from == to || self.is_cut(from, to) {
             return 0;
@@ -174,7 +174,7 @@ impl Wire {
         before - self.flying.len()
     }
 
-    /// The links of a pattern work again.
+    /// Heals the matching links.
     pub fn heal(&mut self, pattern: &Pattern) {
         self.cuts.retain(|(from, to)| !pattern.is_link(*from, *to));
     }

@@ -4,7 +4,7 @@ use coracle::{EntryId, Index, NodeId, Term};
 
 use super::Stop;
 
-/// The words behind a command's name, read from left to right.
+/// The words after a command's name, read from left to right.
 #[derive(Clone, Debug)]
 pub struct Words<'a> {
     words: Vec<&'a str>,
@@ -18,7 +18,7 @@ impl<'a> Words<'a> {
         Self { words: line.split_whitespace().collect(), next: 0 }
     }
 
-    /// The next word, which stays.
+    /// The next word, without consuming it.
     #[must_use]
     pub fn peek(&self) -> Option<&'a str> {
         self.words.get(self.next).copied()
@@ -63,7 +63,7 @@ impl<'a> Words<'a> {
         Ok(NodeId(id))
     }
 
-    /// Everything that is left, as runs of a log such as `1.1-3 2.4`.
+    /// Parses the remaining words as runs of a log, such as `1.1-3 2.4`.
     pub fn runs(&mut self) -> Result<Vec<EntryId>, Stop> {
         let mut entries: Vec<EntryId> = Vec::new();
         while let Some(word) = self.take() {
@@ -76,14 +76,14 @@ impl<'a> Words<'a> {
         if is_whole { Ok(entries) } else { Err(Stop::Misused("the runs leave a gap".to_owned())) }
     }
 
-    /// Everything that is left, as it was written.
+    /// The remaining words, as written.
     pub fn rest(&mut self) -> String {
         let rest = self.words[self.next..].join(" ");
         self.next = self.words.len();
         rest
     }
 
-    /// There must be nothing left.
+    /// Fails if any word remains.
     pub fn end(&self) -> Result<(), Stop> {
         match self.peek() {
             None => Ok(()),
@@ -101,7 +101,7 @@ fn parse_run(word: &str) -> Option<Vec<EntryId>> {
     is_short.then(|| (from..=to).map(|index| EntryId { term, index: Index(index) }).collect())
 }
 
-/// A run in a script is not longer.
+/// The maximum length of a run of entries.
 const MOST_ENTRIES: u64 = 10_000;
 
 #[cfg(test)]

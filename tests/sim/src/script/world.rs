@@ -1,4 +1,4 @@
-//! The cluster of a script, and what is told of it.
+//! A script's cluster and its output.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use crate::plan::Plan;
 use crate::queue::Micros;
 use crate::run::step::Stage;
 
-/// Everything that a script plays with.
+/// The state that a script acts on.
 pub struct World {
     /// The sizes of the cluster.
     pub plan: Plan,
@@ -27,50 +27,50 @@ pub struct World {
     pub hosts: Vec<Host>,
     /// Their disks.
     pub disks: Vec<Shared>,
-    /// What the script knows of each node beside that.
+    /// The script's extra state for each node.
     pub notes: Vec<Notes>,
-    /// Datagrams on their way.
+    /// Datagrams in flight.
     pub wire: Wire,
-    /// The clients, as far as they have asked for something.
+    /// The clients, each created at its first request.
     pub clients: Vec<Option<Asker>>,
-    /// Every epoch that a node was ever in, in the order of their beginnings.
+    /// Every epoch that any node has entered, oldest first.
     pub epochs: Vec<Epoch>,
     /// The lives of each node, in order.
     pub lives: Vec<Vec<Incarnation>>,
-    /// Everything that was ever seen.
+    /// The record for checking invariants.
     pub chronicle: Chronicle,
     /// The true time.
     pub now: Micros,
-    /// How much is told.
+    /// The current verbosity.
     pub loudness: Loudness,
-    /// What the last thing that was refused was refused for.
+    /// The reason for the last refusal.
     pub refused: Option<String>,
-    /// How many commands were ever made.
+    /// The number of commands created.
     pub operations: u32,
-    /// What a picture is drawn of.
+    /// The recording for pictures.
     pub film: Film,
     out: Vec<String>,
     depth: usize,
 }
 
-/// What a script knows of a node.
+/// A script's state for one node.
 #[derive(Clone, Debug, Default)]
 pub struct Notes {
-    /// When it crashes.
+    /// A scheduled crash.
     pub trap: Option<Trap>,
-    /// What its disk has done and it was not told.
+    /// Disk completions not yet reported to it.
     pub news: Vec<News>,
-    /// The reads that were begun there, with what came of them.
+    /// Its reads and their outcomes.
     pub reads: Vec<(ReadId, ReadFate)>,
-    /// What arrived while it was paused.
+    /// Datagrams that arrived while it was paused.
     pub unread: Vec<Flying>,
     seen: Seen,
 }
 
-/// What came of a read.
+/// The outcome of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadFate {
-    /// Nothing yet.
+    /// Still pending.
     Waiting,
     /// The state may be read.
     Ready,
@@ -78,16 +78,16 @@ pub enum ReadFate {
     Failed,
 }
 
-/// A crash that waits for its moment.
+/// A crash triggered by sending a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trap {
-    /// A datagram of this kind is about to leave: it does not.
+    /// Just before a datagram of this kind is sent.
     Before(&'static str),
-    /// A datagram of this kind has left.
+    /// Just after a datagram of this kind is sent.
     After(&'static str),
 }
 
-/// What was told of a node last.
+/// The last printed state of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Seen {
     standing: Option<(RoleName, Term, Option<NodeId>)>,
@@ -105,7 +105,7 @@ impl Default for World {
 }
 
 impl World {
-    /// A cluster of so many nodes that were never started.
+    /// Creates a cluster of nodes that have not been started.
     #[must_use]
     pub fn new(plan: Plan, nodes: usize) -> Self {
         let (hosts, disks) = (0..nodes).map(|place| Host::new(&plan, place)).unzip();
@@ -133,19 +133,19 @@ impl World {
         }
     }
 
-    /// Tells something, if it is loud enough.
+    /// Prints a line if the verbosity is high enough.
     pub fn tell(&mut self, loudness: Loudness, line: &str) {
         if self.loudness >= loudness {
             self.say(line);
         }
     }
 
-    /// Tells something in any case.
+    /// Prints a line unconditionally.
     pub fn say(&mut self, line: &str) {
         self.out.push(format!("{}{line}", "  ".repeat(self.depth)));
     }
 
-    /// What happens in `within` is told as a consequence of what was told before.
+    /// Indents the output of `within` under the previous line.
     pub fn beneath(&mut self, within: impl FnOnce(&mut Self) -> Done) -> Done {
         let before = self.depth;
         self.depth += usize::from(self.loudness == Loudness::Loud);
@@ -154,12 +154,12 @@ impl World {
         done
     }
 
-    /// What was told since this was asked last.
+    /// Takes the output since the last call.
     pub fn take_output(&mut self) -> Vec<String> {
         std::mem::take(&mut self.out)
     }
 
-    /// Something was refused.
+    /// Prints and records a refusal.
     pub fn refuse(&mut self, who: &str, why: String) {
         self.say(&format!("{who} refuses: {why}"));
         self.refused = Some(why);
@@ -171,7 +171,7 @@ impl World {
         self.plan.disk.habits.is_memory
     }
 
-    /// Refuses what makes sense with disks alone.
+    /// Fails if the cluster has no disks.
     pub fn must_have_disks(&self) -> Done {
         match self.is_volatile() {
             true => Err(Stop::Misused("this cluster stores nothing".to_owned())),
@@ -179,7 +179,7 @@ impl World {
         }
     }
 
-    /// Notes in which epoch a node is, and as which life.
+    /// Records a node's epoch and incarnation.
     pub fn note_life(&mut self, place: usize, epoch: Epoch, life: Incarnation) {
         if epoch != Epoch(0) && !self.epochs.contains(&epoch) {
             self.epochs.push(epoch);
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    /// The place of a node.
+    /// The index of a node.
     pub fn place(&self, id: NodeId) -> Result<usize, Stop> {
         let place = (id.0 as usize).checked_sub(1).filter(|place| *place < self.hosts.len());
         place.ok_or_else(|| match self.hosts.len() {
@@ -198,12 +198,12 @@ impl World {
         })
     }
 
-    /// A node that runs.
+    /// A running node.
     pub fn peer(&self, place: usize) -> Result<&dyn Peer, Stop> {
         self.hosts[place].peer.as_deref().ok_or_else(|| down(place))
     }
 
-    /// A node that runs, to be changed.
+    /// A running node, mutably.
     pub fn peer_mut(&mut self, place: usize) -> Result<&mut Box<dyn Peer>, Stop> {
         self.hosts[place].peer.as_mut().ok_or_else(|| down(place))
     }
@@ -231,7 +231,7 @@ impl World {
         (0..self.hosts.len()).filter(leads).max_by_key(term)
     }
 
-    /// The log of a node as it runs, or of its disk when it is down, behind the base.
+    /// A node's entries after the base, from memory if it runs and from its disk otherwise.
     #[must_use]
     pub fn log(&self, place: usize) -> Vec<EntryId> {
         match &self.hosts[place].peer {
@@ -255,7 +255,7 @@ impl World {
         }
     }
 
-    /// That log in words.
+    /// Formats that log.
     #[must_use]
     pub fn log_text(&self, place: usize) -> String {
         let (base, _) = self.log_ends(place);
@@ -300,7 +300,7 @@ impl World {
         Ok(())
     }
 
-    /// Tells what has changed at a node since that was told last.
+    /// Prints a node's changes since the last call.
     pub fn tell_changes(&mut self, place: usize) {
         let Some(peer) = self.hosts[place].peer.as_deref() else { return };
         let (raft, id) = (peer.raft(), place + 1);
@@ -345,7 +345,7 @@ impl World {
         }
     }
 
-    /// Tells what a node has handed to its disk.
+    /// Prints a node's new disk writes.
     pub fn tell_writes(&mut self, place: usize) {
         let Some(peer) = self.hosts[place].peer.as_deref() else { return };
         let disk = self.disks[place].0.borrow();
@@ -382,7 +382,7 @@ impl World {
         self.tell(Loudness::Loud, &line);
     }
 
-    /// A datagram leaves an end, if its link works.
+    /// Sends a datagram, unless its link is cut.
     pub fn send(&mut self, from: Address, to: Address, bytes: &[u8]) {
         use super::wire::Fate;
         let number = self.film.letters.len();
@@ -397,7 +397,7 @@ impl World {
     }
 }
 
-/// A role, a term and a leader in words.
+/// Formats a role, a term and a leader.
 #[must_use]
 pub fn standing_text((role, term, leader): (RoleName, Term, Option<NodeId>)) -> String {
     match role {
@@ -416,7 +416,7 @@ fn log_of(peer: &dyn Peer) -> Vec<EntryId> {
     indices.filter_map(id).collect()
 }
 
-/// The entries of one log that are not in another, but for those that were dropped up to `base`.
+/// The entries of `log` after `base` that are not in `other`.
 fn runs_not_in(log: &[EntryId], other: &[EntryId], base: Index) -> Option<String> {
     let is_other = |id: &EntryId| id.index > base && !other.contains(id);
     let rest: Vec<_> = log.iter().copied().filter(is_other).collect();
@@ -427,5 +427,5 @@ fn down(place: usize) -> Stop {
     Stop::Misused(format!("node {} is down", place + 1))
 }
 
-/// A script has so many clients, `a` to `d`.
+/// The number of clients in a script, `a` to `d`.
 const CLIENTS: usize = 4;

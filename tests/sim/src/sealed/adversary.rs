@@ -1,5 +1,5 @@
-//! Somebody without a key who sees every datagram of a run, keeps all of them, and sends what it likes to
-//! anybody, from any address. It acts until the faults stop.
+//! An adversary without a key, which records every datagram and sends anything to any process, from
+//! any address. It acts until the faults stop.
 
 use super::Leaving;
 use crate::chance::Chance;
@@ -7,35 +7,35 @@ use crate::network::Address;
 use crate::plan::Plan;
 use crate::queue::Micros;
 
-/// What it can do, and what it has seen.
+/// The adversary's settings and recorded traffic.
 #[derive(Debug)]
 pub struct Adversary {
     /// Whether it still acts.
     pub is_active: bool,
-    /// Whether it comes back when all is well, and a leader dies then.
+    /// Whether it returns in the calm, when a leader is stopped.
     pub comes_back: bool,
     habits: Habits,
     chance: Chance,
     passed: Vec<Passed>,
-    /// The bytes of all that has passed.
+    /// The bytes of all recorded datagrams.
     bytes: Vec<u8>,
-    /// Where everybody is.
+    /// The addresses of all processes.
     everybody: Vec<Address>,
 }
 
-/// How often in a thousand datagrams it does what.
+/// The frequency of each action, per thousand datagrams.
 #[derive(Clone, Copy, Debug)]
 struct Habits {
-    /// It repeats something.
+    /// Replays an earlier datagram.
     repeats: u64,
-    /// It holds this one back, for so long at most or for ever.
+    /// Delays the datagram by at most `held_for`, or drops it.
     holds: u64,
     held_for: Micros,
-    /// It changes this one.
+    /// Modifies the datagram.
     changes: u64,
-    /// It sends this one back, or to somebody else.
+    /// Reflects or redirects the datagram.
     strays: u64,
-    /// It makes one of its own.
+    /// Forges a datagram.
     forges: u64,
 }
 
@@ -47,14 +47,14 @@ struct Passed {
     end: usize,
 }
 
-/// What the adversary sends.
+/// A datagram from the adversary.
 #[derive(Debug)]
 pub struct Thrown {
-    /// Whom it claims to be.
+    /// The claimed sender.
     pub from: Address,
-    /// To whom it goes.
+    /// The receiver.
     pub to: Address,
-    /// How long that takes.
+    /// The delivery delay.
     pub delay: Micros,
     /// Its bytes.
     pub datagram: Box<[u8]>,
@@ -87,7 +87,7 @@ impl Adversary {
         }
     }
 
-    /// Sees a datagram, says whether that may pass, and puts what it sends itself into `thrown`.
+    /// Records a datagram and returns whether it may pass. Appends its own datagrams to `thrown`.
     pub fn see(&mut self, from: Address, leaving: &Leaving, thrown: &mut Vec<Thrown>) -> bool {
         let Leaving { to, ref bytes, ref text, .. } = *leaving;
         let begin = self.bytes.len();
@@ -129,7 +129,7 @@ impl Adversary {
         true
     }
 
-    /// Repeats what somebody has sent last, to each receiver of it.
+    /// Replays one of a sender's last datagrams to each of its receivers.
     pub fn haunt(&mut self, from: Address) -> Vec<Thrown> {
         let mut thrown: Vec<Thrown> = Vec::new();
         for place in 0..self.everybody.len() {
@@ -142,7 +142,7 @@ impl Adversary {
         thrown
     }
 
-    /// Something that has passed before: lately, or at any time.
+    /// Picks a recorded datagram, recent or of any age.
     fn recall(&mut self) -> Option<Thrown> {
         let all = self.passed.len();
         let span = self.chance.pick(&[20, 1000, all, all]).min(all);
@@ -160,7 +160,7 @@ impl Adversary {
         self.chance.pick(&self.everybody)
     }
 
-    /// The same, cut off, with other bits, or as another kind of datagram.
+    /// Truncates a datagram, flips its bits or changes its kind.
     fn change(&mut self, bytes: &[u8]) -> Box<[u8]> {
         let mut bytes = bytes.to_vec();
         match self.chance.below(4) {
@@ -174,8 +174,7 @@ impl Adversary {
         bytes.into()
     }
 
-    /// Bytes that nobody has sent: the front of a datagram before others, or what it knows to be in this
-    /// one, without an envelope.
+    /// Forges a datagram: a real header with a random body, or the plaintext without an envelope.
     fn forge(&mut self, bytes: &[u8], text: Option<&[u8]>) -> Box<[u8]> {
         if let Some(text) = text
             && self.chance.coin()
@@ -185,7 +184,7 @@ impl Adversary {
         let mut bytes = bytes.to_vec();
         let kept = self.chance.pick(&[0, 1, 16, 34]).min(bytes.len());
         bytes.iter_mut().skip(kept).for_each(|byte| *byte = self.chance.number() as u8);
-        // A count that was not used yet passes the window.
+        // An unused counter passes the replay window.
         if kept == 16 {
             bytes[3] = bytes[3].wrapping_add(1);
         }
@@ -194,5 +193,5 @@ impl Adversary {
 }
 
 const ADVERSARY: u64 = 0x6164_7665;
-/// How many datagrams it looks back for those of one sender.
+/// How many recent datagrams it searches for those of one sender.
 const RECENT: usize = 2000;

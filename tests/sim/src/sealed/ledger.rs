@@ -1,5 +1,5 @@
-//! Invariant 18: what was sealed, for whom, and whether it was taken. It knows nothing of keys and
-//! windows, so it can tell when an envelope is wrong.
+//! Invariant 18: records what was sealed, for whom, and whether it was accepted. It is independent
+//! of keys and windows, so it can detect a faulty envelope.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::{Leaving, ProcessName};
 use crate::chance::mix_bytes;
 use crate::invariants::{Violation, ensure};
 
-/// All that was sealed in a run, by a hash of its bytes.
+/// Every sealed datagram of a run, by the hash of its bytes.
 #[derive(Debug, Default)]
 pub struct Ledger(BTreeMap<u64, Entry>);
 
@@ -19,17 +19,17 @@ struct Entry {
 }
 
 impl Ledger {
-    /// A process has sealed this.
+    /// Records a sealed datagram.
     pub fn note(&mut self, sender: ProcessName, leaving: &Leaving) {
         let entry = Entry { sender, receiver: leaving.receiver, is_taken: false };
         self.0.insert(mix_bytes(0, &leaving.bytes), entry);
     }
 
-    /// An envelope has taken something with this hash, and nothing else was done than to answer a
-    /// greeting, or more. Gives the process that sealed it.
+    /// Records that an envelope accepted the datagram with this hash; `is_greeted` if it only
+    /// answered a greeting. Returns the process that sealed it.
     ///
     /// # Errors
-    /// Nobody has sealed it, it was taken before, or it is for another process.
+    /// If no process sealed it, it was accepted before, or it is for another process.
     pub fn take(
         &mut self,
         taker: ProcessName,

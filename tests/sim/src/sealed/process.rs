@@ -1,4 +1,4 @@
-//! The envelope of one process, and what waits for processes that it has not met.
+//! One process's envelope, and the datagrams that wait for a handshake.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,37 +25,38 @@ impl fmt::Display for ProcessName {
     }
 }
 
-/// Something that leaves a process.
+/// A datagram that a process emits.
 #[derive(Clone, Debug)]
 pub struct Leaving {
-    /// Where it goes.
+    /// Its destination.
     pub to: Address,
-    /// For which process it is sealed; a greeting is for whoever runs there.
+    /// The process that it is sealed for; `None` for a greeting, which any process there may
+    /// answer.
     pub receiver: Option<ProcessName>,
     /// Its bytes.
     pub bytes: Box<[u8]>,
-    /// The datagram of the core that is in it.
+    /// The core's datagram inside it.
     pub text: Option<Box<[u8]>>,
 }
 
-/// A process, as far as its datagrams are sealed.
+/// The sealing state of a process.
 #[derive(Debug)]
 pub struct Process {
-    /// Which it is.
+    /// Its identity.
     pub name: ProcessName,
     envelope: Box<Envelope<Address, NODES, GUESTS>>,
-    /// The nodes, by their places.
+    /// The node ids, by index.
     ids: Vec<NodeId>,
-    /// The time that the envelope knows of.
+    /// The time of the envelope's last tick.
     now: Ticks,
-    /// The last datagram for each receiver that was not met yet.
+    /// The last datagram for each receiver whose handshake is pending.
     waiting: Vec<(Address, Box<[u8]>)>,
-    /// Which process was met last at each address.
+    /// The process of the last handshake with each address.
     met: BTreeMap<Address, ProcessName>,
 }
 
 impl Process {
-    /// One that starts now.
+    /// Starts a process.
     ///
     /// # Panics
     /// When the core refuses the key.
@@ -90,7 +91,7 @@ impl Process {
         self.now = now;
     }
 
-    /// What leaves when this datagram is to be sent. It waits if its receiver was not met yet.
+    /// Returns the datagrams to emit for `text`, which waits if the handshake is pending.
     pub fn send(&mut self, to: Address, text: &[u8], now: Ticks) -> Vec<Leaving> {
         self.pass_time(now);
         let (mut leaving, mut greeting) = (Vec::new(), [0; MEETING_BYTES]);
@@ -99,7 +100,7 @@ impl Process {
             leaving.push(Leaving { to, receiver: None, bytes: greeting.into(), text: None });
         }
         let sealed = self.seal(to, text);
-        // Another process of that member may run by now, which cannot open this.
+        // The member may have restarted, and its new process could not open this.
         let are_members = matches!((self.name.at, to), (Address::Node(_), Address::Node(_)));
         if sealed.is_none() || is_greeted && are_members {
             self.waiting.retain(|(other, _)| *other != to);
@@ -117,7 +118,7 @@ impl Process {
         Some(Leaving { to, receiver: self.met.get(&to).copied(), bytes, text: Some(text.into()) })
     }
 
-    /// Opens a datagram where it stands.
+    /// Opens a datagram in place.
     ///
     /// # Errors
     /// Why it is dropped.
@@ -131,7 +132,7 @@ impl Process {
         self.envelope.open(from, datagram)
     }
 
-    /// The envelope says that a process was met, and that was this one: what has waited for it leaves.
+    /// Records a completed handshake with `name`, and releases the datagram that waited for it.
     pub fn meet(&mut self, met: Destination<Address>, name: ProcessName) -> Option<Leaving> {
         let at = match met {
             Destination::Client(at) => at,
@@ -146,5 +147,5 @@ impl Process {
     }
 }
 
-/// Room for clients, and for whoever sends operators' wishes.
+/// The capacity for clients and the operator.
 const GUESTS: usize = 8;

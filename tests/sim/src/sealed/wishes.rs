@@ -1,4 +1,4 @@
-//! Operators' wishes, as datagrams. Each is sent once, so cores get it once at most.
+//! Admin requests as datagrams. Each is sent once, so a core must receive it at most once.
 
 use std::collections::BTreeSet;
 
@@ -11,21 +11,21 @@ use crate::invariants::{Verdict, ensure};
 use crate::network::Address;
 use crate::plan::Plan;
 
-/// What the operator of a run has asked for.
+/// The admin requests of a run's operator.
 #[derive(Debug)]
 pub struct Wishes {
-    /// Where the operator is.
+    /// The operator's address.
     pub from: Address,
     cluster: ClusterId,
     chance: Chance,
-    /// The number of the last one.
+    /// The number of the last request.
     last: u64,
-    /// Those that a core has got.
+    /// The requests that have reached a core.
     given: BTreeSet<u64>,
 }
 
 impl Wishes {
-    /// Nothing was asked for yet.
+    /// Creates an operator that has sent nothing.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         Self {
@@ -43,7 +43,8 @@ impl Wishes {
         self.given.len() as u64
     }
 
-    /// A new wish: another leader, or what must be refused. A refused one is dangerous later, too.
+    /// Draws a transfer, or a request that must be refused. Even a refused one is dangerous if
+    /// replayed.
     pub fn draw(&mut self, ids: &[NodeId], epoch: Epoch) -> Box<[u8]> {
         let admin = match self.chance.below(5) {
             0 => Admin::FoundAlone(epoch),
@@ -54,17 +55,17 @@ impl Wishes {
         self.last += 1;
         let route = ClientRoute { cluster: self.cluster, epoch, client: OPERATOR };
         let header = Header { number: self.last, route: Route::Client(route) };
-        // The answer may be as long as this.
+        // The padding bounds the length of the answer.
         let request = Message::Request(Request { want: Want::Admin(admin), padding: &[0; 64] });
         let mut buffer = [0; 256];
         let length = encode(&header, &request, &Checksum, &mut buffer).unwrap_or(0);
         buffer[..length].into()
     }
 
-    /// A core gets this datagram.
+    /// Records that a core received this datagram.
     ///
     /// # Errors
-    /// Invariant 18: it is a wish that a core has got before.
+    /// Invariant 18: a core has received this request before.
     pub fn give(&mut self, datagram: &[u8]) -> Verdict {
         if client_of(datagram) != Some(OPERATOR) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Seeds that once failed hold.
+//! The regression seeds pass.
 
 use std::path::Path;
 use std::process::{Command, Output};

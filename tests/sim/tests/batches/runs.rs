@@ -69,7 +69,7 @@ fn small_witnesses_keep_what_whole_nodes_keep_as_witnesses() {
     }
 }
 
-/// What a test must have seen to prove anything.
+/// Counters that the test must reach to prove anything.
 const REACHED: &[&str] = &[
     "busy",
     "changes refused",
@@ -135,7 +135,7 @@ const REACHED: &[&str] = &[
     "unknown_sender",
 ];
 
-/// What a test of sealed datagrams must have seen.
+/// Counters that the test of sealed datagrams must reach.
 const REACHED_SEALED: &[&str] = &[
     "adversary: datagrams",
     "dead leaders whose heartbeats go on",
@@ -150,7 +150,7 @@ const REACHED_SEALED: &[&str] = &[
     "sealed: operators' wishes done",
 ];
 
-/// What a test of the cluster's time must have seen.
+/// Counters that the test of cluster time must reach.
 const REACHED_LEVELED: &[&str] = &[
     "levels: numbers that have ended",
     "levels: numbers written for a span",
@@ -163,14 +163,14 @@ const REACHED_LEVELED: &[&str] = &[
     "levels: runs that reached level 2",
 ];
 
-/// What a test of witnesses must have seen.
+/// Counters that the test of witnesses must reach.
 const REACHED_WITNESSED: &[&str] = &[
     "single failures that were borne",
     "witnesses: runs with one failure at a time",
     "witnesses: that were shown something",
 ];
 
-/// What a test of small witnesses must have seen.
+/// Counters that the test of small witnesses must reach.
 const REACHED_BY_BOARDS: &[&str] = &[
     "single failures that were borne",
     "witnesses: runs with small ones",

@@ -30,6 +30,6 @@ fn whatever_is_left_out_what_must_hold_of_a_run_holds_of_the_rest() {
     }
 }
 
-/// A debug build has little time.
+/// Debug builds are slow, so they run fewer.
 const RUNS: u64 = if cfg!(debug_assertions) { 100 } else { 20_000 };
 const DRAFTS: u64 = if cfg!(debug_assertions) { 100 } else { 5000 };

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 const FOLDER: &str = "tests/sim/scripts";
 
-/// Runs `cargo sim` with these arguments in a folder, by a shell.
+/// Runs `cargo sim` with these arguments in a folder, through a shell.
 fn sim(arguments: &str, folder: &Path) -> Output {
     let line = format!("{} {arguments}", env!("CARGO_BIN_EXE_coracle-sim"));
     Command::new("sh").args(["-c", &line]).current_dir(folder).output().expect("a shell")
@@ -19,7 +19,7 @@ fn the_commands_of_the_page_do_what_it_says() {
     let alias = aliases.lines().find(|line| line.starts_with("sim = ")).expect("cargo sim");
     assert!(alias.ends_with(r#""--package", "coracle-sim", "--"]"#), "{alias}");
 
-    // The second command writes into the files: these are copies.
+    // The second command rewrites the files, so use copies.
     let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
     fs::create_dir_all(copy.join(FOLDER)).expect("a folder");
     let mut texts = Vec::new();
@@ -46,7 +46,7 @@ fn the_commands_of_the_page_do_what_it_says() {
         fs::read_to_string(root.join("tests/sim/vote_restart.svg")).expect("the page's picture");
     assert!(drawn == shown, "tests/sim/vote_restart.svg is out of date: {picture}");
 
-    // What the scenarios say is taken away first.
+    // Strip the scenarios' output first.
     for (path, text) in &texts {
         let is_said = |line: &&str| !line.starts_with("    ");
         let silent: Vec<&str> = text.lines().filter(is_said).collect();

@@ -51,7 +51,7 @@ fn every_scenario_has_a_picture_that_is_well_formed_and_repeats() {
 
 #[test]
 fn every_datagram_of_single_steps_has_one_arrow() {
-    // All commands tell everything, so the text has each datagram that was taken or lost.
+    // All commands are `loud`, so the text lists every datagram received or lost.
     let text = "cluster 3\nloud form\nloud propose 1 2\nloud settle\ncrash 3\ncut 1->2\nloud propose 1\n\
                 loud settle\nheal\nrestart 3\nloud run 300\n";
     let ran = Script::parse("test.txt", text).expect("a script").run();
@@ -163,5 +163,5 @@ fn the_program_writes_the_picture_up_to_what_stops_the_scenario() {
     assert!(!folder.join("no.svg").exists());
 }
 
-/// No picture of our scenarios is larger.
+/// The maximum size of a picture of our scenarios.
 const MOST_BYTES: usize = 512 * 1024;

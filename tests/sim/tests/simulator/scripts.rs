@@ -1,4 +1,4 @@
-//! The scenarios of `scripts/` and of `tests/sim/README.md` go as they are written.
+//! The scenarios of `scripts/` and of `tests/sim/README.md` produce their recorded output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -150,7 +150,7 @@ fn another_output_is_shown_line_by_line_and_an_update_takes_it() {
     assert_eq!(failure("file.txt", &ran.text), None);
 }
 
-/// Why a script does not go as it is written.
+/// Describes how a script fails or differs from its recorded output.
 fn failure(name: &str, text: &str) -> Option<String> {
     let script = match Script::parse(name, text) {
         Ok(script) => script,

@@ -1,4 +1,4 @@
-//! Commands and reads, of the nodes themselves and of clients.
+//! Script commands that propose and read, locally and through clients.
 
 use coracle::{NodeId, ProposeError, ReadError};
 
@@ -144,8 +144,8 @@ fn bytes(words: &mut Words<'_>) -> Result<usize, Stop> {
     bytes.ok_or_else(|| Stop::Misused(format!("at most {MOST_BYTES} bytes")))
 }
 
-/// No script proposes more at once.
+/// The maximum number of commands in one `propose`.
 const MOST_COMMANDS: u64 = 10_000;
 
-/// No command of a script is longer.
+/// The maximum length of a command.
 const MOST_BYTES: usize = 1 << 16;

@@ -1,4 +1,4 @@
-//! What becomes of datagrams.
+//! Script commands that deliver, hold and drop datagrams.
 
 use super::Command;
 use crate::network::Address;
@@ -99,7 +99,7 @@ fn wire(world: &mut World, words: &mut Words<'_>) -> Done {
     Ok(())
 }
 
-/// A pattern and how many, of which there must be some.
+/// Reads a pattern and a count. At least one datagram must match.
 fn some(world: &World, words: &mut Words<'_>) -> Result<(Pattern, usize), Stop> {
     let pattern = Pattern::read(words)?;
     let most = words.maybe_number().map_or(usize::MAX, |most| most as usize);
@@ -217,7 +217,7 @@ fn tell_lost(world: &mut World, lost: usize) {
     }
 }
 
-/// Every pair of ends.
+/// Every pair of endpoints.
 fn ends(world: &World) -> Vec<(Address, Address)> {
     let nodes = (0..world.hosts.len()).map(Address::Node);
     let ends: Vec<_> = nodes.chain((0..world.clients.len()).map(Address::Client)).collect();

@@ -1,4 +1,4 @@
-//! Who is a member, and who leads.
+//! Script commands for membership and leadership.
 
 use coracle::{Address, Change, ChangeError, NodeId, TransferError};
 
@@ -46,7 +46,7 @@ fn change(world: &mut World, words: &mut Words<'_>) -> Done {
     world.poll_all(place)
 }
 
-/// Takes in the life that a node has now.
+/// The change that adds a node's current incarnation.
 fn add(world: &World, id: NodeId, is_voter: bool) -> Result<Change, Stop> {
     let raft = world.peer(world.place(id)?)?.raft();
     let (member, sizes) = (raft.member(), raft.sizes());

@@ -121,7 +121,7 @@ fn disk(world: &mut World, words: &mut Words<'_>) -> Done {
         match what {
             "hold" => {
                 habits(|habits| habits.at_once = 0);
-                // What is done already needs no receipt.
+                // Completed writes need no receipt.
                 let _nobody_hears = world.disks[place].0.borrow_mut().sync_some(0);
             }
             "fail" => habits(|habits| habits.failing = 1000),

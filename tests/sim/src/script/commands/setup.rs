@@ -1,4 +1,4 @@
-//! The cluster: how many nodes, of which sizes, and what their disks hold.
+//! Script commands that set up the cluster: its nodes, their sizes and their disks.
 
 use coracle::{EntryId, Index, Lease, MemberId, Term, Ticks, Timing, Write};
 
@@ -232,7 +232,7 @@ fn stored(world: &mut World, words: &mut Words<'_>) -> Done {
     Ok(())
 }
 
-/// An entry without content in its one encoding.
+/// Encodes an empty entry.
 fn noop(term: Term) -> Vec<u8> {
     let mut body = Vec::new();
     let mut rest = term.0;
@@ -250,5 +250,5 @@ fn noop(term: Term) -> Vec<u8> {
 /// The kind of such an entry.
 const NOOP: u8 = 0;
 
-/// No log or window of a script is larger.
+/// The maximum size of a log or window in a script.
 const MOST_BYTES: usize = 1 << 20;

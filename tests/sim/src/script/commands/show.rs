@@ -1,4 +1,4 @@
-//! What is so, told or expected.
+//! Script commands that show or assert state.
 
 use coracle::Condition;
 

@@ -1,4 +1,4 @@
-//! Time passes, for one node or for all.
+//! Script commands that advance time, for one node or for all.
 
 use coracle::{RoleName, Ticks};
 
